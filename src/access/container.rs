@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
+use crate::allow_list::{Verdict, unless_trivial, within};
 use crate::host_config::{host_config, network};
-use crate::known::{Verdict, unless_trivial, within};
 use crate::{Denied, mount};
 
 /// Authorizes a new container and removes unknown keys from the body. `allowed` lists the host
@@ -32,7 +32,7 @@ pub fn new_container(body: &mut Value, allowed: &[String]) -> Result<(), Denied>
 pub fn present_container(shown: &Value, allowed: &[String]) -> Result<(), Denied> {
     denied(match shown.is_object() {
         true => host_config(&mut shown.clone(), allowed),
-        false => Err("its HostConfig is not known".to_owned()),
+        false => Err("its HostConfig is unknown".to_owned()),
     })
 }
 
@@ -40,7 +40,7 @@ pub fn present_container(shown: &Value, allowed: &[String]) -> Result<(), Denied
 pub fn exec(body: &mut Value) -> Result<(), Denied> {
     denied(within(body, |key, value| {
         Some(match key {
-            "Privileged" => unless_trivial(value, "it gives all that root on the node may do"),
+            "Privileged" => unless_trivial(value, "it grants root access to the node"),
             "AttachStderr" | "AttachStdin" | "AttachStdout" | "Cmd" | "ConsoleSize" | "Detach"
             | "DetachKeys" | "Env" | "Tty" | "User" | "WorkingDir" => Ok(()),
             _ => return None,
@@ -86,7 +86,7 @@ pub fn query<'a>(names: impl IntoIterator<Item = &'a str>) -> Result<(), Denied>
     ];
     let mut unknown = names.into_iter().filter(|name| !KNOWN.contains(name));
     denied(match unknown.next() {
-        Some(name) => Err(format!("the parameter {name} is not known to be harmless")),
+        Some(name) => Err(format!("query parameter {name} is not on the allow list")),
         None => Ok(()),
     })
 }
@@ -101,7 +101,9 @@ fn labels(value: &Value) -> Verdict {
     let is_ours =
         |key: &String| key.starts_with("io.swarmr.") || key.starts_with("com.docker.swarm.");
     match keys.find(|key| is_ours(key)) {
-        Some(key) => Err(format!("{key} would make it a task's container")),
+        Some(key) => Err(format!(
+            "label {key} is reserved for the containers of tasks"
+        )),
         None => Ok(()),
     }
 }

@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use crate::known::{Verdict, one_of, texts, unless_trivial, within};
+use crate::allow_list::{Verdict, one_of, texts, unless_trivial, within};
 use crate::mount;
 
 /// The default Linux capabilities of a container, and two that affect only its own memory and CPU
@@ -39,16 +39,17 @@ pub(crate) fn host_config(value: &mut Value, allowed: &[String]) -> Verdict {
 
 fn entry(key: &str, value: &mut Value, allowed: &[String]) -> Option<Verdict> {
     Some(match key {
-        "Privileged" => unless_trivial(value, "it gives all that root on the node may do"),
+        "Privileged" => unless_trivial(value, "it grants root access to the node"),
         "CapAdd" => capabilities(&texts(value)),
         "SecurityOpt" => security_options(&texts(value)),
-        "PidMode" | "UTSMode" | "UsernsMode" => {
-            unless_trivial(value, "it is shared with the node or another container")
-        }
+        "PidMode" | "UTSMode" | "UsernsMode" => unless_trivial(
+            value,
+            "it shares a namespace with the host or another container",
+        ),
         "IpcMode" => one_of(
             value,
             &["none", "private", "shareable"],
-            "it is shared with the node or another container",
+            "it shares a namespace with the host or another container",
         ),
         "NetworkMode" => network(value.as_str().unwrap_or_default()),
         "Binds" => all(&texts(value), |bind| {
@@ -61,16 +62,18 @@ fn entry(key: &str, value: &mut Value, allowed: &[String]) -> Option<Verdict> {
         }),
         "Mounts" => all_values(value, |it| mount::mount(it, allowed)),
         "VolumeDriver" => mount::driver(value),
-        "VolumesFrom" => unless_trivial(value, "another container may have paths of the node"),
-        "Devices" | "DeviceCgroupRules" => unless_trivial(value, "it gives devices of the node"),
+        "VolumesFrom" => unless_trivial(value, "the other container may mount host paths"),
+        "Devices" | "DeviceCgroupRules" => {
+            unless_trivial(value, "it grants access to host devices")
+        }
         "DeviceRequests" => all_values(value, gpus),
         "Runtime" => one_of(
             value,
             &["runc"],
-            "another runtime can do anything on its node",
+            "a custom runtime has full access to the node",
         ),
         "Cgroup" | "CgroupParent" | "Annotations" => {
-            unless_trivial(value, "it can take the container out of its limits")
+            unless_trivial(value, "it can bypass the container's resource limits")
         }
         "MaskedPaths" => hides(value, MASKED),
         "ReadonlyPaths" => hides(value, READ_ONLY),
@@ -147,7 +150,9 @@ pub(crate) fn capabilities(added: &[String]) -> Verdict {
         let known = upper.strip_prefix("CAP_").unwrap_or(&upper);
         match CAPABILITIES.contains(&known) {
             true => Ok(()),
-            false => Err(format!("{name} gives power over the node")),
+            false => Err(format!(
+                "capability {name} grants privileged access to the node"
+            )),
         }
     })
 }
@@ -155,7 +160,7 @@ pub(crate) fn capabilities(added: &[String]) -> Verdict {
 fn security_options(options: &[String]) -> Verdict {
     all(options, |option| match option.as_str() {
         "no-new-privileges" | "no-new-privileges:true" | "no-new-privileges=true" => Ok(()),
-        option => Err(format!("{option} changes what guards the node")),
+        option => Err(format!("{option} changes the container's security profile")),
     })
 }
 
@@ -163,11 +168,13 @@ fn security_options(options: &[String]) -> Verdict {
 /// network. A name made only of hexadecimal digits counts as an ID.
 pub(crate) fn network(name: &str) -> Verdict {
     if name == "host" || name.starts_with("container:") {
-        return Err("it is shared with the node or another container".to_owned());
+        return Err("it shares a namespace with the host or another container".to_owned());
     }
     let is_id = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_hexdigit());
     match is_id {
-        true => Err(format!("{name} could be an id; use the network's name")),
+        true => Err(format!(
+            "{name} could be a network ID; use the network's name"
+        )),
         false => Ok(()),
     }
 }
@@ -177,12 +184,12 @@ pub(crate) fn gpus(request: &mut Value) -> Verdict {
     let sets = request["Capabilities"].as_array();
     let is_of_gpus = |set: &Value| texts(set).iter().any(|capability| capability == "gpu");
     if !sets.is_some_and(|sets| !sets.is_empty() && sets.iter().all(is_of_gpus)) {
-        return Err("it gives devices other than GPUs".to_owned());
+        return Err("it requests devices other than GPUs".to_owned());
     }
     within(request, |key, value| {
         Some(match key {
-            "Driver" => one_of(value, &["nvidia"], "it can give any device of the node"),
-            "Options" => unless_trivial(value, "it can give any device of the node"),
+            "Driver" => one_of(value, &["nvidia"], "it can expose any host device"),
+            "Options" => unless_trivial(value, "it can expose any host device"),
             "Capabilities" | "Count" | "DeviceIDs" => Ok(()),
             _ => return None,
         })
@@ -192,7 +199,7 @@ pub(crate) fn gpus(request: &mut Value) -> Verdict {
 pub(crate) fn log_driver(name: &str) -> Verdict {
     match name {
         "" | "none" | "json-file" | "local" | "journald" | "syslog" | "fluentd" | "gelf" => Ok(()),
-        _ => Err(format!("the log driver {name} can do anything on its node")),
+        _ => Err(format!("log driver {name} has full access to the node")),
     }
 }
 
@@ -201,7 +208,7 @@ pub(crate) fn log_options(options: &Value) -> Verdict {
     let mut values = options.as_object().into_iter().flat_map(|it| it.values());
     let is_socket = |value: &str| value.to_ascii_lowercase().starts_with("unix");
     match values.any(|value| value.as_str().is_none_or(is_socket)) {
-        true => Err("logs would go to a socket of the node".to_owned()),
+        true => Err("logs would be sent to a Unix socket on the host".to_owned()),
         false => Ok(()),
     }
 }
@@ -211,17 +218,17 @@ fn hides(value: &Value, usual: &[&str]) -> Verdict {
     let hides = |path: &&str| hidden.iter().any(|it| it == path);
     match value.is_null() || usual.iter().all(hides) {
         true => Ok(()),
-        false => Err("the container would see the node's own /proc and /sys".to_owned()),
+        false => Err("it exposes protected paths in the host's /proc and /sys".to_owned()),
     }
 }
 
-fn all<T>(items: &[T], judge: impl Fn(&T) -> Verdict) -> Verdict {
-    items.iter().try_for_each(judge)
+fn all<T>(items: &[T], check: impl Fn(&T) -> Verdict) -> Verdict {
+    items.iter().try_for_each(check)
 }
 
-fn all_values(value: &mut Value, judge: impl Fn(&mut Value) -> Verdict) -> Verdict {
+fn all_values(value: &mut Value, check: impl Fn(&mut Value) -> Verdict) -> Verdict {
     match value {
-        Value::Array(items) => items.iter_mut().try_for_each(judge),
-        other => unless_trivial(other, "it is no list"),
+        Value::Array(items) => items.iter_mut().try_for_each(check),
+        other => unless_trivial(other, "expected an array"),
     }
 }

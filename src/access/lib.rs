@@ -1,13 +1,12 @@
 //! Authorization of remote clients, and of requests between nodes ([`nodes`]). Performs no I/O.
-//!
-//! [`table`] gives the minimum role for each client request. The content of operators' requests is
+//! [`rule`] gives the minimum role for each client request. The content of operators' requests is
 //! checked too, because it could give them control of a node: containers in `container`, services
 //! in `service`, and all proposed operations in `proposal`. The underlying rule is that an operator
 //! may touch only what it could have created.
 
+mod allow_list;
 mod container;
 mod host_config;
-mod known;
 mod mount;
 pub mod nodes;
 mod proposal;
@@ -23,7 +22,7 @@ use swarmr_spec::remote::ClientRole;
 
 /// The error for a caller whose role is insufficient.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("this needs the role {needs}: {why}")]
+#[error("this request needs the role {needs}: {why}")]
 pub struct Denied {
     pub needs: ClientRole,
     pub why: String,

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::known::{Verdict, one_of, unless_trivial, within};
+use crate::allow_list::{Verdict, one_of, unless_trivial, within};
 
 /// Checks an entry of `Mounts` of a service or container. `allowed` lists the host paths that
 /// operators may mount.
@@ -13,7 +13,7 @@ pub(crate) fn mount(mount: &mut Value, allowed: &[String]) -> Verdict {
             "Type" => one_of(
                 value,
                 &["volume", "bind", "tmpfs", "image"],
-                "another kind of mount than volume, bind, tmpfs and image",
+                "only volume, bind, tmpfs and image mounts are allowed",
             ),
             "Source" => source(value.as_str().unwrap_or_default(), &kind, allowed),
             "Target" | "ReadOnly" | "Consistency" | "TmpfsOptions" | "ImageOptions" => Ok(()),
@@ -30,7 +30,7 @@ pub(crate) fn source(source: &str, kind: &str, allowed: &[String]) -> Verdict {
     if !is_path || allowed.iter().any(|path| path == source) {
         return Ok(());
     }
-    Err(format!("{source} is a path of the node"))
+    Err(format!("{source} is a host path"))
 }
 
 fn bind_option(key: &str, value: &mut Value) -> Option<Verdict> {
@@ -38,7 +38,7 @@ fn bind_option(key: &str, value: &mut Value) -> Option<Verdict> {
         "Propagation" => one_of(
             value,
             &["private", "rprivate"],
-            "what is mounted in it would be mounted on the node",
+            "mounts would propagate between the container and the host",
         ),
         "NonRecursive" | "CreateMountpoint" | "ReadOnlyNonRecursive" | "ReadOnlyForceRecursive" => {
             Ok(())
@@ -60,13 +60,14 @@ fn volume_option(key: &str, value: &mut Value) -> Option<Verdict> {
 }
 
 pub(crate) fn driver(name: &Value) -> Verdict {
-    one_of(name, &["local"], "a driver can do anything on its node")
+    one_of(
+        name,
+        &["local"],
+        "a volume driver has full access to the node",
+    )
 }
 
 /// Denies driver options, with which the local driver can mount any path or device.
 pub(crate) fn driver_options(options: &Value) -> Verdict {
-    unless_trivial(
-        options,
-        "options of a driver can mount any path of the node",
-    )
+    unless_trivial(options, "driver options can mount any host path")
 }

@@ -49,7 +49,7 @@ fn of_operator(op: &Op, state: &State) -> Result<(), Denied> {
             let role = state.node(*id).map(|node| node.spec.role);
             match role.is_none_or(|role| role == spec.role) {
                 true => Ok(()),
-                false => Err(Denied::unless_admin("it makes a manager or unmakes one")),
+                false => Err(Denied::unless_admin("it promotes or demotes a node")),
             }
         }
         Op::CreateLocalNetwork { .. } => Err(Denied::unless_admin(
@@ -87,7 +87,9 @@ fn of_operator(op: &Op, state: &State) -> Result<(), Denied> {
         | Op::NoteSilences(_)
         | Op::CreateWebhook { .. }
         | Op::RemoveWebhook { .. }
-        | Op::NoteDeliveries(_) => Err(Denied::unless_admin("it changes the cluster itself")),
+        | Op::NoteDeliveries(_) => Err(Denied::unless_admin(
+            "it changes the cluster's configuration",
+        )),
     }
 }
 
@@ -99,7 +101,7 @@ fn users_of(file: FileId, state: &State) -> Result<(), Denied> {
     let mut users = specs.filter(|spec| spec.task_template.container_spec.refers_to(&files));
     users.try_for_each(|spec| {
         service(spec, state.operator_mounts()).map_err(|denied| Denied {
-            why: format!("service {} has it, and {}", spec.name, denied.why),
+            why: format!("it is used by service {}: {}", spec.name, denied.why),
             ..denied
         })
     })
@@ -178,7 +180,10 @@ mod tests {
             [web(true, true), web(false, false)],
         ] {
             let denied = renews(specs).unwrap_err();
-            assert!(denied.why.starts_with("service web has it"), "{denied}");
+            assert!(
+                denied.why.starts_with("it is used by service web"),
+                "{denied}"
+            );
         }
     }
 }

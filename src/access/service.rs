@@ -7,8 +7,8 @@ use swarmr_spec::extension::Extension;
 use swarmr_spec::{ContainerSpec, ServiceSpec, TaskSpec};
 
 use crate::Denied;
+use crate::allow_list::{Verdict, unless_trivial};
 use crate::host_config::{capabilities, gpus, host_config, log_driver, log_options, network};
-use crate::known::{Verdict, unless_trivial};
 use crate::mount::mount;
 
 /// Authorizes a service spec for an operator. `allowed` lists the host paths that operators may
@@ -66,7 +66,7 @@ fn task(spec: &TaskSpec, allowed: &[String], reasons: &mut Reasons) {
     container(container_spec, allowed, reasons);
     if let Some(logs) = logs {
         reasons.note("LogDriver", log_driver(&logs.name));
-        reasons.note("LogDriver", log_options(&written(&logs.options)));
+        reasons.note("LogDriver", log_options(&to_json(&logs.options)));
     }
 }
 
@@ -102,14 +102,14 @@ fn container(spec: &ContainerSpec, allowed: &[String], reasons: &mut Reasons) {
         oom_score_adj: _,
     } = spec;
     for one in mounts {
-        reasons.note("Mounts", mount(&mut written(one), allowed));
+        reasons.note("Mounts", mount(&mut to_json(one), allowed));
     }
     reasons.note("CapabilityAdd", capabilities(capability_add));
     let privileges = other.get("Privileges").and_then(Value::as_object);
     for (key, value) in privileges.into_iter().flatten() {
         let is_default = value["Mode"] == "default";
         if key != "NoNewPrivileges" && !is_default {
-            let verdict = unless_trivial(value, "it changes what guards the node");
+            let verdict = unless_trivial(value, "it changes the container's security profile");
             reasons.note(&format!("Privileges.{key}"), verdict);
         }
     }
@@ -141,21 +141,21 @@ fn extension(own: &Extension, allowed: &[String], reasons: &mut Reasons) {
     } = own;
     reasons.note(
         "Devices",
-        unless_trivial(&written(devices), "it gives devices of the node"),
+        unless_trivial(&to_json(devices), "it grants access to host devices"),
     );
     for request in device_requests {
-        reasons.note("DeviceRequests", gpus(&mut written(request)));
+        reasons.note("DeviceRequests", gpus(&mut to_json(request)));
     }
     if let Some(host) = host {
-        reasons.note("HostConfig", host_config(&mut written(host), allowed));
+        reasons.note("HostConfig", host_config(&mut to_json(host), allowed));
     }
-    let unknown = unless_trivial(&written(other), "not known to be harmless");
+    let unknown = unless_trivial(&to_json(other), "not on the allow list");
     reasons.note("Swarmr", unknown);
 }
 
 /// Serializes a value as the API does. A serialization error becomes a string, which the checks
 /// deny.
-fn written(value: &impl Serialize) -> Value {
+fn to_json(value: &impl Serialize) -> Value {
     serde_json::to_value(value).unwrap_or_else(|error| Value::String(error.to_string()))
 }
 

@@ -15,12 +15,12 @@ use swarmr_state::{Named as _, Node, State};
 
 /// How long nodes must be stable before a healthy manager is demoted. A flapping node, or a label
 /// that is still being edited, therefore causes no change.
-const QUIET: Nanos = Nanos::from_secs(60);
+const STABLE_FOR: Nanos = Nanos::from_secs(60);
 /// How long a node may take to become a manager before another one is tried.
 const PROMOTION_LIMIT: Nanos = Nanos::from_secs(120);
 /// Polling interval while waiting for the Raft membership to follow, which is not fully visible in
 /// the state.
-const FOLLOWS_WITHIN: Nanos = Nanos::from_secs(1);
+const POLL_INTERVAL: Nanos = Nanos::from_secs(1);
 
 /// The Raft voters and leader, as a manager sees them.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -46,11 +46,11 @@ pub struct Outlook {
 impl fmt::Display for Outlook {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.why.is_empty() {
-            return write!(f, "{}, as wanted", self.has);
+            return write!(f, "{}, as desired", self.has);
         }
         write!(
             f,
-            "wants {} and has {}: {}",
+            "{} desired, {} available: {}",
             self.wanted, self.has, self.why
         )
     }
@@ -59,36 +59,36 @@ impl fmt::Display for Outlook {
 /// Decides the next change of managers. Returns `None` if the autopilot is disabled.
 pub fn choose_managers(state: &State, voters: &Voters, now: Timestamp) -> Option<Outlook> {
     let setting = state.autopilot()?;
-    let look = Look {
+    let selector = Selector {
         state,
         voters,
         wanted: usize::from(setting.managers),
         patience: setting.patience(),
         now: now.max(state.clock()),
     };
-    let (advice, wake_at) = match look.unsettled() {
-        Some(advice) => (advice, Some(look.now + FOLLOWS_WITHIN)),
-        None => (look.settled(), look.next_moment()),
+    let (decision, wake_at) = match selector.unsettled() {
+        Some(decision) => (decision, Some(selector.now + POLL_INTERVAL)),
+        None => (selector.settled(), selector.next_wake()),
     };
     let has = state.nodes().filter(|node| {
-        look.is_voter(node) && node.is_manager() && may_manage(node) && answers(node)
+        selector.is_voter(node) && node.is_manager() && may_manage(node) && is_reachable(node)
     });
     Some(Outlook {
-        wanted: look.wanted,
+        wanted: selector.wanted,
         has: has.count(),
-        change: advice.change,
-        why: advice.why,
+        change: decision.change,
+        why: decision.why,
         wake_at,
     })
 }
 
 #[derive(Debug)]
-struct Advice {
+struct Decision {
     change: Option<(NodeId, Role)>,
     why: String,
 }
 
-impl Advice {
+impl Decision {
     fn promote(node: &Node, why: String) -> Self {
         Self {
             change: Some((node.id, Role::Manager)),
@@ -108,7 +108,7 @@ impl Advice {
     }
 }
 
-struct Look<'a> {
+struct Selector<'a> {
     state: &'a State,
     voters: &'a Voters,
     wanted: usize,
@@ -119,39 +119,44 @@ struct Look<'a> {
 /// The nodes by category, while no change is in progress.
 struct Nodes<'a> {
     /// Managers that stay.
-    sound: Vec<&'a Node>,
+    healthy: Vec<&'a Node>,
     /// Managers to demote, with unresponsive ones first and the leader last.
     leaving: Vec<&'a Node>,
     /// Workers that could be managers.
     spares: Vec<&'a Node>,
 }
 
-impl<'a> Look<'a> {
+impl<'a> Selector<'a> {
     /// Handles a role change that is still in progress, where the Raft membership does not match
     /// the roles yet.
-    fn unsettled(&self) -> Option<Advice> {
+    fn unsettled(&self) -> Option<Decision> {
         let mut waits = None;
         for node in self.state.nodes() {
             let (votes, name) = (self.is_voter(node), node.name_text());
             match (node.is_manager(), votes, node.member.is_some()) {
                 (true, true, true) | (false, false, false) => {}
                 (true, false, false) if self.has_failed_to_join(node) => {
-                    return Some(Advice::demote(node, format!("{name} has not become one")));
+                    return Some(Decision::demote(
+                        node,
+                        format!("demoting {name}, which failed to become a manager"),
+                    ));
                 }
-                (true, ..) => waits = Some(format!("{name} is becoming one")),
+                (true, ..) => waits = Some(format!("{name} is being promoted")),
                 // Other managers failed before the group could do without this one.
-                (false, true, _) if answers(node) && !self.can_do_without(node) => {
-                    let why = format!("{name} stays one, for too few others answer");
-                    return Some(Advice::promote(node, why));
+                (false, true, _) if is_reachable(node) && !self.has_quorum_without(node) => {
+                    let why = format!(
+                        "keeping {name} as a manager, because too few others are reachable"
+                    );
+                    return Some(Decision::promote(node, why));
                 }
-                (false, ..) => waits = Some(format!("{name} is ceasing to be one")),
+                (false, ..) => waits = Some(format!("{name} is being demoted")),
             }
         }
         let mut voters = self.voters.nodes.iter();
         if voters.any(|id| self.state.node(*id).is_none()) {
-            waits = Some("one that was removed is leaving".to_owned());
+            waits = Some("a removed manager is leaving the Raft group".to_owned());
         }
-        waits.map(Advice::wait)
+        waits.map(Decision::wait)
     }
 
     /// Whether another node should be tried instead of a manager that has no vote yet.
@@ -159,48 +164,48 @@ impl<'a> Look<'a> {
         node.is_down() || node.meta.updated_at + PROMOTION_LIMIT <= self.now
     }
 
-    fn settled(&self) -> Advice {
+    fn settled(&self) -> Decision {
         let nodes = self.nodes();
         let Nodes {
-            sound,
+            healthy,
             leaving,
             spares,
         } = &nodes;
-        let count = sound.len() + leaving.len();
-        let managers = sound.iter().chain(leaving);
-        if managers.filter(|node| answers(node)).count() * 2 <= count {
-            return Advice::wait("too few answer for any change".to_owned());
+        let count = healthy.len() + leaving.len();
+        let managers = healthy.iter().chain(leaving);
+        if managers.filter(|node| is_reachable(node)).count() * 2 <= count {
+            return Decision::wait("too few managers are reachable for any change".to_owned());
         }
-        let goal = odd(self.wanted.min(sound.len() + spares.len()));
+        let goal = odd(self.wanted.min(healthy.len() + spares.len()));
         match leaving.as_slice() {
-            [first, ..] if count.is_multiple_of(2) => return self.let_go(first),
-            _ if sound.len() < goal => return self.take_in(&nodes),
+            [first, ..] if count.is_multiple_of(2) => return self.demote_leaving(first),
+            _ if healthy.len() < goal => return self.promote_spare(&nodes),
             // No node can replace the last one, and it may return. Removing it would leave an even
             // number of managers and gain no fault tolerance.
-            [last] if sound.len() < self.wanted && may_manage(last) => {}
-            [first, ..] if count > 1 => return self.let_go(first),
-            [] if sound.len() > goal => return self.one_too_many(&nodes),
+            [last] if healthy.len() < self.wanted && may_manage(last) => {}
+            [first, ..] if count > 1 => return self.demote_leaving(first),
+            [] if healthy.len() > goal => return self.demote_surplus(&nodes),
             _ => {}
         }
         if leaving.is_empty()
             && let Some(node) = self.better_zone(&nodes)
         {
-            let why = "so that the loss of a zone leaves a majority";
-            return Advice::promote(node, format!("{} becomes one, {why}", node.name_text()));
+            let why = "so that the quorum survives the loss of a zone";
+            return Decision::promote(node, format!("promoting {}, {why}", node.name_text()));
         }
-        Advice::wait(self.lack(&nodes))
+        Decision::wait(self.describe_shortfall(&nodes))
     }
 
     fn nodes(&self) -> Nodes<'a> {
         let all = self.state.nodes().map(|node| node.as_ref());
         let (managers, workers): (Vec<&Node>, Vec<&Node>) = all.partition(|it| it.is_manager());
-        let (sound, mut leaving): (Vec<&Node>, Vec<&Node>) = managers
+        let (healthy, mut leaving): (Vec<&Node>, Vec<&Node>) = managers
             .into_iter()
             .partition(|node| may_manage(node) && !self.is_gone(node));
-        leaving.sort_by_key(|node| (answers(node), self.leads(node)));
+        leaving.sort_by_key(|node| (is_reachable(node), self.leads(node)));
         let spares = workers.into_iter();
         Nodes {
-            sound,
+            healthy,
             leaving,
             spares: spares.filter(|it| self.could_manage(it)).collect(),
         }
@@ -208,61 +213,65 @@ impl<'a> Look<'a> {
 
     /// Promotes a worker. It prefers one that accepts tasks, then the zone with the fewest
     /// managers, then the node that has been unchanged for longest.
-    fn take_in(&self, nodes: &Nodes<'_>) -> Advice {
-        let managers = by_zone(&nodes.sound);
+    fn promote_spare(&self, nodes: &Nodes<'_>) -> Decision {
+        let managers = by_zone(&nodes.healthy);
         let best = nodes.spares.iter().min_by_key(|node| {
             let neighbours = managers.get(zone(node)).copied().unwrap_or(0);
             let since = node.meta.updated_at;
             (!node.takes_tasks(), neighbours, since, node.id)
         });
         let Some(best) = best else {
-            return Advice::wait(self.lack(nodes));
+            return Decision::wait(self.describe_shortfall(nodes));
         };
         let name = best.name_text();
         let why = match nodes.leaving.first() {
-            Some(former) => format!("{name} takes the place of {}", fault(former)),
-            None => format!("{name} becomes one"),
+            Some(previous) => format!("promoting {name} to replace {}", describe_leaving(previous)),
+            None => format!("promoting {name}"),
         };
-        Advice::promote(best, why)
+        Decision::promote(best, why)
     }
 
     /// Demotes a leaving manager, if the others keep a quorum without it.
-    fn let_go(&self, node: &Node) -> Advice {
-        let former = fault(node);
-        match self.can_do_without(node) {
-            true => Advice::demote(node, format!("{former}, is one no more")),
-            false => Advice::wait(format!("too few others answer to let go of {former}")),
+    fn demote_leaving(&self, node: &Node) -> Decision {
+        let previous = describe_leaving(node);
+        match self.has_quorum_without(node) {
+            true => Decision::demote(node, format!("demoting {previous}")),
+            false => Decision::wait(format!(
+                "too few other managers are reachable to demote {previous}"
+            )),
         }
     }
 
     /// Returns whether a majority of the other voters is responsive.
-    fn can_do_without(&self, node: &Node) -> bool {
+    fn has_quorum_without(&self, node: &Node) -> bool {
         let others = self.voters.nodes.iter().filter(|id| **id != node.id);
         let others: Vec<_> = others.map(|id| self.state.node(*id)).collect();
-        let answering = others.iter().flatten().filter(|other| answers(other));
+        let answering = others.iter().flatten().filter(|other| is_reachable(other));
         answering.count() * 2 > others.len()
     }
 
     /// Demotes a healthy surplus manager: the newest in the zone with the most managers, and the
     /// leader only as a last resort.
-    fn one_too_many(&self, nodes: &Nodes<'_>) -> Advice {
-        let is_steady = |node: &&Node| answers(node) && node.status.since + QUIET <= self.now;
-        if !nodes.sound.iter().all(is_steady) {
-            let why = format!("one may go when all have answered for {QUIET}");
-            return Advice::wait(why);
+    fn demote_surplus(&self, nodes: &Nodes<'_>) -> Decision {
+        let is_steady =
+            |node: &&Node| is_reachable(node) && node.status.since + STABLE_FOR <= self.now;
+        if !nodes.healthy.iter().all(is_steady) {
+            let why =
+                format!("a manager will be demoted once all have been reachable for {STABLE_FOR}");
+            return Decision::wait(why);
         }
-        let managers = by_zone(&nodes.sound);
-        let surplus = nodes.sound.iter().max_by_key(|node| {
+        let managers = by_zone(&nodes.healthy);
+        let surplus = nodes.healthy.iter().max_by_key(|node| {
             let neighbours = managers.get(zone(node)).copied();
             let raft_id = node.member.map(|member| member.raft_id);
             (neighbours, !self.leads(node), raft_id)
         });
         match surplus {
             Some(node) => {
-                let why = format!("{} is one too many", node.name_text());
-                Advice::demote(node, why)
+                let why = format!("demoting surplus manager {}", node.name_text());
+                Decision::demote(node, why)
             }
-            None => Advice::wait(String::new()),
+            None => Decision::wait(String::new()),
         }
     }
 
@@ -270,19 +279,20 @@ impl<'a> Look<'a> {
     /// if losing one zone would currently lose the quorum, and a distribution exists in which it
     /// would not.
     fn better_zone(&self, nodes: &Nodes<'a>) -> Option<&'a Node> {
-        let managers = by_zone(&nodes.sound);
-        let bearable = nodes.sound.len().saturating_sub(1) / 2;
+        let managers = by_zone(&nodes.healthy);
+        let bearable = nodes.healthy.len().saturating_sub(1) / 2;
         if managers.values().all(|count| *count <= bearable) {
             return None;
         }
-        let is_quiet = |node: &&Node| answers(node) && node.meta.updated_at + QUIET <= self.now;
+        let is_quiet =
+            |node: &&Node| is_reachable(node) && node.meta.updated_at + STABLE_FOR <= self.now;
         let spares = nodes.spares.iter().copied();
         let spares: Vec<&Node> = spares
             .filter(|node| node.takes_tasks() && is_quiet(node))
             .collect();
-        let all: Vec<&Node> = nodes.sound.iter().chain(&spares).copied().collect();
+        let all: Vec<&Node> = nodes.healthy.iter().chain(&spares).copied().collect();
         let places = by_zone(&all).into_values().map(|count| count.min(bearable));
-        if places.sum::<usize>() < nodes.sound.len() || !nodes.sound.iter().all(is_quiet) {
+        if places.sum::<usize>() < nodes.healthy.len() || !nodes.healthy.iter().all(is_quiet) {
             return None;
         }
         let neighbours = |node: &Node| managers.get(zone(node)).copied().unwrap_or(0);
@@ -293,30 +303,34 @@ impl<'a> Look<'a> {
     }
 
     /// Explains why there are fewer managers than desired and none can be added.
-    fn lack(&self, nodes: &Nodes<'_>) -> String {
-        let count = nodes.sound.len();
-        if let Some(silent) = nodes.sound.iter().find(|node| !answers(node)) {
+    fn describe_shortfall(&self, nodes: &Nodes<'_>) -> String {
+        let count = nodes.healthy.len();
+        if let Some(silent) = nodes.healthy.iter().find(|node| !is_reachable(node)) {
             let (name, patience) = (silent.name_text(), self.patience);
-            return format!("{name} does not answer, and has {patience} to come back");
+            return format!("{name} is unreachable and has {patience} to recover");
         }
         let mut workers = self.state.nodes().filter(|node| !node.is_manager());
-        let older = workers.find(|node| answers(node) && may_manage(node));
+        let older = workers.find(|node| is_reachable(node) && may_manage(node));
         match (nodes.spares.len(), older) {
             _ if count >= self.wanted => String::new(),
-            (0, Some(node)) => format!("{} has an older swarmr", node.name_text()),
+            (0, Some(node)) => format!("{} runs an older version of swarmr", node.name_text()),
             (0, None) => "no other ready node".to_owned(),
             _ => format!(
-                "one other ready node, and {} managers may lose no more than {count}",
+                "only one other ready node, and {} managers tolerate no more failures than {count}",
                 count + 1
             ),
         }
     }
 
     /// Returns the next time at which a timeout may change the decision.
-    fn next_moment(&self) -> Option<Timestamp> {
+    fn next_wake(&self) -> Option<Timestamp> {
         let moments = self.state.nodes().flat_map(|node| {
             let (since, updated_at) = (node.status.since, node.meta.updated_at);
-            [since + self.patience, since + QUIET, updated_at + QUIET]
+            [
+                since + self.patience,
+                since + STABLE_FOR,
+                updated_at + STABLE_FOR,
+            ]
         });
         moments.filter(|at| *at > self.now).min()
     }
@@ -324,7 +338,7 @@ impl<'a> Look<'a> {
     /// Returns whether a worker can be promoted. Managers reject a node that does not support the
     /// cluster's format level.
     fn could_manage(&self, node: &Node) -> bool {
-        let stays = answers(node) && !node.goes_down();
+        let stays = is_reachable(node) && !node.goes_down();
         stays && may_manage(node) && node.description.level() >= self.state.level()
     }
 
@@ -337,11 +351,11 @@ impl<'a> Look<'a> {
     }
 
     fn is_gone(&self, node: &Node) -> bool {
-        !answers(node) && node.silent_since() + self.patience <= self.now
+        !is_reachable(node) && node.silent_since() + self.patience <= self.now
     }
 }
 
-fn answers(node: &Node) -> bool {
+fn is_reachable(node: &Node) -> bool {
     node.status.state == NodeState::Ready
 }
 
@@ -362,11 +376,11 @@ fn by_zone<'a>(nodes: &[&'a Node]) -> BTreeMap<&'a str, usize> {
 }
 
 /// Describes a leaving manager and the reason for its demotion.
-fn fault(node: &Node) -> String {
+fn describe_leaving(node: &Node) -> String {
     let name = node.name_text();
     match may_manage(node) {
-        true => format!("{name}, which does not answer"),
-        false => format!("{name}, which is to be none"),
+        true => format!("{name}, which is unreachable"),
+        false => format!("{name}, which is excluded by its label"),
     }
 }
 

@@ -1,5 +1,5 @@
-//! What a waiting client needs from the planner: which tasks count, and whether waiting is over
-//! although not all of them run.
+//! Convergence checks for waiting clients: which tasks count, and whether a service has settled
+//! although not all of them are running.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use crate::reconcile::rollout::update;
 /// Why a service stays as it is, with fewer running tasks than a client would wait for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Settled {
-    /// The tasks that do not run have completed, and the restart policy leaves it at that.
+    /// The tasks that are not running have completed, and the restart policy does not restart them.
     Completed,
     /// A task has failed and is not restarted.
     Failed,
@@ -28,35 +28,35 @@ pub enum Settled {
 /// The tasks that no rollout is going to replace. Of a global service, only those on nodes where a
 /// task is expected, because clients infer the number of nodes from them.
 pub fn current_tasks(state: &State, service: ServiceId, now: Timestamp) -> BTreeSet<TaskId> {
-    let Some(desk) = ServiceReconciler::of(state, service, now.max(state.clock())) else {
+    let Some(reconciler) = ServiceReconciler::of(state, service, now.max(state.clock())) else {
         return BTreeSet::new();
     };
-    let is_current = |task: &Task| match (&desk.service.job, task.slot.run()) {
+    let is_current = |task: &Task| match (&reconciler.service.job, task.slot.run()) {
         (Some(job), Some(run)) => run == job.iteration,
-        _ => desk.is_clean(task) && expects_task(&desk, task.slot),
+        _ => reconciler.is_clean(task) && expects_task(&reconciler, task.slot),
     };
-    let tasks = desk.tasks().filter(|task| is_current(task));
+    let tasks = reconciler.tasks().filter(|task| is_current(task));
     tasks.map(|task| task.id).collect()
 }
 
-/// `None` while tasks may still come to run, and when all of them do.
+/// Returns `None` while tasks may still start, and when all of them are running.
 pub fn settled(state: &State, service: ServiceId, now: Timestamp) -> Option<Settled> {
     let now = now.max(state.clock());
-    let desk = ServiceReconciler::of(state, service, now)?;
-    let settled = match &desk.service.job {
-        Some(job) => of_job(&desk, job),
-        None => of_slots(&desk),
+    let reconciler = ServiceReconciler::of(state, service, now)?;
+    let settled = match &reconciler.service.job {
+        Some(job) => of_job(&reconciler, job),
+        None => of_slots(&reconciler),
     }?;
     // The leader may not have reacted to the latest change yet.
     let pending = reconcile(state, service, now, &mut CapacityTracker::new(state)).changes;
     pending.is_empty().then_some(settled)
 }
 
-fn of_job(desk: &ServiceReconciler<'_>, job: &Job) -> Option<Settled> {
+fn of_job(reconciler: &ServiceReconciler<'_>, job: &Job) -> Option<Settled> {
     if job.live_runs().next().is_some() {
         return None;
     }
-    if desk.service.spec.schedule().is_some() {
+    if reconciler.service.spec.schedule().is_some() {
         return Some(Settled::Idle);
     }
     let end = job.run(job.iteration)?.end.as_ref()?;
@@ -66,23 +66,23 @@ fn of_job(desk: &ServiceReconciler<'_>, job: &Job) -> Option<Settled> {
     }
 }
 
-fn of_slots(desk: &ServiceReconciler<'_>) -> Option<Settled> {
-    if desk.service.stopped || update::advances(desk) {
+fn of_slots(reconciler: &ServiceReconciler<'_>) -> Option<Settled> {
+    if reconciler.service.stopped || update::advances(reconciler) {
         return None;
     }
     let (mut running, mut completed, mut failed) = (false, false, false);
-    for slot in desk.slots() {
-        if !expects_task(desk, slot) || restart::is_vacant(desk, slot) {
+    for slot in reconciler.slots() {
+        if !expects_task(reconciler, slot) || restart::is_vacant(reconciler, slot) {
             continue;
         }
-        if restart::is_finished(desk, slot) {
-            match desk.in_slot(slot).next_back()?.status.state {
+        if restart::is_finished(reconciler, slot) {
+            match reconciler.in_slot(slot).next_back()?.status.state {
                 TaskState::Complete => completed = true,
                 _ => failed = true,
             }
-        } else if desk
+        } else if reconciler
             .in_slot(slot)
-            .any(|it| it.is_serving() && !desk.is_lost(it))
+            .any(|it| it.is_serving() && !reconciler.is_lost(it))
         {
             running = true;
         } else {
@@ -94,24 +94,27 @@ fn of_slots(desk: &ServiceReconciler<'_>) -> Option<Settled> {
     } else if completed {
         Some(Settled::Completed)
     } else {
-        let is_global = matches!(desk.service.spec.mode, Mode::Global(_));
+        let is_global = matches!(reconciler.service.spec.mode, Mode::Global(_));
         (is_global && !running).then_some(Settled::Idle)
     }
 }
 
 /// False for a global service's slot on a node that is down, drained or no longer eligible.
-fn expects_task(desk: &ServiceReconciler<'_>, slot: Slot) -> bool {
+fn expects_task(reconciler: &ServiceReconciler<'_>, slot: Slot) -> bool {
     let Slot::Node(node) = slot else {
         return true;
     };
-    let has_run_there = |task: &Task| task.ended_by_itself() && desk.is_clean(task);
+    let has_run_there = |task: &Task| task.ended_by_itself() && reconciler.is_clean(task);
     let is_finished = || {
-        restart::is_finished(desk, slot)
-            && desk
+        restart::is_finished(reconciler, slot)
+            && reconciler
                 .in_slot(slot)
                 .next_back()
                 .is_some_and(|it| has_run_there(it))
     };
-    desk.state.node(node).is_some_and(|node| !node.is_down())
-        && (desk.in_slot(slot).any(|task| task.is_wanted()) || is_finished())
+    reconciler
+        .state
+        .node(node)
+        .is_some_and(|node| !node.is_down())
+        && (reconciler.in_slot(slot).any(|task| task.is_wanted()) || is_finished())
 }

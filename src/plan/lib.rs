@@ -1,7 +1,6 @@
 //! The orchestrator and scheduler: a function from `State` and the time to a list of `Change`s.
-//! Layer: pure.
 //!
-//! The leader loop calls [`Agenda::pass`] whenever the state changes or a timer expires. It
+//! The leader loop calls [`WorkQueue::pass`] whenever the state changes or a timer expires. It
 //! proposes the changes as one command, waits until that is applied, and repeats until a pass finds
 //! nothing to do. Between passes, the planner keeps only its work queue and caches. All progress of
 //! restarts and rollouts is in the state, so a new leader continues where the old one stopped and
@@ -35,7 +34,7 @@ use self::reconcile::{
 };
 use nodes::capacity::CapacityTracker;
 use reconcile::reconciler::ServiceReconciler;
-use reconcile::rollout::failure_policy::Judgement;
+use reconcile::rollout::failure_policy::FailureOutcome;
 
 /// Returns what a service's rollout or a job's next run is waiting for, or nothing if there is
 /// none. It is derived from the state, so any manager can answer. A task's own reason is in
@@ -60,49 +59,49 @@ fn reconcile(
     state: &State,
     service: ServiceId,
     now: Timestamp,
-    board: &mut CapacityTracker<'_>,
+    capacity: &mut CapacityTracker<'_>,
 ) -> ReconcileResult {
-    let Some(mut desk) = ServiceReconciler::of(state, service, now) else {
+    let Some(mut reconciler) = ServiceReconciler::of(state, service, now) else {
         return reap::remains(state, service, now);
     };
-    if node_loss::settle_displaced(&mut desk) {
-        return desk.close();
+    if node_loss::settle_displaced(&mut reconciler) {
+        return reconciler.close();
     }
-    if desk.service.stopped {
-        stopped::settle(&mut desk);
-        return desk.close();
+    if reconciler.service.stopped {
+        stopped::settle(&mut reconciler);
+        return reconciler.close();
     }
-    enforce::reject_misplaced(&mut desk, board);
-    if failure_policy::count_failures(&mut desk) == Judgement::RollBack {
+    enforce::reject_misplaced(&mut reconciler, capacity);
+    if failure_policy::count_failures(&mut reconciler) == FailureOutcome::RollBack {
         // The remaining steps would act on a spec that is about to be replaced.
-        return desk.close();
+        return reconciler.close();
     }
-    let slots = match &desk.service.spec.mode {
-        Mode::Replicated(_) => Some(replicas::settle(&mut desk)),
-        Mode::Global(_) => Some(global::settle(&mut desk)),
+    let slots = match &reconciler.service.spec.mode {
+        Mode::Replicated(_) => Some(replicas::settle(&mut reconciler)),
+        Mode::Global(_) => Some(global::settle(&mut reconciler)),
         Mode::ReplicatedJob(_) | Mode::GlobalJob(_) => None,
     };
-    if volumes::bind(&mut desk) {
+    if volumes::bind(&mut reconciler) {
         // Everything else depends on the new bindings.
-        return desk.close();
+        return reconciler.close();
     }
-    volumes::evict(&mut desk);
+    volumes::evict(&mut reconciler);
     match slots {
         Some(slots) => {
-            drain::settle(&mut desk, &slots);
-            update::step(&mut desk, &slots);
-            drain::step(&mut desk, board, &slots);
-            rebalance::step(&mut desk, board, &slots);
-            restart::repair(&mut desk, &slots);
+            drain::settle(&mut reconciler, &slots);
+            update::step(&mut reconciler, &slots);
+            drain::step(&mut reconciler, capacity, &slots);
+            rebalance::step(&mut reconciler, capacity, &slots);
+            restart::repair(&mut reconciler, &slots);
         }
-        None => job::step(&mut desk, board),
+        None => job::step(&mut reconciler, capacity),
     }
-    place::place(&mut desk, board);
-    gate::open(&mut desk);
-    desk.say_what_tasks_wait_for();
-    reap::forget(&mut desk);
-    job::forget(&mut desk);
-    desk.close()
+    place::place(&mut reconciler, capacity);
+    gate::open(&mut reconciler);
+    reconciler.record_waiting_reasons();
+    reap::prune(&mut reconciler);
+    job::prune(&mut reconciler);
+    reconciler.close()
 }
 
 #[deprecated(note = "use `WorkQueue`")]

@@ -12,7 +12,7 @@ use crate::reconcile;
 
 /// Number of changes after which a pass defers the remaining services to the next one, which bounds
 /// the size of a command. A single service may exceed it.
-const ENOUGH: usize = 10_000;
+const CHANGES_PER_PASS: usize = 10_000;
 
 /// The services that the next pass must reconcile. There is one per leadership term. It can be
 /// discarded at any time, because a new one only reconciles more.
@@ -43,7 +43,7 @@ pub struct WorkQueue {
     /// from ineligible nodes. That decision may have been lost.
     unseen: BTreeSet<ServiceId>,
     /// Cached node rankings, which make the cost of placement proportional to the changes on nodes.
-    views: CandidateCache,
+    rankings: CandidateCache,
 }
 
 /// The result of one pass.
@@ -84,14 +84,15 @@ impl WorkQueue {
         });
         let changed = state.touched().nodes_since(settled);
         let changed = changed.map(Iterator::collect);
-        let mut board = CapacityTracker::with(state, std::mem::take(&mut self.views), changed);
-        let mut changes = self.look_at(&mut due, state, now, &mut board);
+        let mut capacity =
+            CapacityTracker::with(state, std::mem::take(&mut self.rankings), changed);
+        let mut changes = self.reconcile_due(&mut due, state, now, &mut capacity);
         if changes.is_empty() && std::mem::take(&mut self.placed) {
             due.extend(state.services_waiting_for_nodes());
             due.extend(state.services_leaving_nodes());
-            changes = self.look_at(&mut due, state, now, &mut board);
+            changes = self.reconcile_due(&mut due, state, now, &mut capacity);
         }
-        self.views = board.into_views();
+        self.rankings = capacity.into_rankings();
         // A plan may be lost, and is only recomputed while the node changes behind it are still
         // tracked.
         if due.is_empty() && changes.is_empty() {
@@ -112,41 +113,41 @@ impl WorkQueue {
     }
 
     /// Reconciles services until the limit of changes is reached, and leaves the rest in `due`.
-    fn look_at(
+    fn reconcile_due(
         &mut self,
         due: &mut BTreeSet<ServiceId>,
         state: &State,
         now: Timestamp,
-        board: &mut CapacityTracker<'_>,
+        capacity: &mut CapacityTracker<'_>,
     ) -> Vec<Change> {
         let mut changes = Vec::new();
-        while changes.len() < ENOUGH
+        while changes.len() < CHANGES_PER_PASS
             && let Some(service) = due.pop_first()
         {
             let changed_at = state.service(service).map(|service| service.meta.version);
             let changed = changed_at.is_none_or(|at| at > self.settled.unwrap_or(0));
-            board.begin_look(self.unseen.contains(&service) || changed);
-            let look = reconcile(state, service, now, board);
-            if !look.changes.iter().any(Change::rejects) {
+            capacity.begin_service(self.unseen.contains(&service) || changed);
+            let result = reconcile(state, service, now, capacity);
+            if !result.changes.iter().any(Change::rejects) {
                 self.unseen.remove(&service);
             }
-            if !look.changes.is_empty() {
+            if !result.changes.is_empty() {
                 self.unsettled.insert(service);
             }
-            match look.wake_at {
+            match result.wake_at {
                 Some(wake_at) => self.wakes.insert(service, wake_at),
                 None => self.wakes.remove(&service),
             };
-            changes.extend(look.changes);
+            changes.extend(result.changes);
         }
-        let tells = |change: &Change| {
+        let affects_placement = |change: &Change| {
             let stops = matches!(
                 change,
                 Change::SetDesired { .. } | Change::ReplaceTask { .. }
             );
             stops || change.placed_on().is_some()
         };
-        self.placed |= changes.iter().any(tells);
+        self.placed |= changes.iter().any(affects_placement);
         changes
     }
 

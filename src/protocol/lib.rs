@@ -1,6 +1,5 @@
 //! The messages that nodes exchange over their single QUIC endpoint: plain data, one file per
-//! protocol. All permissions are in one table, [`access::nodes`](crate::access::nodes). Layer:
-//! pure.
+//! protocol. All permissions are in one table, `swarmr_access::nodes`.
 //!
 //! | ALPN                | Content                                                   |
 //! |---------------------|-----------------------------------------------------------|

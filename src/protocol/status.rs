@@ -6,16 +6,16 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::{ClusterId, NodeId, Role, Timestamp};
 
-/// This node's part in a cluster.
+/// This node's cluster membership.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LocalNodeState {
-    /// In no cluster.
+    /// Not in a cluster.
     Inactive,
     /// Joining.
     Pending,
     /// A manager that waits for the unlock key.
     Locked,
-    /// In no cluster, though it has a copy of a node's disk. The node is another machine, at that address.
+    /// Not in a cluster, because its disk is a clone of the node at the address `of`.
     Twin { of: String },
     Member {
         node: NodeId,
@@ -43,23 +43,23 @@ impl LocalNodeState {
 /// How far a manager's own state may be behind that of the cluster.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Lag {
-    /// Since it last heard from a leader, or as the leader from a majority; `None`: never since it started.
-    /// What was written in this time it may not know.
+    /// Time since its last contact with a leader or, on the leader, with a majority. `None` if there was
+    /// none since it started. It may have missed writes in this period.
     pub silence: Option<Duration>,
-    /// Changes that it has heard of and not made yet.
+    /// Number of log entries that it knows of but has not applied yet.
     pub changes: u64,
 }
 
-/// Who leads and who is missing.
+/// The Raft leader and the reachability of the voters.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Consensus {
     pub term: u64,
     pub leader: Option<NodeId>,
     /// Voting managers.
     pub voters: Vec<NodeId>,
-    /// Voters that have not been heard of lately, as the leader (or, without one, this manager) sees it.
+    /// Voters that have not responded recently, according to the leader or, without one, this manager.
     pub unreachable: Vec<NodeId>,
-    /// Since when this manager misses nodes.
+    /// The time since which each node has been unreachable from this manager.
     #[serde(default)]
     pub missed_since: BTreeMap<NodeId, Timestamp>,
     pub last_log_index: u64,
@@ -67,13 +67,13 @@ pub struct Consensus {
 }
 
 impl Consensus {
-    /// Voters that must answer before anything is written.
+    /// Returns the number of voters that must acknowledge a write.
     pub const fn quorum(&self) -> usize {
         self.voters.len() / 2 + 1
     }
 }
 
-/// Why nothing can be read or written here now.
+/// The reason why this node cannot serve reads or writes now.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Unavailable {
     #[error(
@@ -92,7 +92,7 @@ pub enum Unavailable {
     NoQuorum(String),
 }
 
-/// Why a proposal did not go through.
+/// The reason why a proposal failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     #[error(transparent)]

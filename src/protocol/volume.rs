@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use swarmr_spec::TaskId;
 use swarmr_state::objects::volume::Pass;
 
-/// The most bytes of an archive in one message.
+/// Maximum number of archive bytes in one message.
 pub const ARCHIVE_CHUNK_BYTES: usize = 256 << 10;
 
 /// A named volume in a node's engine.

@@ -1,4 +1,4 @@
-//! The replicated objects and the one function that changes them. Layer: pure.
+//! The replicated objects and the one function that changes them.
 //!
 //! Every manager builds an identical `State` by passing the log's commands to `State::apply` in
 //! order. The tables are persistent maps that share structure, so readers, the planner and

@@ -87,7 +87,7 @@ impl Rank {
 impl fmt::Display for Rank {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Stranger => "anybody",
+            Self::Stranger => "any caller",
             Self::Member => "a node of this cluster",
             Self::Voter => "a voter",
             Self::Manager => "a manager",

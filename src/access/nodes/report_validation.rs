@@ -24,12 +24,12 @@ const TEXT_BYTES_MAX: usize = 4 << 10;
 const CONTAINER_BYTES_MAX: usize = 128;
 
 /// Returns the latest report for each task that is assigned to the node, and drops the rest.
-pub fn own_reports(state: &State, node: NodeId, said: Vec<TaskReport>) -> Vec<TaskReport> {
+pub fn own_reports(state: &State, node: NodeId, reported: Vec<TaskReport>) -> Vec<TaskReport> {
     let is_own = |report: &TaskReport| {
         let task = state.task(report.task);
         report.node == node && task.is_some_and(|task| task.node == Some(node))
     };
-    let own = said.into_iter().filter(is_own);
+    let own = reported.into_iter().filter(is_own);
     let newest: BTreeMap<_, _> = own.map(|report| (report.task, report)).collect();
     newest.into_values().map(shortened).collect()
 }
@@ -48,21 +48,21 @@ fn shortened(mut report: TaskReport) -> TaskReport {
 pub fn own_description(
     state: &State,
     node: NodeId,
-    mut said: NodeDescription,
+    mut reported: NodeDescription,
 ) -> Option<NodeDescription> {
     let known = state.node(node).map(|it| &it.description);
     // Every node resends its description to a new leader.
-    if known == Some(&said) {
-        return Some(said);
+    if known == Some(&reported) {
+        return Some(reported);
     }
-    let volumes = said.volumes.take();
-    if codec::encode(&said).ok()?.len() > DESCRIPTION_BYTES_MAX {
+    let volumes = reported.volumes.take();
+    if codec::encode(&reported).ok()?.len() > DESCRIPTION_BYTES_MAX {
         return None;
     }
-    said.volumes =
+    reported.volumes =
         volumes.filter(|it| codec::encode(it).is_ok_and(|it| it.len() <= VOLUMES_BYTES_MAX));
     let known_end = known.and_then(|known| known.tunnel.as_ref());
-    if let Some(end) = &mut said.tunnel
+    if let Some(end) = &mut reported.tunnel
         && known_end != Some(&*end)
     {
         let others = state.nodes().filter(|it| it.id != node);
@@ -70,13 +70,13 @@ pub fn own_description(
         let taken: BTreeSet<&TunnelKey> = ends.flat_map(|end| &end.keys).collect();
         end.keys.retain(|key| !taken.contains(key));
     }
-    Some(said)
+    Some(reported)
 }
 
 /// Validates the address that a node advertises. Another node's address is harmless, because
 /// callers verify the certificate of the node that they intend to reach.
-pub fn own_address(said: String) -> Option<String> {
-    (said.len() <= ADDRESS_BYTES_MAX).then_some(said)
+pub fn own_address(reported: String) -> Option<String> {
+    (reported.len() <= ADDRESS_BYTES_MAX).then_some(reported)
 }
 
 #[cfg(test)]
@@ -188,14 +188,14 @@ mod tests {
     #[test]
     fn a_node_speaks_of_its_own_tasks_and_not_for_long() {
         let long = "é".repeat(TEXT_BYTES_MAX);
-        let said = vec![
+        let reported = vec![
             report(2, 2, "first"),
             report(2, 3, "of another"),
             report(3, 3, "as another"),
             report(2, 4, "of nobody"),
             report(2, 2, &long),
         ];
-        let taken = own_reports(&state(), node(2), said);
+        let taken = own_reports(&state(), node(2), reported);
         let [report] = taken.as_slice() else {
             panic!("{taken:?}");
         };
@@ -207,8 +207,8 @@ mod tests {
     #[test]
     fn a_node_has_no_tunnel_key_of_another() {
         let mut state = state();
-        let taken = |state: &State, number, said: &[u64]| {
-            let description = own_description(state, node(number), described(said));
+        let taken = |state: &State, number, reported: &[u64]| {
+            let description = own_description(state, node(number), described(reported));
             description.unwrap().tunnel
         };
         assert_eq!(taken(&state, 2, &[7, 3, 2]), keys(&[7, 2]));

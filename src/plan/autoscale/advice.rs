@@ -46,8 +46,8 @@ pub enum Restraint {
 impl Advice {
     pub fn new(present: u64, bounds: Bounds, needs: Vec<Need>, is_idle: bool) -> Self {
         let highest = needs.iter().filter_map(|need| need.replicas).max();
-        let all_tell = needs.iter().all(|need| need.replicas.is_some());
-        let has_work = |need: &Need| need.is_told && need.mean != Some(0.0);
+        let all_report = needs.iter().all(|need| need.replicas.is_some());
+        let has_work = |need: &Need| need.is_custom && need.mean != Some(0.0);
         let is_idle = is_idle && bounds.min == 0 && !needs.iter().any(has_work);
         let wanted = match highest {
             // Without tasks there are no metrics. An incoming connection wakes the service.
@@ -65,7 +65,7 @@ impl Advice {
             is_idle,
             change: None,
         };
-        if wanted > 0 && !all_tell && advice.replicas < present {
+        if wanted > 0 && !all_report && advice.replicas < present {
             advice.hold(present, Restraint::Silence);
         }
         advice
@@ -84,10 +84,10 @@ impl Advice {
         let (to, Bounds { min, max }) = (self.replicas, self.bounds);
         match highest {
             _ if self.present > max => format!("max is {max}"),
-            _ if self.is_idle && to == 0 => format!("nobody called for {window}"),
+            _ if self.is_idle && to == 0 => format!("no connections for {window}"),
             Some(need) if to < self.present => format!("{need} for {window}"),
             Some(need) if need.replicas >= Some(to) => need.to_string(),
-            None if to > min => format!("no more were needed for {window}"),
+            None if to > min => format!("no more than {to} needed for {window}"),
             _ => format!("min is {min}"),
         }
     }
@@ -95,7 +95,14 @@ impl Advice {
     /// Returns one line for each metric, followed by the decision.
     pub fn lines(&self) -> Vec<String> {
         let needs = self.needs.iter().map(|need| match need.replicas {
-            Some(replicas) => format!("{need}: {replicas} would do"),
+            Some(replicas) => {
+                let plural = if replicas == 1 { "" } else { "s" };
+                let note = match need.is_warming_up {
+                    true => "; new tasks are not fully counted yet",
+                    false => "",
+                };
+                format!("{need}: needs {replicas} replica{plural}{note}")
+            }
             None => need.to_string(),
         });
         let Self {
@@ -107,8 +114,8 @@ impl Advice {
         let verdict = match (replicas == present, &self.held) {
             (true, None) => format!("stays at {present} ({bounds})"),
             (true, Some(why)) => format!("stays at {present} ({bounds}): {why}"),
-            (false, None) => format!("goes from {present} to {replicas} ({bounds})"),
-            (false, Some(why)) => format!("goes from {present} to {replicas} ({bounds}): {why}"),
+            (false, None) => format!("scaling from {present} to {replicas} ({bounds})"),
+            (false, Some(why)) => format!("scaling from {present} to {replicas} ({bounds}): {why}"),
         };
         needs.chain([verdict]).collect()
     }
@@ -117,13 +124,15 @@ impl Advice {
 impl fmt::Display for Restraint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Stopped => f.write_str("it is stopped"),
-            Self::Silence => f.write_str("some tasks do not say what they have to do"),
-            Self::Update => f.write_str("an update goes on"),
-            Self::Window(window) => write!(f, "so many were needed within the last {window}"),
-            Self::Pace => f.write_str("more follow in a few seconds"),
-            Self::NoRoom(why) if why.is_empty() => f.write_str("no node takes more"),
-            Self::NoRoom(why) => write!(f, "no node takes more: {why}"),
+            Self::Stopped => f.write_str("the service is stopped"),
+            Self::Silence => f.write_str("some tasks report no metrics"),
+            Self::Update => f.write_str("an update is in progress"),
+            Self::Window(window) => write!(f, "that many were needed within the last {window}"),
+            Self::Pace => {
+                f.write_str("scale-up is rate-limited; more replicas follow in a few seconds")
+            }
+            Self::NoRoom(why) if why.is_empty() => f.write_str("no node can run more tasks"),
+            Self::NoRoom(why) => write!(f, "no node can run more tasks: {why}"),
         }
     }
 }

@@ -3,7 +3,7 @@
 //! Each target calls for the number of replicas at which it would be met exactly, and the highest
 //! number wins. Scaling up is immediate, but is rate-limited and never exceeds what the nodes can
 //! run. Scaling down happens only after the replicas have been unneeded for a whole window. Missing
-//! metrics never cause a scale-down. All history is replicated (`state/scaling.rs`), so a new
+//! metrics never cause a scale-down. All history is replicated (`Service::scaling`), so a new
 //! leader continues where the old one stopped.
 
 mod advice;
@@ -105,7 +105,7 @@ pub fn wake(state: &State, service: ServiceId, now: Timestamp) -> Option<Service
         service: service.id,
         seen: service.scaling.written,
         peaks: Vec::new(),
-        scale: Some((replicas, "a connection waits".to_owned())),
+        scale: Some((replicas, "incoming connection".to_owned())),
     })
 }
 

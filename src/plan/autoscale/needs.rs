@@ -27,7 +27,9 @@ pub struct Need {
     /// `None` if no task reports the metric.
     pub replicas: Option<u64>,
     /// Whether this is a custom metric, which can show work that does not come from connections.
-    pub(super) is_told: bool,
+    pub(super) is_custom: bool,
+    /// Whether usage above the target was ignored because it comes from tasks that have just started.
+    pub(super) is_warming_up: bool,
 }
 
 /// Evaluates every target of a service.
@@ -42,25 +44,26 @@ pub(super) fn of(
     let need = |(measure, target): (Measure<'_>, f64)| {
         let mut work = Work::default();
         for task in serving(state, service) {
-            let figures = measured.get(&task.id);
-            if let Some(figure) = figures.and_then(|it| figure(service, task, it, measure)) {
+            let metrics = measured.get(&task.id);
+            if let Some(value) = metrics.and_then(|it| metric_value(service, task, it, measure)) {
                 let starts = now - task.running_since.unwrap_or(now) < WARM_UP;
                 let is_resource = matches!(measure, Measure::Cpu | Measure::Memory);
-                work.add(task.slot, figure / target, starts && is_resource);
+                work.add(task.slot, value / target, starts && is_resource);
             }
         }
-        let told = work.slots.len() as u64;
+        let reporting = work.slots.len() as u64;
         Need {
             measure: measure.to_string(),
             unit: match measure {
-                Measure::Cpu | Measure::Memory => " %",
+                Measure::Cpu | Measure::Memory => "%",
                 Measure::Requests => "/s",
                 Measure::Metric(_) => "",
             },
             target,
-            mean: (told > 0).then(|| work.all / told as f64 * target),
-            replicas: (told > 0).then(|| work.needs(present)),
-            is_told: matches!(measure, Measure::Metric(_)),
+            mean: (reporting > 0).then(|| work.all / reporting as f64 * target),
+            replicas: (reporting > 0).then(|| work.needs(present)),
+            is_custom: matches!(measure, Measure::Metric(_)),
+            is_warming_up: work.least < work.all,
         }
     };
     autoscale.targets().into_iter().map(need).collect()
@@ -122,10 +125,10 @@ fn serving<'a>(state: &'a State, service: &Service) -> impl Iterator<Item = &'a 
 }
 
 /// Returns a task's value of a metric. Percentages are relative to the task's own spec.
-fn figure(
+fn metric_value(
     service: &Service,
     task: &Task,
-    figures: &ScalingMetrics,
+    metrics: &ScalingMetrics,
     measure: Measure<'_>,
 ) -> Option<f64> {
     let percent = |used: f64| {
@@ -133,10 +136,10 @@ fn figure(
         Some(used / spec.share_of(measure)? as f64 * 100.0)
     };
     match measure {
-        Measure::Cpu => percent(figures.cores? * 1e9),
-        Measure::Memory => percent(figures.memory_bytes? as f64),
-        Measure::Requests => figures.connections_per_s,
-        Measure::Metric(name) => figures.custom.get(name).copied(),
+        Measure::Cpu => percent(metrics.cores? * 1e9),
+        Measure::Memory => percent(metrics.memory_bytes? as f64),
+        Measure::Requests => metrics.connections_per_s,
+        Measure::Metric(name) => metrics.custom.get(name).copied(),
     }
 }
 
@@ -145,18 +148,18 @@ impl fmt::Display for Need {
         let (measure, unit) = (&self.measure, self.unit);
         let target = short(self.target);
         match self.mean {
-            Some(mean) => write!(f, "{measure} {}{unit} of {target}{unit}", short(mean)),
-            None => write!(f, "{measure} unknown of {target}{unit}"),
+            Some(mean) => write!(f, "{measure} {}{unit} (target {target}{unit})", short(mean)),
+            None => write!(f, "{measure} unknown (target {target}{unit})"),
         }
     }
 }
 
 /// Formats a number without decimals from ten upwards, and with at most two below that.
-fn short(figure: f64) -> String {
-    if figure >= 10.0 {
-        return format!("{figure:.0}");
+fn short(value: f64) -> String {
+    if value >= 10.0 {
+        return format!("{value:.0}");
     }
-    let text = format!("{figure:.2}");
+    let text = format!("{value:.2}");
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
@@ -175,7 +178,7 @@ mod tests {
 
     #[test]
     fn work_is_shared_among_as_many_as_it_takes() {
-        for (each, told, present, wanted) in [
+        for (each, reporting, present, wanted) in [
             (1.0, 3, 3, 3),
             // Within a tenth of the target, either way.
             (1.09, 3, 3, 3),
@@ -190,8 +193,8 @@ mod tests {
             (1.8, 3, 5, 5),
             (2.0, 3, 5, 6),
         ] {
-            let found = needs(&vec![(each, false); told], present);
-            assert_eq!(found, wanted, "{each} {told} {present}");
+            let found = needs(&vec![(each, false); reporting], present);
+            assert_eq!(found, wanted, "{each} {reporting} {present}");
         }
     }
 
@@ -205,7 +208,7 @@ mod tests {
 
     #[test]
     fn figures_are_as_long_as_they_need_be() {
-        let told = [0.0, 0.045, 0.5, 7.0, 9.999, 85.4].map(short);
-        assert_eq!(told, ["0", "0.04", "0.5", "7", "10", "85"]);
+        let reporting = [0.0, 0.045, 0.5, 7.0, 9.999, 85.4].map(short);
+        assert_eq!(reporting, ["0", "0.04", "0.5", "7", "10", "85"]);
     }
 }

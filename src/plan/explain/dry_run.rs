@@ -16,9 +16,9 @@ use crate::reconcile;
 /// How long a container takes to start or to stop.
 const TICK: Nanos = Nanos::from_secs(1);
 /// Number of steps after which the result is truncated.
-const STEPS: usize = 5_000;
+const STEPS_MAX: usize = 5_000;
 /// Number of rounds after which the simulation of a service that does not converge is abandoned.
-const ROUNDS: usize = 20_000;
+const ROUNDS_MAX: usize = 20_000;
 
 /// The steps of a dry run, in order.
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -68,43 +68,43 @@ pub fn dry_run(
     now: Timestamp,
 ) -> Result<DryRun, Rejected> {
     let begin = now.max(state.clock());
-    let mut stage = Stage {
+    let mut simulation = Simulation {
         state: state.clone(),
         service,
         begin,
         now: begin,
-        rehearsal: DryRun::default(),
+        outcome: DryRun::default(),
     };
-    if let Reply::Rejected(why) = stage.apply(op) {
+    if let Reply::Rejected(why) = simulation.apply(op) {
         return Err(why);
     }
-    for _ in 0..ROUNDS {
-        let wake = stage.plan();
-        let acted = stage.act();
-        if stage.rehearsal.steps.len() >= STEPS {
-            stage.rehearsal.cut_short = true;
+    for _ in 0..ROUNDS_MAX {
+        let wake = simulation.plan();
+        let acted = simulation.act();
+        if simulation.outcome.steps.len() >= STEPS_MAX {
+            simulation.outcome.cut_short = true;
             break;
         }
         match wake {
             _ if acted => {}
             // Future scheduled runs are not part of the change.
-            Some(_) if stage.is_scheduled() => break,
-            Some(at) => stage.now = at.max(stage.now + Nanos(1)),
+            Some(_) if simulation.is_scheduled() => break,
+            Some(at) => simulation.now = at.max(simulation.now + Nanos(1)),
             None => break,
         }
     }
-    Ok(stage.end())
+    Ok(simulation.end())
 }
 
-struct Stage {
+struct Simulation {
     state: State,
     service: ServiceId,
     begin: Timestamp,
     now: Timestamp,
-    rehearsal: DryRun,
+    outcome: DryRun,
 }
 
-impl Stage {
+impl Simulation {
     fn is_scheduled(&self) -> bool {
         let service = self.state.service(self.service);
         service.is_some_and(|service| service.spec.schedule().is_some())
@@ -119,18 +119,18 @@ impl Stage {
     fn plan(&mut self) -> Option<Timestamp> {
         loop {
             let at = self.now.max(self.state.clock());
-            let look = reconcile(
+            let result = reconcile(
                 &self.state,
                 self.service,
                 at,
                 &mut CapacityTracker::new(&self.state),
             );
-            if look.changes.is_empty() || self.rehearsal.steps.len() >= STEPS {
-                return look.wake_at;
+            if result.changes.is_empty() || self.outcome.steps.len() >= STEPS_MAX {
+                return result.wake_at;
             }
             // Apply them one by one, so that each is described against the state that it applies
             // to.
-            for change in look.changes {
+            for change in result.changes {
                 self.note(&change);
                 self.apply(Op::Plan(vec![change]));
             }
@@ -271,7 +271,7 @@ impl Stage {
 
     fn step(&mut self, step: Step) {
         let after = self.now - self.begin;
-        self.rehearsal.steps.push((after, step));
+        self.outcome.steps.push((after, step));
     }
 
     fn image(&self, version: u64) -> String {
@@ -302,7 +302,7 @@ impl Stage {
             .filter_map(|task| Some((task.slot, Waiting::clone(task.waiting.as_ref()?))))
             .collect();
         waiting.sort_by_key(|(slot, _)| *slot);
-        self.rehearsal.waiting = waiting;
-        self.rehearsal
+        self.outcome.waiting = waiting;
+        self.outcome
     }
 }

@@ -11,8 +11,8 @@ use swarmr_state::objects::node::NodeState;
 use swarmr_state::objects::task::NodeRejection;
 use swarmr_state::{Node, Usage};
 
-use crate::nodes::filters::{Needs, network_rejection};
-use crate::reconcile::scheduler::affinity::{Affinity, Kind};
+use crate::nodes::filters::{Requirements, network_rejection};
+use crate::reconcile::scheduler::affinity::{Affinity, RuleKind};
 
 /// One reason why a node cannot run a task.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -88,39 +88,45 @@ impl fmt::Display for FilterFailure {
         match self {
             Self::State(NodeState::Down) => f.write_str("the node is down"),
             Self::State(_) => f.write_str("the node is not ready"),
-            Self::Availability(availability) => write!(f, "its availability is {availability}"),
-            Self::Shutdown => f.write_str("its machine is being shut down"),
+            Self::Availability(availability) => {
+                write!(f, "the node's availability is {availability}")
+            }
+            Self::Shutdown => f.write_str("the node's host is shutting down"),
             Self::Cpus { asked, free } => {
-                write!(f, "{} asked for, {} free", cpus(*asked), cpus(*free))
+                write!(f, "needs {}, {} free", cpus(*asked), cpus(*free))
             }
             Self::Memory { asked, free } => {
-                write!(
-                    f,
-                    "{} of memory asked for, {} free",
-                    bytes(*asked),
-                    bytes(*free)
-                )
+                let unit = SizeUnit::fitting(*asked);
+                let (needed, free) = (unit.round_up(*asked), unit.round_down(*free));
+                write!(f, "needs {needed} of memory, {free} free")
             }
             Self::Short(shortage) => write!(f, "{shortage}"),
             Self::Plugin { kind, name } => {
-                write!(f, "it has no {} plugin {name}", kind.to_lowercase())
+                write!(f, "{} plugin {name} is not installed", kind.to_lowercase())
             }
-            Self::Constraint(text) => write!(f, "constraint {text} is not met"),
+            Self::Constraint(text) => write!(f, "constraint {text} is not satisfied"),
             Self::Platform { wanted, has } => {
-                write!(f, "it is {has}, the image is for {}", wanted.join(", "))
+                write!(
+                    f,
+                    "the node is {has}, but the image supports only {}",
+                    wanted.join(", ")
+                )
             }
             Self::Network(blocked) => blocked.fmt(f),
             Self::HostPort(port) => {
                 write!(f, "port {port} is in use")
             }
             Self::MaxReplicas { limit, has } => {
-                write!(f, "it has {has} tasks of the service, {limit} are allowed")
+                write!(
+                    f,
+                    "max replicas per node reached ({has} on the node, limit {limit})"
+                )
             }
-            Self::Affinity { rule } => write!(f, "no task there is near by affinity {rule}"),
+            Self::Affinity { rule } => write!(f, "no task matches affinity {rule}"),
             Self::AntiAffinity { rule, owner } => {
                 write!(
                     f,
-                    "a task there keeps it away by anti-affinity {rule} of {owner}"
+                    "a task conflicts with anti-affinity {rule} of service {owner}"
                 )
             }
         }
@@ -141,6 +147,43 @@ pub(crate) fn cpus(nano: i64) -> String {
     )
 }
 
+/// A binary unit in which sizes are shown with at most one decimal.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct SizeUnit {
+    name: &'static str,
+    bytes: u128,
+}
+
+impl SizeUnit {
+    /// Returns the largest unit that does not exceed `size`.
+    pub(crate) fn fitting(size: i64) -> Self {
+        let units = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)];
+        let unit = units.into_iter().find(|(_, shift)| size >> *shift > 0_i64);
+        let (name, shift): (_, u32) = unit.unwrap_or(("B", 0));
+        Self {
+            name,
+            bytes: 1 << shift,
+        }
+    }
+
+    /// Formats a required size. Rounding up keeps it distinct from a slightly smaller free size.
+    pub(crate) fn round_up(self, size: i64) -> String {
+        self.format_tenths((u128::from(size.unsigned_abs()) * 10).div_ceil(self.bytes))
+    }
+
+    /// Formats a free size.
+    pub(crate) fn round_down(self, size: i64) -> String {
+        self.format_tenths(u128::from(size.unsigned_abs()) * 10 / self.bytes)
+    }
+
+    fn format_tenths(self, tenths: u128) -> String {
+        match (tenths / 10, tenths % 10) {
+            (whole, 0) => format!("{whole} {}", self.name),
+            (whole, tenth) => format!("{whole}.{tenth} {}", self.name),
+        }
+    }
+}
+
 /// Formats bytes in the largest unit that divides them evenly, in the syntax of `--reserve-memory`.
 pub(crate) fn bytes(count: i64) -> String {
     for (unit, size) in [("g", 1 << 30), ("m", 1 << 20), ("k", 1 << 10)] {
@@ -154,8 +197,8 @@ pub(crate) fn bytes(count: i64) -> String {
 /// Returns all reasons why a node cannot run a task. The result is empty if and only if the node
 /// passes the filters.
 pub(crate) fn of(
-    needs: &Needs<'_>,
-    neighbours: &Affinity<'_>,
+    needs: &Requirements<'_>,
+    affinity: &Affinity<'_>,
     node: &Node,
     usage: &Usage,
     own: u64,
@@ -171,7 +214,7 @@ pub(crate) fn of(
         found.push(FilterFailure::Shutdown);
     }
     amounts(needs, node, usage, &mut found);
-    if let Err(short) = needs.ask.claim(&node.description, &usage.taken) {
+    if let Err(short) = needs.request.claim(&node.description, &usage.taken) {
         found.extend(short.into_iter().map(FilterFailure::Short));
     }
     for (kind, name) in needs.plugins.missing_on(node) {
@@ -204,11 +247,11 @@ pub(crate) fn of(
             has: own,
         });
     }
-    for broken in neighbours.broken_on(node) {
+    for broken in affinity.broken_on(node) {
         let rule = broken.rule.to_string();
         found.push(match broken.kind {
-            Kind::Together(_) => FilterFailure::Affinity { rule },
-            Kind::Apart(_) => FilterFailure::AntiAffinity {
+            RuleKind::Together(_) => FilterFailure::Affinity { rule },
+            RuleKind::Apart(_) => FilterFailure::AntiAffinity {
                 rule,
                 owner: broken.owner.to_owned(),
             },
@@ -217,7 +260,7 @@ pub(crate) fn of(
     found
 }
 
-fn amounts(needs: &Needs<'_>, node: &Node, usage: &Usage, found: &mut Vec<FilterFailure>) {
+fn amounts(needs: &Requirements<'_>, node: &Node, usage: &Usage, found: &mut Vec<FilterFailure>) {
     let (asked, has) = (&needs.reserved, &node.description);
     let free = |has: i64, used: i64| has.saturating_sub(used).max(0);
     let cpus = free(has.nano_cpus, usage.nano_cpus);

@@ -12,14 +12,14 @@ use swarmr_state::{Node, State, Task};
 use super::filter_failures::{self, Verdict};
 use super::suggestions::{self, Suggestion};
 use crate::nodes::capacity::CapacityTracker;
-use crate::nodes::filters::Needs;
+use crate::nodes::filters::Requirements;
 use crate::reconcile::reconciler::ServiceReconciler;
 use crate::reconcile::scheduler::affinity::Affinity;
 use crate::reconcile::scheduler::place::own_by_node;
 use crate::reconcile::wait::Wait;
 
 /// Maximum number of suggestions.
-const REMEDIES: usize = 3;
+const SUGGESTIONS_MAX: usize = 3;
 
 /// Everything that a service waits for.
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -45,12 +45,12 @@ pub struct WaitingTasks {
 /// Explains the current state of a service. This is a pure function, so any manager can answer.
 pub fn explain(state: &State, service: ServiceId, now: Timestamp) -> Explanation {
     let now = now.max(state.clock());
-    let Some(desk) = ServiceReconciler::of(state, service, now) else {
+    let Some(reconciler) = ServiceReconciler::of(state, service, now) else {
         return Explanation::default();
     };
-    let board = CapacityTracker::new(state);
+    let capacity = CapacityTracker::new(state);
     let mut waiting: Vec<WaitingTasks> = Vec::new();
-    for task in desk
+    for task in reconciler
         .tasks()
         .filter(|task| task.is_wanted() && !task.has_ended())
     {
@@ -64,7 +64,7 @@ pub fn explain(state: &State, service: ServiceId, now: Timestamp) -> Explanation
         };
         match waiting.iter_mut().find(same) {
             Some(known) => known.slots.push(task.slot),
-            None => waiting.push(look_into(&desk, &board, task, reason)),
+            None => waiting.push(explain_task(&reconciler, &capacity, task, reason)),
         }
     }
     for tasks in &mut waiting {
@@ -77,21 +77,21 @@ pub fn explain(state: &State, service: ServiceId, now: Timestamp) -> Explanation
     }
 }
 
-fn look_into(
-    desk: &ServiceReconciler<'_>,
-    board: &CapacityTracker<'_>,
+fn explain_task(
+    reconciler: &ServiceReconciler<'_>,
+    capacity: &CapacityTracker<'_>,
     task: &Task,
     reason: &Waiting,
 ) -> WaitingTasks {
     let (nodes, remedies) = match reason {
-        Waiting::NoSuitableNode(_) => judge(desk, board, task, task.slot.node()),
+        Waiting::NoSuitableNode(_) => evaluate_nodes(reconciler, capacity, task, task.slot.node()),
         Waiting::Leaving(DrainBlocker::NowhereElse(why))
             if matches!(**why, Waiting::NoSuitableNode(_)) =>
         {
-            judge(desk, board, task, task.slot.node())
+            evaluate_nodes(reconciler, capacity, task, task.slot.node())
         }
         Waiting::Volume(wait) if matches!(wait.problem, VolumeProblem::Rejected(_)) => {
-            judge(desk, board, task, Some(wait.node))
+            evaluate_nodes(reconciler, capacity, task, Some(wait.node))
         }
         _ => (Vec::new(), Vec::new()),
     };
@@ -104,54 +104,62 @@ fn look_into(
     }
 }
 
-fn judge(
-    desk: &ServiceReconciler<'_>,
-    board: &CapacityTracker<'_>,
+fn evaluate_nodes(
+    reconciler: &ServiceReconciler<'_>,
+    capacity: &CapacityTracker<'_>,
     task: &Task,
     only: Option<NodeId>,
 ) -> (Vec<Verdict>, Vec<Suggestion>) {
-    let spec: &ServiceSpec = desk.placing_spec_of(task);
-    let (needs, neighbours) = (Needs::of(desk.state, spec), Affinity::of(desk, board, spec));
-    let own: BTreeMap<NodeId, u64> = own_by_node(desk);
+    let spec: &ServiceSpec = reconciler.placing_spec_of(task);
+    let (needs, affinity) = (
+        Requirements::of(reconciler.state, spec),
+        Affinity::of(reconciler, capacity, spec),
+    );
+    let own: BTreeMap<NodeId, u64> = own_by_node(reconciler);
     let (mut verdicts, mut remedies) = (Vec::new(), Vec::new());
-    let candidates = desk
+    let candidates = reconciler
         .state
         .nodes()
         .filter(|node| only.is_none_or(|only| node.id == only));
     for node in candidates {
-        let usage = board.usage(node.id);
+        let usage = capacity.usage(node.id);
         let own = own.get(&node.id).copied().unwrap_or(0);
-        let found = filter_failures::of(&needs, &neighbours, node, usage, own);
-        let keeps_rules = |spec: &ServiceSpec, node: &Node| keeps_rules(desk, board, spec, node);
+        let found = filter_failures::of(&needs, &affinity, node, usage, own);
+        let satisfies_affinity =
+            |spec: &ServiceSpec, node: &Node| satisfies_affinity(reconciler, capacity, spec, node);
         remedies.extend(suggestions::of(
-            desk.state,
+            reconciler.state,
             spec,
             node,
             usage,
             own,
             &found,
-            &keeps_rules,
+            &satisfies_affinity,
         ));
         verdicts.push(Verdict {
             node: node.id,
             obstacles: found,
         });
     }
-    remedies.retain(|remedy| !remedy.fixes.is_empty());
+    remedies.retain(|suggestion| !suggestion.fixes.is_empty());
     remedies.sort_by_key(Suggestion::size);
-    remedies.dedup_by(|remedy, former| remedy.repeats(former));
-    let fewest = remedies.first().map_or(0, |remedy| remedy.fixes.len());
-    remedies.retain(|remedy| remedy.fixes.len() == fewest);
-    remedies.truncate(REMEDIES);
+    remedies.dedup_by(|suggestion, previous| suggestion.repeats(previous));
+    let fewest = remedies
+        .first()
+        .map_or(0, |suggestion| suggestion.fixes.len());
+    remedies.retain(|suggestion| suggestion.fixes.len() == fewest);
+    remedies.truncate(SUGGESTIONS_MAX);
     (verdicts, remedies)
 }
 
 /// Returns whether all affinity rules allow a task of the modified spec on the modified node.
-fn keeps_rules(
-    desk: &ServiceReconciler<'_>,
-    board: &CapacityTracker<'_>,
+fn satisfies_affinity(
+    reconciler: &ServiceReconciler<'_>,
+    capacity: &CapacityTracker<'_>,
     spec: &ServiceSpec,
     node: &Node,
 ) -> bool {
-    Affinity::of(desk, board, spec).reject(node).is_none()
+    Affinity::of(reconciler, capacity, spec)
+        .reject(node)
+        .is_none()
 }

@@ -11,8 +11,8 @@ use swarmr_state::objects::claims::{Claims, Shortage};
 use swarmr_state::objects::node::NodeState;
 use swarmr_state::{Node, State, Task, Usage};
 
-use super::filter_failures::{self, FilterFailure, bytes, cpus};
-use crate::nodes::filters::Needs;
+use super::filter_failures::{self, FilterFailure, SizeUnit, bytes, cpus};
+use crate::nodes::filters::Requirements;
 use crate::reconcile::scheduler::affinity::Affinity;
 
 /// One change to the service, to a node, or to the tasks on that node.
@@ -136,25 +136,26 @@ impl Fix {
                 )
             }
             Self::AskForDevices { kind, count } => {
-                format!("ask for {count} devices {kind} (fits {node})")
+                format!("reduce the request for {kind} devices to {count} (fits {node})")
             }
             Self::DropConstraint { text } => {
                 format!("remove the constraint {text} (fits {node})")
             }
             Self::Prefer { rule } => {
-                format!("make the rule {rule} a preferred one (fits {node})")
+                format!("change the rule {rule} from required to preferred (fits {node})")
             }
             Self::FreePort { port, holder } => {
-                format!("free port {port} on {node}, which {holder} has")
+                format!("free port {port} on {node} (in use by {holder})")
             }
             Self::FreeCpus { nano } => format!("free {} on {node}", cpus(*nano)),
             Self::FreeMemory { bytes: count } => {
-                format!("free {} of memory on {node}", bytes(*count))
+                let size = SizeUnit::fitting(*count).round_up(*count);
+                format!("free {size} of memory on {node}")
             }
             Self::Free { what, holder, .. } => {
-                format!("free {what} on {node}, which {holder} has")
+                format!("free {what} on {node} (in use by {holder})")
             }
-            Self::Return => format!("bring {node} back: its daemon does not answer"),
+            Self::Return => format!("bring {node} back online: its daemon is not responding"),
             Self::AddPlugin { kind, name } => {
                 format!(
                     "install the {} plugin {name} on {node}",
@@ -162,7 +163,7 @@ impl Fix {
                 )
             }
             Self::UseImageFor { os, architecture } => {
-                format!("use an image that is for {os}/{architecture} too (fits {node})")
+                format!("use an image that also supports {os}/{architecture} (fits {node})")
             }
         }
     }
@@ -182,9 +183,9 @@ impl Fix {
         )
     }
 
-    /// Returns the change that removes an obstacle, or `None` if no single change does.
-    fn of(obstacle: &FilterFailure, node: &Node, state: &State) -> Option<Self> {
-        Some(match obstacle {
+    /// Returns the change that resolves a filter failure, or `None` if no single change does.
+    fn of(failure: &FilterFailure, node: &Node, state: &State) -> Option<Self> {
+        Some(match failure {
             FilterFailure::State(_) => Self::Return,
             FilterFailure::Availability(_) => Self::Activate,
             // The host will be back soon.
@@ -312,7 +313,7 @@ impl Fix {
     }
 }
 
-/// Returns the changes that remove all of a node's obstacles, or `None` if there are no such
+/// Returns the changes that resolve all of a node's filter failures, or `None` if there are no such
 /// changes.
 pub(crate) fn of(
     state: &State,
@@ -321,11 +322,11 @@ pub(crate) fn of(
     usage: &Usage,
     own: u64,
     found: &[FilterFailure],
-    neighbours: &dyn Fn(&ServiceSpec, &Node) -> bool,
+    satisfies_affinity: &dyn Fn(&ServiceSpec, &Node) -> bool,
 ) -> Option<Suggestion> {
     let mut fixes = found
         .iter()
-        .map(|obstacle| Fix::of(obstacle, node, state))
+        .map(|failure| Fix::of(failure, node, state))
         .collect::<Option<Vec<Fix>>>()?;
     fixes.sort();
     fixes.dedup();
@@ -334,8 +335,14 @@ pub(crate) fn of(
         fix.apply(&mut spec, &mut changed, &mut usage);
     }
     let none = Affinity::default();
-    let left = filter_failures::of(&Needs::of(state, &spec), &none, &changed, &usage, own);
-    (left.is_empty() && neighbours(&spec, &changed)).then(|| Suggestion {
+    let left = filter_failures::of(
+        &Requirements::of(state, &spec),
+        &none,
+        &changed,
+        &usage,
+        own,
+    );
+    (left.is_empty() && satisfies_affinity(&spec, &changed)).then(|| Suggestion {
         node: node.description.hostname.clone(),
         fixes,
     })

@@ -1,7 +1,7 @@
 //! Node rankings that are cached between reconciliations, so that placing a task does not scan all
 //! nodes.
 //!
-//! A view ranks the eligible nodes for one kind of spec, as if the service had no tasks yet. A
+//! A `Ranking` orders the eligible nodes for one kind of spec, as if the service had no tasks yet. A
 //! reconciliation borrows it, adds its own service's tasks, and restores it afterwards. Intervening
 //! changes on nodes are read from the journals of the state and of the `CapacityTracker`.
 
@@ -15,21 +15,21 @@ use swarmr_state::objects::usage::Reserved;
 use swarmr_state::{Node, State};
 
 use super::capacity::CapacityTracker;
-use super::filters::{Needs, has_room};
+use super::filters::{Requirements, has_capacity};
 use super::spread::{Candidate, Leaf, Rank, Tally, Tree, levels, value_of};
 
-/// Number of cached views. The least recently used one is evicted first.
-const KEPT: usize = 64;
+/// Number of cached rankings. The least recently used one is evicted first.
+const CACHE_SIZE: usize = 64;
 
 /// The cache key: the parts of a spec that affect the ranking.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub(crate) struct Kind {
+pub(crate) struct RankingKey {
     placement: Option<Placement>,
     reserved: Reserved,
     strategy: Strategy,
 }
 
-impl Kind {
+impl RankingKey {
     pub(crate) fn of(spec: &ServiceSpec) -> Self {
         Self {
             placement: spec.task_template.placement.clone(),
@@ -44,11 +44,11 @@ pub(crate) fn strategy_of(spec: &ServiceSpec) -> Strategy {
     extension.map_or(Strategy::default(), |extension| extension.strategy)
 }
 
-/// The cached views of one leadership term.
+/// The cached rankings of one leadership term.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct CandidateCache {
     /// Ordered from least to most recently used.
-    views: Vec<Ranking>,
+    rankings: Vec<Ranking>,
     /// Counts the passes.
     pass: u64,
 }
@@ -59,28 +59,31 @@ impl CandidateCache {
         self.pass += 1;
     }
 
-    pub(crate) fn take(&mut self, kind: &Kind) -> Ranking {
-        let place = self.views.iter().rposition(|view| view.kind == *kind);
-        let mut view = match place {
-            Some(place) => self.views.remove(place),
+    pub(crate) fn take(&mut self, kind: &RankingKey) -> Ranking {
+        let place = self
+            .rankings
+            .iter()
+            .rposition(|ranking| ranking.kind == *kind);
+        let mut ranking = match place {
+            Some(place) => self.rankings.remove(place),
             None => Ranking {
                 kind: kind.clone(),
                 ..Ranking::default()
             },
         };
-        if view.pass != self.pass {
-            view.pass = self.pass;
-            view.journal_seen = 0;
-            view.stale.append(&mut view.provisional);
+        if ranking.pass != self.pass {
+            ranking.pass = self.pass;
+            ranking.journal_seen = 0;
+            ranking.stale.append(&mut ranking.provisional);
         }
-        view
+        ranking
     }
 
-    pub(crate) fn give_back(&mut self, view: Ranking) {
-        if self.views.len() == KEPT {
-            self.views.remove(0);
+    pub(crate) fn give_back(&mut self, ranking: Ranking) {
+        if self.rankings.len() == CACHE_SIZE {
+            self.rankings.remove(0);
         }
-        self.views.push(view);
+        self.rankings.push(ranking);
     }
 }
 
@@ -88,11 +91,11 @@ impl CandidateCache {
 /// have no rank, but their tasks still count towards their branch.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Ranking {
-    kind: Kind,
+    kind: RankingKey,
     tree: Tree,
     entries: Vec<Entry>,
     candidates: ById<NodeId, Candidate>,
-    /// The log index up to which the view reflects the state. `None` before its first use.
+    /// The log index up to which the ranking reflects the state. `None` before its first use.
     seen: Option<u64>,
     /// The pass in which it was last used. `journal_seen` is how much of that pass's journal it
     /// reflects.
@@ -102,7 +105,7 @@ pub(crate) struct Ranking {
     provisional: Vec<NodeId>,
     /// Nodes that must be ranked again.
     stale: Vec<NodeId>,
-    /// Number of times that the view has been refreshed.
+    /// Number of times that the ranking has been refreshed.
     round: u64,
 }
 
@@ -120,17 +123,17 @@ struct Entry {
 }
 
 impl Ranking {
-    /// Applies the changes since the view was last used.
+    /// Applies the changes since the ranking was last used.
     pub(crate) fn catch_up(
         &mut self,
         state: &State,
-        board: &CapacityTracker<'_>,
+        capacity: &CapacityTracker<'_>,
         spec: &ServiceSpec,
-        needs: &Needs<'_>,
+        needs: &Requirements<'_>,
     ) {
-        let news = self.seen.and_then(|seen| state.touched().loads_since(seen));
+        let changed = self.seen.and_then(|seen| state.touched().loads_since(seen));
         let crowded = self.entries.len() > 2 * state.nodes().len() + 16;
-        match news.filter(|_| !crowded) {
+        match changed.filter(|_| !crowded) {
             Some(nodes) => self.stale.extend(nodes),
             None => {
                 *self = Self {
@@ -142,10 +145,13 @@ impl Ranking {
             }
         }
         self.seen = Some(state.index());
-        let news = board.journal().get(self.journal_seen..).unwrap_or_default();
-        self.provisional.extend(news);
-        self.stale.extend(news);
-        self.journal_seen = board.journal().len();
+        let changed = capacity
+            .journal()
+            .get(self.journal_seen..)
+            .unwrap_or_default();
+        self.provisional.extend(changed);
+        self.stale.extend(changed);
+        self.journal_seen = capacity.journal().len();
         self.round += 1;
         for node in std::mem::take(&mut self.stale) {
             if self.is_seen(node) {
@@ -154,7 +160,7 @@ impl Ranking {
             match state.node(node) {
                 Some(node) => {
                     let candidate = self.admit(node, spec, needs);
-                    self.rest(candidate, board);
+                    self.reset_rank(candidate, capacity);
                 }
                 None => self.drop_node(node),
             }
@@ -171,7 +177,12 @@ impl Ranking {
     }
 
     /// Returns a node's candidate, creating or updating it as needed.
-    fn admit(&mut self, node: &Arc<Node>, spec: &ServiceSpec, needs: &Needs<'_>) -> Candidate {
+    fn admit(
+        &mut self,
+        node: &Arc<Node>,
+        spec: &ServiceSpec,
+        needs: &Requirements<'_>,
+    ) -> Candidate {
         let known = self.candidates.get(&node.id).copied();
         let same = |known: &Candidate| {
             let before = self.entries[*known].node.as_ref();
@@ -214,14 +225,14 @@ impl Ranking {
 
     /// Ranks a candidate as if the service had no tasks on it. A node without capacity gets no
     /// rank.
-    fn rest(&mut self, candidate: Candidate, board: &CapacityTracker<'_>) {
+    fn reset_rank(&mut self, candidate: Candidate, capacity: &CapacityTracker<'_>) {
         let entry = &self.entries[candidate];
         let rank = entry.node.as_ref().filter(|_| entry.suits);
         let rank = rank.and_then(|node| {
-            let usage = board.usage(node.id);
-            has_room(&self.kind.reserved, node, usage).then(|| {
+            let usage = capacity.usage(node.id);
+            has_capacity(&self.kind.reserved, node, usage).then(|| {
                 Tally::default()
-                    .marks(node, usage, 0)
+                    .scores(node, usage, 0)
                     .rank(self.kind.strategy)
             })
         });
@@ -230,16 +241,20 @@ impl Ranking {
 
     /// Restores the ranks of `candidates` as if the service had no tasks on them. This also catches
     /// up with the `CapacityTracker`'s journal, whose new entries are all among these candidates.
-    pub(crate) fn settle(&mut self, candidates: &mut Vec<Candidate>, board: &CapacityTracker<'_>) {
+    pub(crate) fn settle(
+        &mut self,
+        candidates: &mut Vec<Candidate>,
+        capacity: &CapacityTracker<'_>,
+    ) {
         candidates.sort_unstable();
         candidates.dedup();
         for candidate in candidates {
-            self.rest(*candidate, board);
+            self.reset_rank(*candidate, capacity);
             if let Some(node) = self.node(*candidate).map(|node| node.id) {
                 self.provisional.push(node);
             }
         }
-        self.journal_seen = board.journal().len();
+        self.journal_seen = capacity.journal().len();
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -282,7 +297,7 @@ impl Ranking {
         }
     }
 
-    /// Reinserts a popped candidate with `rank`, until the view is returned to the cache.
+    /// Reinserts a popped candidate with `rank`, until the ranking is returned to the cache.
     pub(crate) fn put_aside(&mut self, candidate: Candidate, rank: Rank) {
         self.tree.put_aside(candidate, rank);
     }

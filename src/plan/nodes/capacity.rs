@@ -20,7 +20,7 @@ pub(crate) struct CapacityTracker<'a> {
     taken: BTreeMap<NetworkId, u64>,
     /// Nodes that the pass has added to a network.
     joined: BTreeSet<(NetworkId, NodeId)>,
-    views: CandidateCache,
+    rankings: CandidateCache,
     /// Nodes whose usage the pass has changed, in that order.
     journal: Vec<NodeId>,
     /// Nodes that have changed since all services were last reconciled, or `None` if that is
@@ -39,15 +39,15 @@ impl<'a> CapacityTracker<'a> {
     /// Creates the tracker for the next pass, reusing the cached rankings of the last one.
     pub(crate) fn with(
         state: &'a State,
-        mut views: CandidateCache,
+        mut rankings: CandidateCache,
         changed: Option<BTreeSet<NodeId>>,
     ) -> Self {
-        views.begin_pass();
+        rankings.begin_pass();
         Self {
             changed,
             is_new: false,
             state,
-            views,
+            rankings,
             journal: Vec::new(),
             usage: ById::default(),
             placed: BTreeMap::new(),
@@ -64,16 +64,16 @@ impl<'a> CapacityTracker<'a> {
     }
 
     /// Starts on the next service. `is_new` is set if it has changed or has never been reconciled.
-    pub(crate) const fn begin_look(&mut self, is_new: bool) {
+    pub(crate) const fn begin_service(&mut self, is_new: bool) {
         self.is_new = is_new;
     }
 
-    pub(crate) fn into_views(self) -> CandidateCache {
-        self.views
+    pub(crate) fn into_rankings(self) -> CandidateCache {
+        self.rankings
     }
 
-    pub(crate) const fn views(&mut self) -> &mut CandidateCache {
-        &mut self.views
+    pub(crate) const fn rankings(&mut self) -> &mut CandidateCache {
+        &mut self.rankings
     }
 
     pub(crate) fn journal(&self) -> &[NodeId] {

@@ -12,7 +12,7 @@ use super::capacity::CapacityTracker;
 pub(crate) struct Demand<'a> {
     pub(crate) reserved: Reserved,
     pub(crate) networks: Vec<NetworkId>,
-    pub(crate) ask: ResourceRequest<'a>,
+    pub(crate) request: ResourceRequest<'a>,
 }
 
 impl<'a> Demand<'a> {
@@ -20,7 +20,7 @@ impl<'a> Demand<'a> {
         Self {
             reserved: Reserved::of(spec),
             networks: state.networks_of(spec),
-            ask: ResourceRequest::of(spec),
+            request: ResourceRequest::of(spec),
         }
     }
 
@@ -29,13 +29,16 @@ impl<'a> Demand<'a> {
         &self,
         state: &State,
         node: NodeId,
-        board: &CapacityTracker<'_>,
+        capacity: &CapacityTracker<'_>,
     ) -> Option<Box<Claims>> {
-        if self.ask.is_empty() {
+        if self.request.is_empty() {
             return None;
         }
         let description = &state.node(node)?.description;
-        let claims = self.ask.claim(description, &board.usage(node).taken).ok()?;
+        let claims = self
+            .request
+            .claim(description, &capacity.usage(node).taken)
+            .ok()?;
         Some(Box::new(claims))
     }
 }

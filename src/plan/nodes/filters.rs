@@ -14,10 +14,10 @@ use super::plugins::Plugins;
 
 /// A spec's node requirements, parsed once for evaluation against many nodes.
 #[derive(Debug)]
-pub(crate) struct Needs<'a> {
+pub(crate) struct Requirements<'a> {
     pub(crate) reserved: Reserved,
     /// Generic resources and devices.
-    pub(crate) ask: ResourceRequest<'a>,
+    pub(crate) request: ResourceRequest<'a>,
     pub(crate) plugins: Plugins<'a>,
     /// Each constraint's text and parsed form. No node satisfies one that cannot be parsed
     /// (`None`).
@@ -31,13 +31,13 @@ pub(crate) struct Needs<'a> {
     combines_default_bridge: bool,
 }
 
-impl<'a> Needs<'a> {
+impl<'a> Requirements<'a> {
     pub(crate) fn of(state: &State, spec: &'a ServiceSpec) -> Self {
         let template = &spec.task_template;
         let placement = template.placement.as_ref();
         Self {
             reserved: Reserved::of(spec),
-            ask: ResourceRequest::of(spec),
+            request: ResourceRequest::of(spec),
             plugins: Plugins::of(spec),
             constraints: placement
                 .iter()
@@ -103,7 +103,7 @@ impl<'a> Needs<'a> {
     /// Returns whether constraints, platforms and capacity alone decide the eligibility of a node
     /// that has no task of the service.
     pub(crate) fn are_plain(&self) -> bool {
-        self.ask.is_empty()
+        self.request.is_empty()
             && self.plugins.is_empty()
             && self.networks.is_empty()
             && !self.combines_default_bridge
@@ -129,10 +129,10 @@ impl<'a> Needs<'a> {
 
     /// Returns the rejection for a node that has too few free generic resources or devices.
     fn lacks(&self, node: &Node, usage: &Usage) -> Option<NodeRejection> {
-        if self.ask.is_empty() {
+        if self.request.is_empty() {
             return None;
         }
-        let short = self.ask.claim(&node.description, &usage.taken).err()?;
+        let short = self.request.claim(&node.description, &usage.taken).err()?;
         Some(rejection_of(short.first()?))
     }
 
@@ -166,12 +166,14 @@ impl<'a> Needs<'a> {
 
 /// Returns whether a node has enough free CPU, memory and ports for one more task with these
 /// reservations.
-pub(crate) fn has_room(reserved: &Reserved, node: &Node, usage: &Usage) -> bool {
+pub(crate) fn has_capacity(reserved: &Reserved, node: &Node, usage: &Usage) -> bool {
     fits(reserved, node, usage) && !ports_taken(reserved, usage)
 }
 
 fn fits(reserved: &Reserved, node: &Node, usage: &Usage) -> bool {
-    let room = |has: i64, used: i64, asked: i64| asked == 0 || has.saturating_sub(used) >= asked;
+    let room = |has: i64, used: i64, requested: i64| {
+        requested == 0 || has.saturating_sub(used) >= requested
+    };
     let has = &node.description;
     room(has.nano_cpus, usage.nano_cpus, reserved.nano_cpus)
         && room(has.memory_bytes, usage.memory_bytes, reserved.memory_bytes)

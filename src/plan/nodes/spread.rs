@@ -20,7 +20,7 @@ pub(crate) struct Rank {
     /// Recent failures of the same spec on the node, if they reach the threshold.
     failures: u32,
     /// The penalty from preferred affinity rules.
-    dislike: i32,
+    penalty: i32,
     /// The criteria of the placement strategy.
     keys: [i32; 3],
 }
@@ -43,9 +43,9 @@ impl Rank {
 
 /// The criteria by which a node is ranked.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Marks {
+pub(crate) struct Scores {
     pub(crate) failures: u64,
-    pub(crate) dislike: i64,
+    pub(crate) penalty: i64,
     /// Desired tasks of the same service.
     pub(crate) own: u64,
     /// Desired tasks of other services.
@@ -54,7 +54,7 @@ pub(crate) struct Marks {
     pub(crate) free: i32,
 }
 
-impl Marks {
+impl Scores {
     pub(crate) fn rank(self, strategy: Strategy) -> Rank {
         // Ranks are kept small because there are many and they are compared often. No node has two
         // billion tasks.
@@ -62,7 +62,7 @@ impl Marks {
         let (own, others) = (count(self.own), count(self.others));
         Rank {
             failures: u32::try_from(self.failures).unwrap_or(u32::MAX),
-            dislike: i32::try_from(self.dislike).unwrap_or(i32::MAX),
+            penalty: i32::try_from(self.penalty).unwrap_or(i32::MAX),
             keys: match strategy {
                 Strategy::Spread => [own, others, -self.free],
                 // Where nothing is reserved, the node with the most tasks is the fullest.
@@ -266,7 +266,7 @@ pub(crate) fn value_of<'a>(topology: Topology<'_>, node: &'a Node) -> Option<Cow
 pub(crate) struct Tally {
     /// Desired tasks, except those that a newer task is about to replace.
     pub(crate) own: u64,
-    /// Tasks that the `Board` counts as active.
+    /// Tasks that the `CapacityTracker` counts as active.
     pub(crate) counted: u64,
     /// Recent failures of the spec that is being placed.
     pub(crate) failures: u64,
@@ -274,14 +274,14 @@ pub(crate) struct Tally {
 
 impl Tally {
     /// Returns the ranking criteria of a node with these counts.
-    pub(crate) fn marks(self, node: &Node, usage: &Usage, dislike: i64) -> Marks {
-        Marks {
+    pub(crate) fn scores(self, node: &Node, usage: &Usage, penalty: i64) -> Scores {
+        Scores {
             failures: if self.failures >= FAILURES {
                 self.failures
             } else {
                 0
             },
-            dislike,
+            penalty,
             own: self.own,
             others: usage.active.saturating_sub(self.counted),
             free: free_share(node, usage),
@@ -321,11 +321,11 @@ mod tests {
     use super::*;
 
     fn rank(own: u64) -> Rank {
-        let marks = Marks {
+        let scores = Scores {
             own,
-            ..Marks::default()
+            ..Scores::default()
         };
-        marks.rank(Strategy::Spread)
+        scores.rank(Strategy::Spread)
     }
 
     fn add(tree: &mut Tree, labels: &[&str], tasks: i64, rank: Option<Rank>) -> Candidate {
@@ -403,9 +403,9 @@ mod tests {
             &[],
             0,
             Some(
-                Marks {
+                Scores {
                     failures: 5,
-                    ..Marks::default()
+                    ..Scores::default()
                 }
                 .rank(Strategy::Spread),
             ),
@@ -440,18 +440,18 @@ mod tests {
 
     #[test]
     fn strategies_differ_in_what_they_rank_by() {
-        let empty = Marks {
+        let empty = Scores {
             free: 20_000,
-            ..Marks::default()
+            ..Scores::default()
         };
-        let half = Marks {
+        let half = Scores {
             free: 10_000,
             others: 1,
-            ..Marks::default()
+            ..Scores::default()
         };
         assert!(empty.rank(Strategy::Spread) < half.rank(Strategy::Spread));
         assert!(half.rank(Strategy::Binpack) < empty.rank(Strategy::Binpack));
-        let small = Marks { others: 0, ..half };
+        let small = Scores { others: 0, ..half };
         assert!(empty.rank(Strategy::Spread) < small.rank(Strategy::Spread));
     }
 }

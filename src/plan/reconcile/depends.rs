@@ -13,13 +13,13 @@ use super::reconciler::ServiceReconciler;
 
 /// Returns the first unmet dependency. With `of_updates`, only dependencies that gate updates are
 /// considered.
-pub(crate) fn unmet(desk: &ServiceReconciler<'_>, of_updates: bool) -> Option<Unmet> {
-    let extension = desk.service.spec.swarmr.as_ref()?;
+pub(crate) fn unmet(reconciler: &ServiceReconciler<'_>, of_updates: bool) -> Option<Unmet> {
+    let extension = reconciler.service.spec.swarmr.as_ref()?;
     extension
         .depends_on
         .iter()
         .filter(|dependency| dependency.on_update || !of_updates)
-        .find_map(|dependency| lacks(desk.state, dependency, of_updates))
+        .find_map(|dependency| lacks(reconciler.state, dependency, of_updates))
 }
 
 /// Returns the progress of a dependency, or `None` once its condition holds.

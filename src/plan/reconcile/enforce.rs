@@ -10,41 +10,49 @@ use swarmr_state::{Node, Task};
 
 use super::reconciler::ServiceReconciler;
 use crate::nodes::capacity::CapacityTracker;
-use crate::nodes::filters::Needs;
+use crate::nodes::filters::Requirements;
 
 const MISPLACED: &str = "assigned node no longer meets constraints";
 
 /// Rejects misplaced tasks. Their slots are then handled as after any other failure. Paused nodes
 /// keep their tasks, and drained or down nodes lose them anyway. A task is checked again only when
 /// its node may have changed.
-pub(crate) fn reject_misplaced(desk: &mut ServiceReconciler<'_>, board: &mut CapacityTracker<'_>) {
-    let placed: Vec<_> = desk
+pub(crate) fn reject_misplaced(
+    reconciler: &mut ServiceReconciler<'_>,
+    capacity: &mut CapacityTracker<'_>,
+) {
+    let placed: Vec<_> = reconciler
         .tasks()
         .filter(|task| task.is_wanted() && task.occupies_node())
-        .filter(|task| task.node.is_some_and(|node| board.may_have_changed(node)))
+        .filter(|task| {
+            task.node
+                .is_some_and(|node| capacity.may_have_changed(node))
+        })
         .cloned()
         .collect();
     if placed.is_empty() {
         return;
     }
-    let specs = &desk.service.specs;
-    let needs: BTreeMap<u64, Needs<'_>> = specs
+    let specs = &reconciler.service.specs;
+    let needs: BTreeMap<u64, Requirements<'_>> = specs
         .iter()
-        .map(|(version, spec)| (*version, Needs::of(desk.state, spec)))
+        .map(|(version, spec)| (*version, Requirements::of(reconciler.state, spec)))
         .collect();
     for task in placed {
-        let Some(node) = task.node.and_then(|node| desk.state.node(node)) else {
+        let Some(node) = task.node.and_then(|node| reconciler.state.node(node)) else {
             continue;
         };
         let settled = node.spec.availability == Availability::Active && !node.is_down();
-        if settled && (!suits(desk, &needs, &task, node) || overcommits(&task, node, board)) {
-            if desk.is_exclusive(&task) {
+        if settled
+            && (!suits(reconciler, &needs, &task, node) || overcommits(&task, node, capacity))
+        {
+            if reconciler.is_exclusive(&task) {
                 // It counts as finished only when its node reports that.
-                desk.set_desired(task.id, DesiredState::Shutdown);
+                reconciler.set_desired(task.id, DesiredState::Shutdown);
             } else {
-                desk.end(task.id, TaskState::Rejected, MISPLACED);
+                reconciler.end(task.id, TaskState::Rejected, MISPLACED);
             }
-            board.give_back(node.id, &task);
+            capacity.give_back(node.id, &task);
         }
     }
 }
@@ -52,13 +60,13 @@ pub(crate) fn reject_misplaced(desk: &mut ServiceReconciler<'_>, board: &mut Cap
 /// Returns whether a node is still eligible for a task. Always true for global services, whose
 /// tasks on ineligible nodes are stopped instead of rejected.
 fn suits(
-    desk: &ServiceReconciler<'_>,
-    needs: &BTreeMap<u64, Needs<'_>>,
+    reconciler: &ServiceReconciler<'_>,
+    needs: &BTreeMap<u64, Requirements<'_>>,
     task: &Task,
     node: &Node,
 ) -> bool {
-    let version = if desk.is_clean(task) {
-        desk.service.spec_version
+    let version = if reconciler.is_clean(task) {
+        reconciler.service.spec_version
     } else {
         task.spec_version
     };
@@ -66,8 +74,8 @@ fn suits(
     global || needs.get(&version).is_none_or(|needs| needs.suits(node))
 }
 
-fn overcommits(task: &Task, node: &Node, board: &CapacityTracker<'_>) -> bool {
-    let (usage, has) = (board.usage(node.id), &node.description);
+fn overcommits(task: &Task, node: &Node, capacity: &CapacityTracker<'_>) -> bool {
+    let (usage, has) = (capacity.usage(node.id), &node.description);
     let exceeds = |claims: &Claims| usage.taken.exceeds(claims, has);
     task.claims.as_deref().is_some_and(exceeds)
         || (task.reserved.nano_cpus > 0 && usage.nano_cpus > has.nano_cpus)

@@ -10,28 +10,28 @@ use super::depends;
 use super::reconciler::ServiceReconciler;
 
 /// Maximum wait for a predecessor to stop, unless the two tasks must never run at once.
-const PATIENCE: Nanos = Nanos::from_secs(60);
+const STOP_TIMEOUT: Nanos = Nanos::from_secs(60);
 
 /// Maximum number of characters of a task's error that are repeated in its successor's status.
-const LONGEST_REASON: usize = 120;
+const REASON_CHARS_MAX: usize = 120;
 
 /// Sets tasks whose gates are open to running, and records what the others wait for.
-pub(crate) fn open(desk: &mut ServiceReconciler<'_>) {
-    let ready: Vec<_> = desk
+pub(crate) fn open(reconciler: &mut ServiceReconciler<'_>) {
+    let ready: Vec<_> = reconciler
         .tasks()
         .filter(|task| task.desired == DesiredState::Ready && !task.has_ended())
         .cloned()
         .collect();
     for task in ready {
-        if task.is_unplaced() && former_may_return(desk, &task) {
+        if task.is_unplaced() && predecessor_may_return(reconciler, &task) {
             continue;
         }
-        match closed(desk, &task) {
-            None => desk.set_desired(task.id, DesiredState::Running),
+        match closed(reconciler, &task) {
+            None => reconciler.set_desired(task.id, DesiredState::Running),
             Some((waiting, until)) => {
-                desk.hold(task.id, waiting);
+                reconciler.hold(task.id, waiting);
                 if let Some(until) = until {
-                    desk.wake(until);
+                    reconciler.wake(until);
                 }
             }
         }
@@ -40,62 +40,62 @@ pub(crate) fn open(desk: &mut ServiceReconciler<'_>) {
 
 /// Returns whether an unresponsive node may still be running this task's predecessor. An unplaced
 /// task cannot start anyway, and that node may be back by the time that it is placed.
-fn former_may_return(desk: &ServiceReconciler<'_>, task: &Task) -> bool {
+fn predecessor_may_return(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
     task.gate.after.is_some()
-        && desk
+        && reconciler
             .in_slot(task.slot)
-            .any(|other| other.id != task.id && other.occupies_node() && desk.is_lost(other))
+            .any(|other| other.id != task.id && other.occupies_node() && reconciler.is_lost(other))
 }
 
 /// Returns what keeps a gate closed, and until when at the latest.
-fn closed(desk: &ServiceReconciler<'_>, task: &Task) -> Option<(Waiting, Option<Timestamp>)> {
-    let delayed_until = task.gate.not_before.filter(|start| *start > desk.now);
-    if let Some(start) = delayed_until.filter(|_| !has_image_arrived(desk, task)) {
-        return Some((restart_delay(desk, task, start), Some(start)));
+fn closed(reconciler: &ServiceReconciler<'_>, task: &Task) -> Option<(Waiting, Option<Timestamp>)> {
+    let delayed_until = task.gate.not_before.filter(|start| *start > reconciler.now);
+    if let Some(start) = delayed_until.filter(|_| !has_image_arrived(reconciler, task)) {
+        return Some((restart_delay(reconciler, task, start), Some(start)));
     }
-    if let Some(predecessor) = predecessor(desk, task) {
-        if let Some(fence) = fence(desk, predecessor) {
+    if let Some(predecessor) = predecessor(reconciler, task) {
+        if let Some(fence) = fence(reconciler, predecessor) {
             return Some((Waiting::Fence(Box::new(fence)), None));
         }
-        if desk.is_exclusive(predecessor) {
+        if reconciler.is_exclusive(predecessor) {
             return Some((Waiting::Predecessor(predecessor.id), None));
         }
         // A node that has just returned could not be instructed to stop it any earlier.
-        let since = task.meta.created_at.max(desk.node_since(predecessor));
-        let until = since + PATIENCE;
-        if until > desk.now {
+        let since = task.meta.created_at.max(reconciler.node_since(predecessor));
+        let until = since + STOP_TIMEOUT;
+        if until > reconciler.now {
             return Some((Waiting::Predecessor(predecessor.id), Some(until)));
         }
     }
     let unmet = Some(task)
         .filter(|task| task.gate.dependencies)
-        .and_then(|_| depends::unmet(desk, false))?;
+        .and_then(|_| depends::unmet(reconciler, false))?;
     Some((Waiting::Dependency(Box::new(unmet)), None))
 }
 
 /// Whether the agent has found the image that the rejected attempt lacked, which it reports by
 /// preparing the task. Older agents prepare every task at once, so theirs means nothing.
-fn has_image_arrived(desk: &ServiceReconciler<'_>, task: &Task) -> bool {
-    let node = task.node.and_then(|node| desk.state.node(node));
+fn has_image_arrived(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
+    let node = task.node.and_then(|node| reconciler.state.node(node));
     task.restarts.rejections > 0
         && task.status.state >= TaskState::Preparing
         && node.is_some_and(|node| node.description.level() >= ClusterVersion::THIRD)
 }
 
 /// Returns the fence to wait for, if an unresponsive node may still be running the previous task.
-fn fence(desk: &ServiceReconciler<'_>, former: &Task) -> Option<Fence> {
-    let node = former
+fn fence(reconciler: &ServiceReconciler<'_>, previous: &Task) -> Option<Fence> {
+    let node = previous
         .node
-        .filter(|_| desk.is_lost(former) && desk.state.may_run_unseen(former))?;
+        .filter(|_| reconciler.is_lost(previous) && reconciler.state.may_run_unseen(previous))?;
     Some(Fence {
-        task: former.id,
+        task: previous.id,
         node,
-        until: desk.node_since(former) + FENCED_AFTER,
+        until: reconciler.node_since(previous) + FENCED_AFTER,
     })
 }
 
-fn restart_delay(desk: &ServiceReconciler<'_>, task: &Task, until: Timestamp) -> Waiting {
-    let last = desk
+fn restart_delay(reconciler: &ServiceReconciler<'_>, task: &Task, until: Timestamp) -> Waiting {
+    let last = reconciler
         .in_slot(task.slot)
         .rev()
         .find(|other| other.has_ended() && other.id != task.id)
@@ -120,9 +120,9 @@ fn restart_delay(desk: &ServiceReconciler<'_>, task: &Task, until: Timestamp) ->
     }))
 }
 
-/// At most [`LONGEST_REASON`] characters, cut between words where possible.
+/// At most [`REASON_CHARS_MAX`] characters, cut between words where possible.
 fn abridged(text: &str) -> String {
-    let Some((end, _)) = text.char_indices().nth(LONGEST_REASON) else {
+    let Some((end, _)) = text.char_indices().nth(REASON_CHARS_MAX) else {
         return text.to_owned();
     };
     let kept = &text[..end];
@@ -132,10 +132,11 @@ fn abridged(text: &str) -> String {
 
 /// Returns the oldest task of the slot that has yet to stop. Checking only the direct predecessor
 /// is not enough, because that may itself have been waiting for another task.
-fn predecessor<'a>(desk: &'a ServiceReconciler<'_>, task: &Task) -> Option<&'a Task> {
+fn predecessor<'a>(reconciler: &'a ServiceReconciler<'_>, task: &Task) -> Option<&'a Task> {
     task.gate.after?;
-    desk.in_slot(task.slot)
+    reconciler
+        .in_slot(task.slot)
         .take_while(|other| other.id != task.id)
-        .find(|other| !other.is_wanted() && !other.has_ended() && !desk.is_given_up(other))
+        .find(|other| !other.is_wanted() && !other.has_ended() && !reconciler.is_given_up(other))
         .map(AsRef::as_ref)
 }

@@ -7,58 +7,58 @@ use swarmr_state::{Node, State};
 
 use super::reconciler::ServiceReconciler;
 use super::{node_loss, replicas, restart, volumes};
-use crate::nodes::filters::Needs;
+use crate::nodes::filters::Requirements;
 
 /// Creates missing tasks and stops those on nodes that are no longer eligible. Returns the
 /// remaining slots.
-pub(crate) fn settle(desk: &mut ServiceReconciler<'_>) -> Vec<Slot> {
-    let needs = Needs::of(desk.state, &desk.service.spec);
-    let (state, service, now) = (desk.state, desk.service, desk.now);
+pub(crate) fn settle(reconciler: &mut ServiceReconciler<'_>) -> Vec<Slot> {
+    let needs = Requirements::of(reconciler.state, &reconciler.service.spec);
+    let (state, service, now) = (reconciler.state, reconciler.service, reconciler.now);
     let suits = |node: &Node| needs.suits(node) && volumes::allow_global(state, service, node.id);
     let qualifies = |node: &Node| {
         let stays = !node.is_draining(now) || has_movable_tasks(state, node);
         node.keeps_tasks(now) && suits(node) && stays
     };
-    for slot in desk.slots() {
-        match slot.node().and_then(|node| desk.state.node(node)) {
-            None => replicas::remove(desk, slot),
+    for slot in reconciler.slots() {
+        match slot.node().and_then(|node| reconciler.state.node(node)) {
+            None => replicas::remove(reconciler, slot),
             Some(node) if qualifies(node) => {}
             Some(node) => {
                 let is_outage =
                     node_loss::may_return(node, now) && !node.is_drained() && suits(node);
                 // No other node can take its place, so stopping it would gain nothing.
-                let mut kept = desk.wanted(slot).into_iter().filter(|task| {
+                let mut kept = reconciler.wanted(slot).into_iter().filter(|task| {
                     is_outage
                         && (TaskState::Starting..=TaskState::Running).contains(&task.status.state)
                 });
                 let kept = kept.next().map(|task| task.id);
-                for task in desk
+                for task in reconciler
                     .wanted(slot)
                     .into_iter()
                     .filter(|it| Some(it.id) != kept)
                 {
                     if !task.has_ended() {
-                        node_loss::displace(desk, &task);
+                        node_loss::displace(reconciler, &task);
                     }
-                    desk.set_desired(task.id, DesiredState::Shutdown);
+                    reconciler.set_desired(task.id, DesiredState::Shutdown);
                 }
             }
         }
     }
-    let version = desk.newcomer_version();
+    let version = reconciler.new_slot_version();
     let mut slots = Vec::new();
-    for node in desk.state.nodes().filter(|node| qualifies(node)) {
+    for node in reconciler.state.nodes().filter(|node| qualifies(node)) {
         let slot = Slot::Node(node.id);
         // A paused node keeps its task but gets no new one.
-        if node.takes_tasks() && restart::is_vacant(desk, slot) {
-            restart::fill(desk, slot, version);
+        if node.takes_tasks() && restart::is_vacant(reconciler, slot) {
+            restart::fill(reconciler, slot, version);
         }
         if node.is_draining(now) {
-            if restart::is_vacant(desk, slot) {
+            if restart::is_vacant(reconciler, slot) {
                 // The service has no task here, so it need not wait for the others to leave.
                 continue;
             }
-            stay_till_last(desk, slot, node);
+            stop_last(reconciler, slot, node);
         }
         slots.push(slot);
     }
@@ -72,11 +72,11 @@ fn has_movable_tasks(state: &State, node: &Node) -> bool {
         .any(|task| !task.has_ended() && task.slot.node().is_none())
 }
 
-fn stay_till_last(desk: &mut ServiceReconciler<'_>, slot: Slot, node: &Node) {
-    for task in desk.wanted(slot) {
-        desk.hold(task.id, Waiting::Leaving(DrainBlocker::Last));
+fn stop_last(reconciler: &mut ServiceReconciler<'_>, slot: Slot, node: &Node) {
+    for task in reconciler.wanted(slot) {
+        reconciler.hold(task.id, Waiting::Leaving(DrainBlocker::Last));
     }
     if let Some(deadline) = node.drained_by() {
-        desk.wake(deadline);
+        reconciler.wake(deadline);
     }
 }

@@ -10,7 +10,7 @@ use swarmr_state::{Change, ClusterVersion, Node, Task};
 
 use super::reconciler::ServiceReconciler;
 use super::volumes;
-use crate::nodes::filters::Needs;
+use crate::nodes::filters::Requirements;
 use crate::reconcile::scheduler::place;
 
 /// Whether a node failed, as opposed to having left or being emptied by a deadline.
@@ -19,26 +19,28 @@ pub(crate) fn may_return(node: &Node, now: Timestamp) -> bool {
 }
 
 /// Why a task is kept although its node is down; `None` if it is not.
-pub(crate) fn reason_to_keep(desk: &ServiceReconciler<'_>, task: &Task) -> Option<Waiting> {
-    let node = desk.state.node(task.node?)?;
-    if !may_return(node, desk.now) || !desk.is_lost(task) {
+pub(crate) fn reason_to_keep(reconciler: &ServiceReconciler<'_>, task: &Task) -> Option<Waiting> {
+    let node = reconciler.state.node(task.node?)?;
+    if !may_return(node, reconciler.now) || !reconciler.is_lost(task) {
         return None;
     }
-    if let Some(name) = volumes::holding(desk, task) {
-        let wait = desk.state.volume_wait(&name, node.id, VolumeProblem::Down);
+    if let Some(name) = volumes::holding(reconciler, task) {
+        let wait = reconciler
+            .state
+            .volume_wait(&name, node.id, VolumeProblem::Down);
         return Some(Waiting::Volume(Box::new(wait)));
     }
-    let setting = desk.service.spec.replace_after();
+    let setting = reconciler.service.spec.replace_after();
     let has_not_started = setting.is_none() && task.status.state < TaskState::Starting;
     if has_not_started || node.is_drained() || node.was_shut_down() {
         return None;
     }
-    let replacement = match setting.unwrap_or_else(|| default_setting(desk, task)) {
+    let replacement = match setting.unwrap_or_else(|| default_setting(reconciler, task)) {
         ReplaceAfter::Never => Replacement::Never,
-        ReplaceAfter::Silence(_) if !has_other_node(desk, task) => Replacement::WhenPossible,
+        ReplaceAfter::Silence(_) if !has_other_node(reconciler, task) => Replacement::WhenPossible,
         ReplaceAfter::Silence(silence) => {
             let at = node.silent_since() + silence;
-            Replacement::At(Some(at).filter(|at| silence > Nanos::ZERO && *at > desk.now)?)
+            Replacement::At(Some(at).filter(|at| silence > Nanos::ZERO && *at > reconciler.now)?)
         }
     };
     Some(Waiting::NodeDown(replacement))
@@ -46,17 +48,21 @@ pub(crate) fn reason_to_keep(desk: &ServiceReconciler<'_>, task: &Task) -> Optio
 
 /// Whether `--replace-after never` forbids a second copy of a task whose node has failed. An update then
 /// waits for that node too.
-pub(crate) fn forbids_duplicate(desk: &ServiceReconciler<'_>, task: &Task) -> bool {
-    desk.service.spec.replace_after() == Some(ReplaceAfter::Never)
+pub(crate) fn forbids_duplicate(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
+    reconciler.service.spec.replace_after() == Some(ReplaceAfter::Never)
         && task
             .node
-            .and_then(|node| desk.state.node(node))
-            .is_some_and(|node| may_return(node, desk.now) && !node.is_drained())
+            .and_then(|node| reconciler.state.node(node))
+            .is_some_and(|node| may_return(node, reconciler.now) && !node.is_drained())
 }
 
-fn default_setting(desk: &ServiceReconciler<'_>, task: &Task) -> ReplaceAfter {
-    let has_local_data = || volumes::of(desk, task).iter().any(|used| used.is_local());
-    ReplaceAfter::Silence(if desk.service.spec.is_single() || has_local_data() {
+fn default_setting(reconciler: &ServiceReconciler<'_>, task: &Task) -> ReplaceAfter {
+    let has_local_data = || {
+        volumes::of(reconciler, task)
+            .iter()
+            .any(|used| used.is_local())
+    };
+    ReplaceAfter::Silence(if reconciler.service.spec.is_single() || has_local_data() {
         ReplaceAfter::CAUTIOUS
     } else {
         Nanos::ZERO
@@ -65,45 +71,45 @@ fn default_setting(desk: &ServiceReconciler<'_>, task: &Task) -> ReplaceAfter {
 
 /// Whether a replacement could be placed. Affinity rules are left out, because the task itself still
 /// counts for them. If they leave the replacement without a node, the task is reinstated on return.
-fn has_other_node(desk: &ServiceReconciler<'_>, task: &Task) -> bool {
-    let needs = Needs::of(desk.state, desk.placing_spec_of(task));
-    let own = (needs.max_replicas > 0).then(|| place::own_by_node(desk));
-    desk.state.nodes().any(|node| {
+fn has_other_node(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
+    let needs = Requirements::of(reconciler.state, reconciler.placing_spec_of(task));
+    let own = (needs.max_replicas > 0).then(|| place::own_by_node(reconciler));
+    reconciler.state.nodes().any(|node| {
         let own = own.as_ref().and_then(|own| own.get(&node.id)).copied();
-        let usage = desk.state.usage(node.id);
+        let usage = reconciler.state.usage(node.id);
         needs.reject(node, usage, own.unwrap_or(0)).is_none()
     })
 }
 
 /// Records why a task is kept, and schedules the time at which that ends.
-pub(crate) fn keep(desk: &mut ServiceReconciler<'_>, task: &Task, reason: Waiting) {
+pub(crate) fn keep(reconciler: &mut ServiceReconciler<'_>, task: &Task, reason: Waiting) {
     if let Waiting::NodeDown(Replacement::At(at)) = reason {
-        desk.wake(at);
+        reconciler.wake(at);
     }
-    let node = task.node.and_then(|node| desk.state.node(node));
+    let node = task.node.and_then(|node| reconciler.state.node(node));
     if let Some(deadline) = node.and_then(|node| node.drained_by()) {
-        desk.wake(deadline);
+        reconciler.wake(deadline);
     }
     // Managers of earlier levels cannot decode these reasons.
-    if desk.state.level() >= ClusterVersion::THIRD {
-        desk.hold(task.id, reason);
+    if reconciler.state.level() >= ClusterVersion::THIRD {
+        reconciler.hold(task.id, reason);
     }
 }
 
 /// Marks a task that was just stopped, if the reason is that its node is down.
-pub(crate) fn displace(desk: &mut ServiceReconciler<'_>, task: &Task) {
-    let node = task.node.and_then(|node| desk.state.node(node));
+pub(crate) fn displace(reconciler: &mut ServiceReconciler<'_>, task: &Task) {
+    let node = task.node.and_then(|node| reconciler.state.node(node));
     let Some(node) = node.filter(|node| node.is_down() && !node.status.has_left()) else {
         return;
     };
-    if desk.state.level() < ClusterVersion::THIRD {
+    if reconciler.state.level() < ClusterVersion::THIRD {
         return;
     }
     let is_revocable = task.status.state == TaskState::Running
-        && may_return(node, desk.now)
+        && may_return(node, reconciler.now)
         && task.slot.node().is_none()
-        && !desk.is_strict(task);
-    desk.note(Change::SetDisplaced {
+        && !reconciler.is_strict(task);
+    reconciler.note(Change::SetDisplaced {
         task: task.id,
         displaced: if is_revocable {
             Displaced::Revocable
@@ -115,18 +121,18 @@ pub(crate) fn displace(desk: &mut ServiceReconciler<'_>, task: &Task) {
 
 /// Reinstates displaced tasks whose nodes returned before their replacements ran, and gives up those
 /// that were overtaken. Returns whether any is reinstated; the service is then reconciled again.
-pub(crate) fn settle_displaced(desk: &mut ServiceReconciler<'_>) -> bool {
-    let displaced = desk.tasks().filter(|task| task.may_be_reinstated());
+pub(crate) fn settle_displaced(reconciler: &mut ServiceReconciler<'_>) -> bool {
+    let displaced = reconciler.tasks().filter(|task| task.may_be_reinstated());
     let mut reinstates = false;
     for task in displaced.cloned().collect::<Vec<_>>() {
-        let node = task.node.and_then(|node| desk.state.node(node));
-        match node.filter(|node| !node.is_drained() && is_still_useful(desk, &task, node)) {
-            None => desk.note(Change::SetDisplaced {
+        let node = task.node.and_then(|node| reconciler.state.node(node));
+        match node.filter(|node| !node.is_drained() && is_still_useful(reconciler, &task, node)) {
+            None => reconciler.note(Change::SetDisplaced {
                 task: task.id,
                 displaced: Displaced::Final,
             }),
             Some(node) if node.status.state == NodeState::Ready => {
-                desk.note(Change::Reinstate { task: task.id });
+                reconciler.note(Change::Reinstate { task: task.id });
                 reinstates = true;
             }
             Some(_) => {}
@@ -135,18 +141,20 @@ pub(crate) fn settle_displaced(desk: &mut ServiceReconciler<'_>) -> bool {
     reinstates
 }
 
-fn is_still_useful(desk: &ServiceReconciler<'_>, task: &Task, node: &Node) -> bool {
-    let mut successors = desk.in_slot(task.slot).filter(|other| {
+fn is_still_useful(reconciler: &ServiceReconciler<'_>, task: &Task, node: &Node) -> bool {
+    let mut successors = reconciler.in_slot(task.slot).filter(|other| {
         other.id != task.id && (other.is_wanted() || other.meta.created_at > task.meta.created_at)
     });
     let is_overtaken = successors.any(|other| {
         other.running_since.is_some()
             || other.status.state == TaskState::Complete
-            || (other.spec_version != task.spec_version && !desk.is_clean(task))
+            || (other.spec_version != task.spec_version && !reconciler.is_clean(task))
     });
-    let is_live = |run| desk.job.as_ref().is_some_and(|job| job.is_live(run));
+    let is_live = |run| reconciler.job.as_ref().is_some_and(|job| job.is_live(run));
     !is_overtaken
-        && !desk.service.stopped
+        && !reconciler.service.stopped
         && task.slot.run().is_none_or(is_live)
-        && desk.state.volumes_allow(&volumes::of(desk, task), node.id)
+        && reconciler
+            .state
+            .volumes_allow(&volumes::of(reconciler, task), node.id)
 }

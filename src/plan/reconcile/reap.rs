@@ -16,62 +16,62 @@ const ORPHANED: &str = "its node has been down for a day";
 
 /// Cleans up the remaining tasks of a removed service.
 pub(crate) fn remains(state: &State, service: ServiceId, now: Timestamp) -> ReconcileResult {
-    let mut look = ReconcileResult::default();
+    let mut result = ReconcileResult::default();
     for task in state.tasks_of(service) {
         match given_up_at(state, task) {
             _ if task.may_be_forgotten() => {
-                look.changes.push(Change::DeleteTask { task: task.id });
+                result.changes.push(Change::DeleteTask { task: task.id });
             }
-            Some(at) if at <= now => look.changes.push(Change::SetState {
+            Some(at) if at <= now => result.changes.push(Change::SetState {
                 task: task.id,
                 state: TaskState::Orphaned,
                 message: ORPHANED.to_owned(),
                 err: ORPHANED.to_owned(),
             }),
-            Some(at) => look.wake_at = Some(look.wake_at.map_or(at, |wake| wake.min(at))),
+            Some(at) => result.wake_at = Some(result.wake_at.map_or(at, |wake| wake.min(at))),
             None => {}
         }
     }
-    look
+    result
 }
 
 /// Deletes the tasks of a service that no longer need to be kept.
-pub(crate) fn forget(desk: &mut ServiceReconciler<'_>) {
-    give_up(desk);
-    let limit = desk
+pub(crate) fn prune(reconciler: &mut ServiceReconciler<'_>) {
+    give_up(reconciler);
+    let limit = reconciler
         .state
         .cluster()
         .and_then(|cluster| cluster.spec.task_history_limit());
-    for slot in desk.restless(&desk.slots()) {
-        let removed: Vec<TaskId> = desk
+    for slot in reconciler.unsettled(&reconciler.slots()) {
+        let removed: Vec<TaskId> = reconciler
             .in_slot(slot)
             .filter(|task| task.may_be_forgotten())
             .map(|task| task.id)
             .collect();
         for task in removed {
-            desk.delete(task);
+            reconciler.delete(task);
         }
         if let Some(limit) = limit {
-            trim(desk, slot, limit);
+            trim(reconciler, slot, limit);
         }
     }
 }
 
 /// Marks stopping tasks as orphaned once their node has been down for a day.
-fn give_up(desk: &mut ServiceReconciler<'_>) {
-    let stopping: Vec<_> = desk
+fn give_up(reconciler: &mut ServiceReconciler<'_>) {
+    let stopping: Vec<_> = reconciler
         .tasks()
         .filter(|task| !task.is_wanted())
-        .filter_map(|task| Some((task, given_up_at(desk.state, task)?)))
+        .filter_map(|task| Some((task, given_up_at(reconciler.state, task)?)))
         // Its successor would share the volume with it when the node returns.
-        .filter(|(task, _)| volumes::holding(desk, task).is_none())
+        .filter(|(task, _)| volumes::holding(reconciler, task).is_none())
         .map(|(task, at)| (task.id, at))
         .collect();
     for (task, at) in stopping {
-        if at <= desk.now {
-            desk.end(task, TaskState::Orphaned, ORPHANED);
+        if at <= reconciler.now {
+            reconciler.end(task, TaskState::Orphaned, ORPHANED);
         } else {
-            desk.wake(at);
+            reconciler.wake(at);
         }
     }
 }
@@ -84,24 +84,24 @@ fn given_up_at(state: &State, task: &Task) -> Option<Timestamp> {
 /// Deletes the oldest finished tasks of a slot beyond the limit, which also counts its live tasks.
 /// It keeps as many as the restart policy counts, and keeps the last one if only that shows that
 /// the slot has used up its attempts.
-fn trim(desk: &mut ServiceReconciler<'_>, slot: Slot, limit: usize) {
-    let Some(newest) = desk.in_slot(slot).next_back() else {
+fn trim(reconciler: &mut ServiceReconciler<'_>, slot: Slot, limit: usize) {
+    let Some(newest) = reconciler.in_slot(slot).next_back() else {
         return;
     };
-    let attempts = desk.restart_policy_of(newest).max_attempts();
+    let attempts = reconciler.restart_policy_of(newest).max_attempts();
     let counted = attempts.map_or(0, |attempts| {
         usize::try_from(attempts)
             .unwrap_or(usize::MAX)
             .saturating_add(1)
     });
     // A failed move is not retried immediately, and its task is the only record of it.
-    let tells = restart::is_finished(desk, slot) || newest.in_move;
-    let kept = tells.then_some(newest.id);
-    let surplus = desk
+    let must_keep = restart::is_finished(reconciler, slot) || newest.in_move;
+    let kept = must_keep.then_some(newest.id);
+    let surplus = reconciler
         .in_slot(slot)
         .count()
         .saturating_sub(limit.max(counted));
-    let oldest: Vec<TaskId> = desk
+    let oldest: Vec<TaskId> = reconciler
         .in_slot(slot)
         .filter(|task| task.has_ended() && task.desired >= DesiredState::Shutdown)
         // A completed task records that its slot of a job's run is done.
@@ -111,6 +111,6 @@ fn trim(desk: &mut ServiceReconciler<'_>, slot: Slot, limit: usize) {
         .take(surplus)
         .collect();
     for task in oldest {
-        desk.delete(task);
+        reconciler.delete(task);
     }
 }

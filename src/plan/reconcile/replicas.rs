@@ -12,21 +12,21 @@ use super::{restart, volumes};
 const SLOTS_AT_ONCE: u64 = 10_000;
 
 /// Creates missing tasks and removes surplus slots. Returns the remaining slots, in order.
-pub(crate) fn settle(desk: &mut ServiceReconciler<'_>) -> Vec<Slot> {
-    let replicas = desk.service.spec.replicas().unwrap_or(0);
-    let slots = desk.slots();
+pub(crate) fn settle(reconciler: &mut ServiceReconciler<'_>) -> Vec<Slot> {
+    let replicas = reconciler.service.spec.replicas().unwrap_or(0);
+    let slots = reconciler.slots();
     let mut held: Vec<Slot> = slots
         .iter()
         .copied()
-        .filter(|slot| !desk.is_restless(*slot) || !restart::is_vacant(desk, *slot))
+        .filter(|slot| !reconciler.is_unsettled(*slot) || !restart::is_vacant(reconciler, *slot))
         .collect();
     let count = held.len() as u64;
     if count < replicas {
-        held.extend(add(desk, &held, replicas - count));
+        held.extend(add(reconciler, &held, replicas - count));
     } else if count > replicas {
         // `replicas` is less than the number of slots, so it fits in a usize.
         keep_best(
-            desk,
+            reconciler,
             &mut held,
             usize::try_from(replicas).unwrap_or(usize::MAX),
         );
@@ -34,24 +34,24 @@ pub(crate) fn settle(desk: &mut ServiceReconciler<'_>) -> Vec<Slot> {
     held.sort();
     for slot in slots {
         if held.binary_search(&slot).is_err() {
-            remove(desk, slot);
+            remove(reconciler, slot);
         }
     }
     held
 }
 
 /// Fills the lowest free slot numbers, after the vacant slots that have a bound volume.
-fn add(desk: &mut ServiceReconciler<'_>, held: &[Slot], missing: u64) -> Vec<Slot> {
-    let mut bound = if volumes::are_mounted(desk) {
-        desk.slots()
+fn add(reconciler: &mut ServiceReconciler<'_>, held: &[Slot], missing: u64) -> Vec<Slot> {
+    let mut bound = if volumes::are_mounted(reconciler) {
+        reconciler.slots()
     } else {
         Vec::new()
     };
     bound.retain(|slot| {
-        let mut kept = desk
+        let mut kept = reconciler
             .in_slot(*slot)
             .filter(|task| task.desired != DesiredState::Remove);
-        kept.any(|task| volumes::is_bound(desk, task))
+        kept.any(|task| volumes::is_bound(reconciler, task))
     });
     let others = (1..)
         .map(Slot::Replica)
@@ -60,20 +60,20 @@ fn add(desk: &mut ServiceReconciler<'_>, held: &[Slot], missing: u64) -> Vec<Slo
         .filter(|slot| held.binary_search(slot).is_err())
         .take(usize::try_from(missing.min(SLOTS_AT_ONCE)).unwrap_or(0))
         .collect();
-    let version = desk.newcomer_version();
-    desk.reserve(free.len());
+    let version = reconciler.new_slot_version();
+    reconciler.reserve(free.len());
     for slot in &free {
-        let given_up = desk
+        let given_up = reconciler
             .in_slot(*slot)
             .all(|task| task.desired == DesiredState::Remove);
-        let must_wait = desk.service.spec.is_strict_single()
-            || desk
+        let must_wait = reconciler.service.spec.is_strict_single()
+            || reconciler
                 .in_slot(*slot)
-                .any(|task| volumes::holding(desk, task).is_some());
+                .any(|task| volumes::holding(reconciler, task).is_some());
         if given_up && !must_wait {
-            desk.create(*slot, version, Gate::default());
+            reconciler.create(*slot, version, Gate::default());
         } else {
-            restart::fill(desk, *slot, version);
+            restart::fill(reconciler, *slot, version);
         }
     }
     free
@@ -83,24 +83,25 @@ fn add(desk: &mut ServiceReconciler<'_>, held: &[Slot], missing: u64) -> Vec<Slo
 /// most tasks, then the highest numbers, so that the nodes stay balanced. Slots with bound volumes
 /// are dropped by number alone, highest first, so that a redeployed service finds the volumes of
 /// the slots that were kept.
-fn keep_best(desk: &ServiceReconciler<'_>, held: &mut Vec<Slot>, count: usize) {
+fn keep_best(reconciler: &ServiceReconciler<'_>, held: &mut Vec<Slot>, count: usize) {
     let is_bound = |slot: &Slot| {
-        desk.wanted(*slot)
+        reconciler
+            .wanted(*slot)
             .iter()
-            .any(|task| volumes::is_bound(desk, task))
+            .any(|task| volumes::is_bound(reconciler, task))
     };
-    if volumes::are_mounted(desk) && held.iter().any(is_bound) {
+    if volumes::are_mounted(reconciler) && held.iter().any(is_bound) {
         return held.truncate(count);
     }
     let mut ranked: Vec<(bool, Slot, Option<NodeId>)> = held
         .iter()
         .map(|slot| {
-            let wanted = desk.wanted(*slot);
+            let wanted = reconciler.wanted(*slot);
             let idle = !wanted
                 .iter()
-                .any(|task| task.status.state == TaskState::Running && !desk.is_lost(task));
+                .any(|task| task.status.state == TaskState::Running && !reconciler.is_lost(task));
             let node = match wanted.as_slice() {
-                [task] if !desk.is_leaving(task) && !desk.is_lost(task) => task.node,
+                [task] if !reconciler.is_leaving(task) && !reconciler.is_lost(task) => task.node,
                 // The slot is being replaced or moved, or has ended. It counts for no node and is
                 // dropped first.
                 _ => None,
@@ -132,9 +133,9 @@ fn keep_best(desk: &ServiceReconciler<'_>, held: &mut Vec<Slot>, count: usize) {
 }
 
 /// Removes a slot, including its task history.
-pub(crate) fn remove(desk: &mut ServiceReconciler<'_>, slot: Slot) {
-    let tasks: Vec<_> = desk.in_slot(slot).map(|task| task.id).collect();
+pub(crate) fn remove(reconciler: &mut ServiceReconciler<'_>, slot: Slot) {
+    let tasks: Vec<_> = reconciler.in_slot(slot).map(|task| task.id).collect();
     for task in tasks {
-        desk.set_desired(task, DesiredState::Remove);
+        reconciler.set_desired(task, DesiredState::Remove);
     }
 }

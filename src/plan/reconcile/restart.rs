@@ -15,68 +15,68 @@ use super::reconciler::{ServiceReconciler, Successor};
 use crate::reconcile::rollout::flight;
 
 /// Creates successors for the ended and lost tasks of these slots.
-pub(crate) fn repair(desk: &mut ServiceReconciler<'_>, slots: &[Slot]) {
-    for slot in desk.restless(slots) {
-        repair_slot(desk, slot);
+pub(crate) fn repair(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) {
+    for slot in reconciler.unsettled(slots) {
+        repair_slot(reconciler, slot);
     }
 }
 
-fn repair_slot(desk: &mut ServiceReconciler<'_>, slot: Slot) {
-    let wanted = desk.wanted(slot);
-    let heir = heir(desk, &wanted);
+fn repair_slot(reconciler: &mut ServiceReconciler<'_>, slot: Slot) {
+    let wanted = reconciler.wanted(slot);
+    let task_to_replace = task_to_replace(reconciler, &wanted);
     for task in &wanted {
         let successor = if task.has_ended() {
-            restarted(desk, task)
-        } else if let Some(reason) = node_loss::reason_to_keep(desk, task) {
-            node_loss::keep(desk, task, reason);
+            restarted(reconciler, task)
+        } else if let Some(reason) = node_loss::reason_to_keep(reconciler, task) {
+            node_loss::keep(reconciler, task, reason);
             continue;
-        } else if has_lost_node(desk, task) {
-            node_loss::displace(desk, task);
-            moved(desk, task)
+        } else if has_lost_node(reconciler, task) {
+            node_loss::displace(reconciler, task);
+            moved(reconciler, task)
         } else {
             continue;
         };
-        if heir == Some(task.id) && !has_stand_in(desk, &wanted, task) {
-            desk.replace(task, DesiredState::Shutdown, successor);
+        if task_to_replace == Some(task.id) && !has_substitute(reconciler, &wanted, task) {
+            reconciler.replace(task, DesiredState::Shutdown, successor);
         } else {
-            desk.set_desired(task.id, DesiredState::Shutdown);
+            reconciler.set_desired(task.id, DesiredState::Shutdown);
         }
     }
 }
 
 /// Chooses which of a slot's ended or lost tasks gets a successor. Among those whose policy allows
 /// one, it is the newest or, while a rollout is paused, the one from before the rollout.
-fn heir(desk: &ServiceReconciler<'_>, wanted: &[Arc<Task>]) -> Option<TaskId> {
+fn task_to_replace(reconciler: &ServiceReconciler<'_>, wanted: &[Arc<Task>]) -> Option<TaskId> {
     let mut due = wanted.iter().filter(|task| {
-        let policy = desk.restart_policy_of(task);
+        let policy = reconciler.restart_policy_of(task);
         if task.has_ended() {
             allows_another(task, &policy)
         } else {
-            has_lost_node(desk, task)
+            has_lost_node(reconciler, task)
                 && moves(task, &policy)
-                && node_loss::reason_to_keep(desk, task).is_none()
+                && node_loss::reason_to_keep(reconciler, task).is_none()
         }
     });
     let newest = due.clone().next_back()?;
-    let former = due.find(|task| is_paused(desk) && !desk.is_clean(task));
-    Some(former.unwrap_or(newest).id)
+    let previous = due.find(|task| is_paused(reconciler) && !reconciler.is_clean(task));
+    Some(previous.unwrap_or(newest).id)
 }
 
-fn is_paused(desk: &ServiceReconciler<'_>) -> bool {
-    let rollout = desk.rollout.as_ref();
+fn is_paused(reconciler: &ServiceReconciler<'_>) -> bool {
+    let rollout = reconciler.rollout.as_ref();
     rollout.is_some_and(|rollout| rollout.state.is_paused())
 }
 
 /// Returns whether a slot needs a new task: it has no desired task and has not finished for good.
-pub(crate) fn is_vacant(desk: &ServiceReconciler<'_>, slot: Slot) -> bool {
-    desk.in_slot(slot).all(|task| !task.is_wanted()) && !is_finished(desk, slot)
+pub(crate) fn is_vacant(reconciler: &ServiceReconciler<'_>, slot: Slot) -> bool {
+    reconciler.in_slot(slot).all(|task| !task.is_wanted()) && !is_finished(reconciler, slot)
 }
 
 /// Returns whether a slot's last task has ended and the restart policy allows no other.
-pub(crate) fn is_finished(desk: &ServiceReconciler<'_>, slot: Slot) -> bool {
-    desk.in_slot(slot).next_back().is_some_and(|newest| {
-        let policy = desk.restart_policy_of(newest);
-        let stopped_since = desk
+pub(crate) fn is_finished(reconciler: &ServiceReconciler<'_>, slot: Slot) -> bool {
+    reconciler.in_slot(slot).next_back().is_some_and(|newest| {
+        let policy = reconciler.restart_policy_of(newest);
+        let stopped_since = reconciler
             .service
             .started_at
             .is_some_and(|started_at| newest.meta.created_at < started_at);
@@ -91,42 +91,46 @@ pub(crate) fn is_finished(desk: &ServiceReconciler<'_>, slot: Slot) -> bool {
 }
 
 /// Creates a task for a vacant slot. It waits for any task that is still stopping there, unless
-/// that task was given up. A slot that never had a task gets `newcomer_version`.
-pub(crate) fn fill(desk: &mut ServiceReconciler<'_>, slot: Slot, newcomer_version: u64) {
-    let newest = desk.in_slot(slot).next_back();
-    let spec_version = newest.map_or(newcomer_version, |newest| desk.successor_version(newest));
-    let after = newest.and_then(|newest| desk.still_stopping(newest));
+/// that task was given up. A slot that never had a task gets `new_slot_version`.
+pub(crate) fn fill(reconciler: &mut ServiceReconciler<'_>, slot: Slot, new_slot_version: u64) {
+    let newest = reconciler.in_slot(slot).next_back();
+    let spec_version = newest.map_or(new_slot_version, |newest| {
+        reconciler.successor_version(newest)
+    });
+    let after = newest.and_then(|newest| reconciler.still_stopping(newest));
     let gate = Gate {
         not_before: None,
         after,
         dependencies: false,
     };
-    desk.create(slot, spec_version, gate);
+    reconciler.create(slot, spec_version, gate);
 }
 
 /// Whether a task's node was removed, is down, or has passed its drain deadline. Always false for
 /// global services, whose tasks do not move. [`node_loss`] decides when such a task is replaced.
-pub(crate) fn has_lost_node(desk: &ServiceReconciler<'_>, task: &Task) -> bool {
+pub(crate) fn has_lost_node(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
     let (None, Some(node)) = (task.slot.node(), task.node) else {
         return false;
     };
-    desk.state
+    reconciler
+        .state
         .node(node)
-        .is_none_or(|node| !node.keeps_tasks(desk.now) || desk.is_lost(task))
+        .is_none_or(|node| !node.keeps_tasks(reconciler.now) || reconciler.is_lost(task))
 }
 
 /// Returns whether another task of the slot makes a successor unnecessary: an up-to-date one, or
 /// any task if this one is outdated. While a rollout is paused, any live task is enough.
-fn has_stand_in(desk: &ServiceReconciler<'_>, wanted: &[Arc<Task>], task: &Task) -> bool {
-    let paused = is_paused(desk);
-    let clean = desk.is_clean(task);
+fn has_substitute(reconciler: &ServiceReconciler<'_>, wanted: &[Arc<Task>], task: &Task) -> bool {
+    let paused = is_paused(reconciler);
+    let clean = reconciler.is_clean(task);
     wanted
         .iter()
         .filter(|other| other.id != task.id && !other.has_ended())
         .filter(|other| {
-            !has_lost_node(desk, other) || node_loss::reason_to_keep(desk, other).is_some()
+            !has_lost_node(reconciler, other)
+                || node_loss::reason_to_keep(reconciler, other).is_some()
         })
-        .any(|other| paused || !clean || desk.is_clean(other))
+        .any(|other| paused || !clean || reconciler.is_clean(other))
 }
 
 /// Returns whether a task that lost its node is rescheduled. It is not if it has already started
@@ -171,18 +175,18 @@ fn recent(
 }
 
 /// Returns the successor for another attempt after the restart delay.
-fn restarted(desk: &ServiceReconciler<'_>, task: &Task) -> Successor {
-    let policy = desk.restart_policy_of(task);
+fn restarted(reconciler: &ServiceReconciler<'_>, task: &Task) -> Successor {
+    let policy = reconciler.restart_policy_of(task);
     let ended_at = task.status.applied_at;
-    let spec_version = desk.successor_version(task);
-    let backoff = desk.spec_of(task).backoff();
-    let was_well = task
+    let spec_version = reconciler.successor_version(task);
+    let backoff = reconciler.spec_of(task).backoff();
+    let was_stable = task
         .running_since
         .is_some_and(|since| backoff.resets_after(ended_at - since));
-    let streak = if was_well { 0 } else { task.restarts.streak };
-    let (delay, streak, rejections) = back_off(desk, task, &backoff, streak);
-    let not_before = Some(ended_at + delay).filter(|start| *start > desk.now);
-    let restarts = if keeps_count(desk, task, spec_version) {
+    let streak = if was_stable { 0 } else { task.restarts.streak };
+    let (delay, streak, rejections) = back_off(reconciler, task, &backoff, streak);
+    let not_before = Some(ended_at + delay).filter(|start| *start > reconciler.now);
+    let restarts = if keeps_count(reconciler, task, spec_version) {
         DefaultBox::from(Restarts {
             streak,
             rejections,
@@ -195,7 +199,7 @@ fn restarted(desk: &ServiceReconciler<'_>, task: &Task) -> Successor {
         spec_version,
         gate: Gate {
             not_before,
-            after: desk.still_stopping(task),
+            after: reconciler.still_stopping(task),
             dependencies: task.waits_for_dependencies(),
         },
         in_rollout: false,
@@ -209,7 +213,7 @@ fn restarted(desk: &ServiceReconciler<'_>, task: &Task) -> Successor {
 /// [`Restarts::rejections`]. Rejections and exits back off separately: a registry outage must not
 /// lengthen the delay after a later crash, nor a crash loop the delay after a failed pull.
 fn back_off(
-    desk: &ServiceReconciler<'_>,
+    reconciler: &ServiceReconciler<'_>,
     task: &Task,
     backoff: &Backoff,
     streak: u64,
@@ -224,7 +228,7 @@ fn back_off(
         return (delay, exits + 1, 0);
     }
     // Older managers would drop the count.
-    let (in_a_row, counted) = match desk.state.level() >= ClusterVersion::THIRD {
+    let (in_a_row, counted) = match reconciler.state.level() >= ClusterVersion::THIRD {
         true => (rejections, rejections + 1),
         false => (streak, 0),
     };
@@ -235,8 +239,8 @@ fn back_off(
 
 /// Returns whether the attempt count carries over, which it does only for the same or an equivalent
 /// spec.
-fn keeps_count(desk: &ServiceReconciler<'_>, task: &Task, spec_version: u64) -> bool {
-    spec_version == task.spec_version || desk.is_clean(task)
+fn keeps_count(reconciler: &ServiceReconciler<'_>, task: &Task, spec_version: u64) -> bool {
+    spec_version == task.spec_version || reconciler.is_clean(task)
 }
 
 fn counted(restarts: &Restarts, at: Timestamp, policy: &RestartPolicy) -> Restarts {
@@ -256,9 +260,9 @@ fn counted(restarts: &Restarts, at: Timestamp, policy: &RestartPolicy) -> Restar
 
 /// Returns the successor that continues the same attempt on another node. This is not a failure, so
 /// no restart is counted, no new delay applies, and an in-flight slot stays in flight.
-pub(crate) fn moved(desk: &ServiceReconciler<'_>, task: &Task) -> Successor {
-    let spec_version = desk.successor_version(task);
-    let restarts = if keeps_count(desk, task, spec_version) {
+pub(crate) fn moved(reconciler: &ServiceReconciler<'_>, task: &Task) -> Successor {
+    let spec_version = reconciler.successor_version(task);
+    let restarts = if keeps_count(reconciler, task, spec_version) {
         task.restarts.clone()
     } else {
         DefaultBox::default()
@@ -266,9 +270,9 @@ pub(crate) fn moved(desk: &ServiceReconciler<'_>, task: &Task) -> Successor {
     Successor {
         spec_version,
         gate: Gate {
-            not_before: task.gate.not_before.filter(|start| *start > desk.now),
+            not_before: task.gate.not_before.filter(|start| *start > reconciler.now),
             // A node that returns in time stops the old task first.
-            after: desk.still_stopping(task).or(Some(task.id)),
+            after: reconciler.still_stopping(task).or(Some(task.id)),
             dependencies: task.waits_for_dependencies(),
         },
         in_rollout: task.in_rollout && task.running_since.is_none(),

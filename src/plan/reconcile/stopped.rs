@@ -9,17 +9,21 @@ use super::wait::Wait;
 
 /// Stops the remaining tasks. The slots are kept and any rollout waits, so both resume when the
 /// service is started.
-pub(crate) fn settle(desk: &mut ServiceReconciler<'_>) {
-    let wanted: Vec<_> = desk
+pub(crate) fn settle(reconciler: &mut ServiceReconciler<'_>) {
+    let wanted: Vec<_> = reconciler
         .tasks()
         .filter(|task| task.is_wanted())
         .map(|task| task.id)
         .collect();
     for task in wanted {
-        desk.set_desired(task, DesiredState::Shutdown);
+        reconciler.set_desired(task, DesiredState::Shutdown);
     }
-    if desk.rollout.as_ref().is_some_and(Rollout::is_unfinished) {
-        desk.wait(Wait::Stopped);
+    if reconciler
+        .rollout
+        .as_ref()
+        .is_some_and(Rollout::is_unfinished)
+    {
+        reconciler.wait(Wait::Stopped);
     }
-    reap::forget(desk);
+    reap::prune(reconciler);
 }

@@ -17,15 +17,15 @@ pub(crate) struct TaskIndex<'a> {
     /// The IDs of the state's tasks.
     ids: Vec<TaskId>,
     /// The index in `entries` of each newly created task.
-    made: ById<TaskId, usize>,
+    created: ById<TaskId, usize>,
     /// The slots that have tasks in the state, each with its range in `by_slot`.
     slots: Vec<Group>,
     by_slot: Vec<usize>,
     /// The newly created tasks of each slot, which are its newest: the index of the first, and
     /// those of the others.
-    made_in: ById<Slot, (usize, Vec<usize>)>,
-    /// The keys of `made_in`.
-    made_slots: Vec<Slot>,
+    created_in: ById<Slot, (usize, Vec<usize>)>,
+    /// The keys of `created_in`.
+    created_slots: Vec<Slot>,
 }
 
 #[derive(Debug)]
@@ -37,7 +37,7 @@ struct Entry<'a> {
     /// Whether this reconciliation has deleted the task.
     gone: bool,
     /// The index of the change that creates it.
-    birth: Option<usize>,
+    created_by: Option<usize>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -50,44 +50,44 @@ struct Group {
 impl<'a> TaskIndex<'a> {
     /// Builds the index from the state's tasks, which must be ordered by ID.
     pub(crate) fn of(tasks: impl Iterator<Item = &'a Arc<Task>>) -> Self {
-        let mut roster = Self::default();
+        let mut task_index = Self::default();
         let mut ages: Vec<(Slot, Timestamp, usize)> = Vec::new();
-        for (place, task) in tasks.enumerate() {
-            roster.ids.push(task.id);
-            ages.push((task.slot, task.meta.created_at, place));
-            roster.entries.push(Entry {
+        for (position, task) in tasks.enumerate() {
+            task_index.ids.push(task.id);
+            ages.push((task.slot, task.meta.created_at, position));
+            task_index.entries.push(Entry {
                 known: Some(task),
                 ours: None,
                 gone: false,
-                birth: None,
+                created_by: None,
             });
         }
         // Tasks of the same age are ordered by ID.
-        if !put_in_order(&mut ages) {
+        if !counting_sort(&mut ages) {
             ages.sort_unstable();
         }
-        roster.by_slot.reserve(ages.len());
-        for (slot, _, place) in ages {
-            roster.by_slot.push(place);
-            let end = roster.by_slot.len();
-            match roster.slots.last_mut().filter(|last| last.slot == slot) {
+        task_index.by_slot.reserve(ages.len());
+        for (slot, _, position) in ages {
+            task_index.by_slot.push(position);
+            let end = task_index.by_slot.len();
+            match task_index.slots.last_mut().filter(|last| last.slot == slot) {
                 Some(last) => last.end = end,
-                None => roster.slots.push(Group {
+                None => task_index.slots.push(Group {
                     slot,
                     begin: end - 1,
                     end,
                 }),
             }
         }
-        roster
+        task_index
     }
 
     /// All slots that have tasks of any kind, in order.
     pub(crate) fn slots(&self) -> Vec<Slot> {
         let mut slots: Vec<Slot> = self.slots.iter().map(|group| group.slot).collect();
         let known = slots.len();
-        let made = self.made_slots.iter().copied();
-        slots.extend(made.filter(|slot| self.group(*slot).is_none()));
+        let created = self.created_slots.iter().copied();
+        slots.extend(created.filter(|slot| self.group(*slot).is_none()));
         if slots.len() > known {
             slots.sort_unstable();
         }
@@ -100,7 +100,7 @@ impl<'a> TaskIndex<'a> {
         self.slots.iter().map(move |group| {
             let mut tasks = self.by_slot[group.begin..group.end]
                 .iter()
-                .filter_map(|place| self.entries[*place].task())
+                .filter_map(|position| self.entries[*position].task())
                 .filter(|task| !(task.has_ended() && task.desired == DesiredState::Shutdown));
             let only = tasks.next().filter(|_| group.end - group.begin <= most);
             (group.slot, only.filter(|_| tasks.next().is_none()))
@@ -109,12 +109,12 @@ impl<'a> TaskIndex<'a> {
 
     /// Whether a slot has, or had, any task.
     pub(crate) fn has_slot(&self, slot: Slot) -> bool {
-        self.group(slot).is_some() || self.made_in.contains(&slot)
+        self.group(slot).is_some() || self.created_in.contains(&slot)
     }
 
     /// Returns the index of the change that creates a task, if it is new.
-    pub(crate) fn birth(&self, id: TaskId) -> Option<usize> {
-        self.entries.get(self.place(id)?)?.birth
+    pub(crate) fn created_by(&self, id: TaskId) -> Option<usize> {
+        self.entries.get(self.position(id)?)?.created_by
     }
 
     pub(crate) fn tasks(&self) -> impl Iterator<Item = &Arc<Task>> {
@@ -129,7 +129,7 @@ impl<'a> TaskIndex<'a> {
     }
 
     pub(crate) fn get(&self, id: TaskId) -> Option<&Arc<Task>> {
-        self.entries.get(self.place(id)?)?.task()
+        self.entries.get(self.position(id)?)?.task()
     }
 
     /// The tasks of a slot, oldest first.
@@ -137,18 +137,18 @@ impl<'a> TaskIndex<'a> {
         let known = self
             .group(slot)
             .map(|group| &self.by_slot[group.begin..group.end]);
-        let made = self.made_in.get(&slot).into_iter();
+        let created = self.created_in.get(&slot).into_iter();
         known
             .into_iter()
             .flatten()
-            .chain(made.flat_map(|(first, others)| std::iter::once(first).chain(others)))
-            .filter_map(|place| self.entries[*place].task())
+            .chain(created.flat_map(|(first, others)| std::iter::once(first).chain(others)))
+            .filter_map(|position| self.entries[*position].task())
     }
 
     /// Returns a mutable working copy of a task.
     pub(crate) fn change(&mut self, id: TaskId) -> Option<&mut Task> {
-        let place = self.place(id)?;
-        let entry = self.entries.get_mut(place).filter(|entry| !entry.gone)?;
+        let position = self.position(id)?;
+        let entry = self.entries.get_mut(position).filter(|entry| !entry.gone)?;
         if entry.ours.is_none() {
             entry.ours = entry.known.cloned();
         }
@@ -158,49 +158,51 @@ impl<'a> TaskIndex<'a> {
     /// Reserves capacity for `more` new tasks.
     pub(crate) fn reserve(&mut self, more: usize) {
         self.entries.reserve(more);
-        self.made.reserve(more);
-        self.made_in.reserve(more);
-        self.made_slots.reserve(more);
+        self.created.reserve(more);
+        self.created_in.reserve(more);
+        self.created_slots.reserve(more);
     }
 
-    /// Adds a task that change number `birth` creates. It is the newest of its slot.
-    pub(crate) fn add(&mut self, task: Task, birth: usize) {
-        let place = self.entries.len();
-        self.made.insert(task.id, place);
+    /// Adds a task that change number `created_by` creates. It is the newest of its slot.
+    pub(crate) fn add(&mut self, task: Task, created_by: usize) {
+        let position = self.entries.len();
+        self.created.insert(task.id, position);
         let mut is_first = false;
-        let made = self.made_in.get_or_insert_with(task.slot, || {
+        let created = self.created_in.get_or_insert_with(task.slot, || {
             is_first = true;
-            (place, Vec::new())
+            (position, Vec::new())
         });
         if is_first {
-            self.made_slots.push(task.slot);
+            self.created_slots.push(task.slot);
         } else {
-            made.1.push(place);
+            created.1.push(position);
         }
         self.entries.push(Entry {
             known: None,
             ours: Some(Arc::new(task)),
             gone: false,
-            birth: Some(birth),
+            created_by: Some(created_by),
         });
     }
 
     /// Removes a task and returns whether it existed.
     pub(crate) fn remove(&mut self, id: TaskId) -> bool {
-        let entry = self.place(id).and_then(|place| self.entries.get_mut(place));
+        let entry = self
+            .position(id)
+            .and_then(|position| self.entries.get_mut(position));
         entry.is_some_and(|entry| !std::mem::replace(&mut entry.gone, true))
     }
 
-    fn place(&self, id: TaskId) -> Option<usize> {
+    fn position(&self, id: TaskId) -> Option<usize> {
         match self.ids.binary_search(&id) {
-            Ok(place) => Some(place),
-            Err(_) => self.made.get(&id).copied(),
+            Ok(position) => Some(position),
+            Err(_) => self.created.get(&id).copied(),
         }
     }
 
     fn group(&self, slot: Slot) -> Option<Group> {
-        let place = self.slots.binary_search_by_key(&slot, |group| group.slot);
-        self.slots.get(place.ok()?).copied()
+        let position = self.slots.binary_search_by_key(&slot, |group| group.slot);
+        self.slots.get(position.ok()?).copied()
     }
 }
 
@@ -213,7 +215,7 @@ impl Entry<'_> {
 
 /// Sorts tasks by slot with a counting sort. Returns `false` and does nothing unless all slots are
 /// replicas with reasonably small numbers.
-fn put_in_order(ages: &mut Vec<(Slot, Timestamp, usize)>) -> bool {
+fn counting_sort(ages: &mut Vec<(Slot, Timestamp, usize)>) -> bool {
     let most = ages.len() * 2 + 16;
     let number = |slot: Slot| match slot {
         Slot::Replica(number) => usize::try_from(number).ok().filter(|number| *number < most),
@@ -227,8 +229,8 @@ fn put_in_order(ages: &mut Vec<(Slot, Timestamp, usize)>) -> bool {
         };
         begins[number + 1] += 1;
     }
-    for place in 1..begins.len() {
-        begins[place] += begins[place - 1];
+    for position in 1..begins.len() {
+        begins[position] += begins[position - 1];
     }
     let mut ordered = ages.clone();
     for age in ages.drain(..) {
@@ -260,14 +262,14 @@ mod tests {
         for (row, fast) in rows.into_iter().zip([true, true, true, false]) {
             let given = row.iter().enumerate();
             let mut ages: Vec<_> = given
-                .map(|(place, (slot, at))| (Slot::Replica(*slot), Timestamp(*at), place))
+                .map(|(position, (slot, at))| (Slot::Replica(*slot), Timestamp(*at), position))
                 .collect();
             let mut sorted = ages.clone();
             sorted.sort();
-            assert_eq!(put_in_order(&mut ages), fast);
+            assert_eq!(counting_sort(&mut ages), fast);
             assert!(!fast || ages == sorted, "{ages:?}");
         }
         let mut mixed = vec![(Slot::Completion { run: 1, number: 0 }, Timestamp(0), 0)];
-        assert!(!put_in_order(&mut mixed));
+        assert!(!counting_sort(&mut mixed));
     }
 }

@@ -69,9 +69,9 @@ impl fmt::Display for Wait {
                 write!(f, "waiting for {} task{plural} to run", tasks.len())
             }
             Self::Delay(until) => write!(f, "next step at {until}"),
-            Self::Monitor(until) => write!(f, "watched for failures until {until}"),
+            Self::Monitor(until) => write!(f, "monitoring for failures until {until}"),
             Self::Promotion { step } => write!(f, "waiting for promotion after {step}"),
-            Self::Step { step, until } => write!(f, "{step} is done, the next at {until}"),
+            Self::Step { step, until } => write!(f, "{step} is complete; next step at {until}"),
             Self::PausedByUser => f.write_str("paused by the user"),
             Self::Stopped => f.write_str("the service is stopped"),
             Self::Dependency(unmet) => unmet.fmt(f),
@@ -79,12 +79,12 @@ impl fmt::Display for Wait {
             Self::Paused(why) => f.write_str(why),
             Self::NextRun(at) => write!(f, "next run at {at}"),
             Self::Suspended => f.write_str("the schedule is suspended"),
-            Self::NoTimes(why) => write!(f, "the schedule cannot be read: {why}"),
+            Self::NoTimes(why) => write!(f, "cannot parse the schedule: {why}"),
             Self::RunsStopping(tasks) => {
                 let plural = if tasks.len() == 1 { "" } else { "s" };
                 write!(
                     f,
-                    "waiting for {} task{plural} of former runs to stop",
+                    "waiting for {} task{plural} of previous runs to stop",
                     tasks.len()
                 )
             }

@@ -7,7 +7,7 @@ use swarmr_spec::{Digest, NodeId, Timestamp};
 
 use super::ImagePlatform;
 
-/// What a node knows about one of its images.
+/// A node's metadata for one of its images.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ImageDetails {
@@ -20,7 +20,7 @@ pub struct ImageDetails {
     pub provenance: Provenance,
 }
 
-/// How an image got to a node.
+/// The origin of a node's copy of an image.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Provenance {
@@ -122,7 +122,7 @@ impl ImageHolder {
 
 /// A name that means different images, none of which takes precedence.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("nodes have different images of that name ({0}): choose one with NAME@sha256:…")]
+#[error("nodes have different images with that name ({0}): choose one with NAME@sha256:…")]
 pub struct AmbiguousImage(String);
 
 /// The holders of a name, without copies whose source node still has that name: after a rebuild

@@ -18,7 +18,7 @@ impl ImagePlatform {
     /// Whether an image of this platform runs natively on `engine`.
     pub fn runs_on(&self, engine: &Self) -> bool {
         let equal = |one: &str, other: &str| one.is_empty() || other.is_empty() || one == other;
-        // A 32-bit ARM processor runs the code of its predecessors: "v6" < "v7".
+        // A 32-bit ARM CPU runs the code of its predecessors: "v6" < "v7".
         let is_too_new = self.architecture == "arm"
             && !engine.variant.is_empty()
             && self.variant > engine.variant;

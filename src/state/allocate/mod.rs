@@ -133,8 +133,8 @@ impl State {
         })
     }
 
-    /// Gives a task an address on each of its networks, all or none, and leaves room for the
-    /// node's own address where it has none yet. `Err` names the full network.
+    /// Allocates an address for a task on each of its networks, all or none, and leaves one free for
+    /// the node if it has none yet. `Err` names the full network.
     pub(crate) fn allocate_task(
         &mut self,
         task: TaskId,

@@ -94,7 +94,7 @@ fn immutable<S: FileSpec>(file: &File<S>) -> Rejected {
 }
 
 /// Selects the table of secrets or of configs.
-pub(super) type Shelf<S> = fn(&mut State) -> &mut Files<S>;
+pub(super) type FileTable<S> = fn(&mut State) -> &mut Files<S>;
 
 /// A new payload for a secret or config.
 pub(super) struct Renewal<S: FileSpec> {
@@ -110,10 +110,10 @@ impl State {
         &mut self,
         index: u64,
         at: Timestamp,
-        shelf: Shelf<S>,
+        table: FileTable<S>,
         renewal: Renewal<S>,
     ) -> Applied {
-        let files = shelf(self);
+        let files = table(self);
         // A retry whose first reply was lost.
         if let Some(made) = files.all.get(&renewal.id) {
             return Ok(Reply::Written {
@@ -128,7 +128,7 @@ impl State {
         let versions = files.versions(renewal.spec.name());
         let versions: BTreeSet<FileId> = versions.into_iter().map(Into::into).collect();
         let before = self.clone();
-        let files = shelf(self);
+        let files = table(self);
         if let Some(former) = files.all.get_mut(&renewal.former) {
             Arc::make_mut(former).superseded = true;
         }
@@ -167,8 +167,8 @@ impl State {
     }
 
     /// Removes all versions of a file, unless a service uses one of them.
-    pub fn remove_file<S: FileSpec>(&mut self, shelf: Shelf<S>, id: S::Id) -> Applied {
-        let files = shelf(self);
+    pub fn remove_file<S: FileSpec>(&mut self, table: FileTable<S>, id: S::Id) -> Applied {
+        let files = table(self);
         let file = files.all.get(&id).ok_or_else(|| not_found(S::KIND, &id))?;
         let name = file.spec.name().to_owned();
         let versions = files.versions(&name);
@@ -187,7 +187,7 @@ impl State {
                 services,
             });
         }
-        let files = shelf(self);
+        let files = table(self);
         files.names.remove(name.as_str());
         for id in versions {
             files.superseded.remove(&id);

@@ -11,7 +11,7 @@ mod jobs;
 mod level;
 mod networks;
 mod nodes;
-mod outfit;
+mod placement;
 mod plan;
 mod recovery;
 mod registries;
@@ -21,9 +21,9 @@ mod required_level;
 mod rollback;
 mod rotation;
 mod scaling;
+mod service_actions;
 mod services;
 mod standalone;
-mod steer;
 mod tasks;
 mod tokens;
 mod volumes;
@@ -47,19 +47,19 @@ impl State {
         self.index = index;
         let at = command.at.max(self.clock + Nanos(1));
         let Some(origin) = command.origin else {
-            return self.carry_out(index, at, command.op);
+            return self.execute(index, at, command.op);
         };
         let subject = self.subject(&command.op);
         if let Some(reply) = self.trail.answered(&origin, &subject) {
             return reply;
         }
-        let reply = self.carry_out(index, at, command.op);
+        let reply = self.execute(index, at, command.op);
         self.clock = at;
         self.trail.add(at, *origin, subject, &reply);
         reply
     }
 
-    fn carry_out(&mut self, index: u64, at: Timestamp, op: Op) -> Reply {
+    fn execute(&mut self, index: u64, at: Timestamp, op: Op) -> Reply {
         let applied = match op {
             Op::InitCluster(init) => {
                 let before = self.clone();
@@ -98,7 +98,7 @@ impl State {
             Op::SetMember { node, raft_id } => self.set_member(index, at, node, raft_id),
             Op::CreateService { id, spec, login } => {
                 let applied = self.create_service(index, at, id, *spec);
-                self.keeping_login(applied, id, login)
+                self.store_registry_auth(applied, id, login)
             }
             Op::UpdateService {
                 id,
@@ -113,9 +113,9 @@ impl State {
                     }
                     ServiceChange::RollBack => self.roll_back_service(index, at, id, version),
                 };
-                self.keeping_login(applied, id, login)
+                self.store_registry_auth(applied, id, login)
             }
-            Op::SteerService { id, steer } => self.steer_service(index, at, id, steer),
+            Op::SteerService { id, steer } => self.apply_service_action(index, at, id, steer),
             Op::RunJob { id, request } => self.run_job(index, at, id, request),
             Op::RemoveService { id } => {
                 let applied = self.remove_service(index, at, id);
@@ -172,7 +172,7 @@ impl State {
             Op::Report(reports) => self.report(index, at, reports),
             Op::Plan(changes) => Ok(self.apply_plan(index, at, changes)),
             Op::Recover(recovery) => self.recover(index, at, *recovery),
-            Op::FormerManagerTold { node } => self.former_manager_told(node),
+            Op::FormerManagerTold { node } => self.former_manager_notified(node),
             Op::ChangeRoot {
                 version,
                 spec,

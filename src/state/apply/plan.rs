@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use swarmr_spec::{NodeId, ServiceId, TaskId, Timestamp};
 
-use super::outfit::{Outfit, Refused, put_on};
+use super::placement::{PlacementError, TaskRequirements, assign_to_node};
 use crate::State;
 use crate::command::{Change, NewTask, Reply};
 use crate::objects::meta::Meta;
@@ -16,9 +16,9 @@ use crate::objects::volume::BindCause;
 impl State {
     pub(super) fn apply_plan(&mut self, index: u64, at: Timestamp, changes: Vec<Change>) -> Reply {
         let (mut taken, mut skipped) = (0, 0);
-        let mut outfit = None;
+        let mut requirements = None;
         for change in changes {
-            if self.apply_change(index, at, change, &mut outfit) {
+            if self.apply_change(index, at, change, &mut requirements) {
                 taken += 1;
             } else {
                 skipped += 1;
@@ -33,34 +33,36 @@ impl State {
         index: u64,
         at: Timestamp,
         change: Change,
-        outfit: &mut Option<Outfit>,
+        requirements: &mut Option<TaskRequirements>,
     ) -> bool {
         match &change {
             Change::CreateTask(new) | Change::ReplaceTask { new, .. } => {
-                self.fit_out(outfit, new.service, new.spec_version);
+                self.load_requirements(requirements, new.service, new.spec_version);
             }
             Change::Assign { task, .. } => {
                 if let Some(task) = self.tasks.get(*task) {
-                    self.fit_out(outfit, task.service, task.spec_version);
+                    self.load_requirements(requirements, task.service, task.spec_version);
                 }
             }
             // The change may invalidate the cached requirements.
-            _ => *outfit = None,
+            _ => *requirements = None,
         }
         match change {
-            Change::CreateTask(new) => self.create_task(index, at, new, outfit.as_ref()),
+            Change::CreateTask(new) => self.create_task(index, at, new, requirements.as_ref()),
             Change::ReplaceTask {
                 old,
                 old_desired,
                 new,
             } => {
                 self.tasks.get(old).is_some()
-                    && self.create_task(index, at, new, outfit.as_ref())
+                    && self.create_task(index, at, new, requirements.as_ref())
                     && self.change_task(index, at, old, |task| {
                         task.desired = task.desired.max(old_desired)
                     })
             }
-            Change::Assign { task, node } => self.assign(index, at, task, node, outfit.as_ref()),
+            Change::Assign { task, node } => {
+                self.assign(index, at, task, node, requirements.as_ref())
+            }
             Change::SetDesired { task, desired } => self.change_task(index, at, task, |task| {
                 task.desired = task.desired.max(desired)
             }),
@@ -144,13 +146,13 @@ impl State {
         index: u64,
         at: Timestamp,
         new: NewTask,
-        outfit: Option<&Outfit>,
+        requirements: Option<&TaskRequirements>,
     ) -> bool {
-        let Some(outfit) = outfit else {
+        let Some(requirements) = requirements else {
             return false;
         };
         let run_is_over = new.slot.run().is_some_and(|run| {
-            let job = outfit.service.job.as_ref();
+            let job = requirements.service.job.as_ref();
             job.is_none_or(|job| !job.is_live(run))
         });
         let wanted = new.desired <= DesiredState::Running;
@@ -160,9 +162,9 @@ impl State {
         let node = new.node;
         let mut task = Task::new(new, Meta::new(index, at));
         if let Some(node) = node
-            && let Ok(given) = self.give((task.id, task.slot), node, outfit)
+            && let Ok(allocation) = self.allocate_on_node((task.id, task.slot), node, requirements)
         {
-            put_on(&mut task, at, given);
+            assign_to_node(&mut task, at, allocation);
         }
         self.touched.service(task.service, index);
         if let Some(node) = task.node {
@@ -170,7 +172,7 @@ impl State {
         }
         let id = task.id;
         self.tasks.insert(Arc::new(task));
-        if outfit.has_volumes {
+        if requirements.has_volumes {
             self.bind_task_volumes(index, at, id, BindCause::Task);
         }
         true
@@ -182,26 +184,26 @@ impl State {
         at: Timestamp,
         id: TaskId,
         node: NodeId,
-        outfit: Option<&Outfit>,
+        requirements: Option<&TaskRequirements>,
     ) -> bool {
         let task = self.tasks.get(id).filter(|task| task.is_unplaced());
-        let (Some(task), Some(outfit)) = (task, outfit) else {
+        let (Some(task), Some(requirements)) = (task, requirements) else {
             return false;
         };
         let (had, slot) = (task.waiting.clone(), task.slot);
-        match self.give((id, slot), node, outfit) {
-            Ok(given) => {
-                self.change_task(index, at, id, |task| put_on(task, at, given));
-                if outfit.has_volumes {
+        match self.allocate_on_node((id, slot), node, requirements) {
+            Ok(allocation) => {
+                self.change_task(index, at, id, |task| assign_to_node(task, at, allocation));
+                if requirements.has_volumes {
                     self.bind_task_volumes(index, at, id, BindCause::Task);
                 }
                 true
             }
-            Err(Refused::AddressesExhausted(network)) => {
+            Err(PlacementError::AddressesExhausted(network)) => {
                 let waiting = Some(Box::new(Waiting::AddressesExhausted(network)));
                 had != waiting && self.change_task(index, at, id, |task| task.waiting = waiting)
             }
-            Err(Refused::NoRoom) => false,
+            Err(PlacementError::NotEligible) => false,
         }
     }
 

@@ -56,7 +56,7 @@ impl State {
     }
 
     /// Records that a manager of the lost group has been notified of the recovery.
-    pub(super) fn former_manager_told(&mut self, id: NodeId) -> Applied {
+    pub(super) fn former_manager_notified(&mut self, id: NodeId) -> Applied {
         match self.forget_former_manager(id) {
             true => Ok(Reply::Done),
             false => Err(not_found(Kind::Node, &id)),

@@ -13,7 +13,7 @@ use crate::objects::service::Service;
 impl State {
     /// Stores the credentials that came with a service write, and drops those that none of the
     /// service's specs needs.
-    pub(crate) fn keeping_login(
+    pub(crate) fn store_registry_auth(
         &mut self,
         applied: Result<Reply, Rejected>,
         id: ServiceId,

@@ -13,7 +13,7 @@ use crate::objects::revision::RevisionCause;
 use crate::objects::service::{Previous, Rollout, RolloutState, Service};
 
 /// The target and the cause of a rollback.
-struct Return<'a> {
+struct Rollback<'a> {
     to: Previous,
     /// The target of the next rollback.
     previous: Option<Previous>,
@@ -39,7 +39,7 @@ impl State {
             version,
         )?;
         let to = previous_of(service)?;
-        let back = Return {
+        let back = Rollback {
             previous: Some(present(service)),
             cause: RevisionCause::RolledBack {
                 to: service.revision_of(to.spec_version),
@@ -47,12 +47,12 @@ impl State {
             to,
             message: "manually requested rollback",
         };
-        self.start_return(index, at, id, back)?;
+        self.begin_rollback(index, at, id, back)?;
         Ok(Reply::Written { version: index })
     }
 
     /// Rolls back to a given revision at a user's request.
-    pub(super) fn return_to(
+    pub(super) fn roll_back_to_revision(
         &mut self,
         index: u64,
         at: Timestamp,
@@ -62,13 +62,13 @@ impl State {
         revision: u64,
     ) -> Applied {
         let service = self.known_service(id)?;
-        let back = Return {
+        let back = Rollback {
             to: Previous { spec, spec_version },
             previous: Some(present(service)),
             cause: RevisionCause::RolledBack { to: Some(revision) },
             message: &format!("manually requested rollback to revision {revision}"),
         };
-        self.start_return(index, at, id, back)
+        self.begin_rollback(index, at, id, back)
     }
 
     /// Rolls back automatically after a failed update. This clears the previous spec, so that the
@@ -82,7 +82,7 @@ impl State {
     ) -> Applied {
         let service = self.known_service(id)?;
         let to = previous_of(service)?;
-        let back = Return {
+        let back = Rollback {
             previous: None,
             cause: RevisionCause::RolledBackByItself {
                 to: service.revision_of(to.spec_version),
@@ -90,15 +90,15 @@ impl State {
             to,
             message,
         };
-        self.start_return(index, at, id, back)
+        self.begin_rollback(index, at, id, back)
     }
 
-    fn start_return(
+    fn begin_rollback(
         &mut self,
         index: u64,
         at: Timestamp,
         id: ServiceId,
-        back: Return<'_>,
+        back: Rollback<'_>,
     ) -> Applied {
         let service = self.known_service(id)?.clone();
         // The old spec's networks and files may have been removed, which makes the rollback
@@ -108,7 +108,7 @@ impl State {
         self.check_volumes(id, &back.to.spec)?;
         let endpoint = self.allocate_endpoint(id, &back.to.spec, &service.endpoint)?;
         let mut service = Arc::unwrap_or_clone(service);
-        service.remember_what_it_is();
+        service.record_initial_revision();
         let redeploys = service.spec_version != back.to.spec_version;
         let mut spec = back.to.spec;
         service.scaling = service.returned(&mut spec, index);

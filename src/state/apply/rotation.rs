@@ -121,10 +121,10 @@ impl State {
             return;
         };
         let cluster = Arc::make_mut(cluster);
-        let said = node.description.certificate.as_ref();
+        let reported = node.description.certificate.as_ref();
         let until = match node.is_manager() || node.member.is_some() {
             true => Timestamp(i64::MAX),
-            false => said
+            false => reported
                 .map_or(at, |it| it.expires_at)
                 .max(at + cluster.certificate_life()),
         };

@@ -133,7 +133,7 @@ impl State {
         let redeploys = redeploys(&service.spec, &spec);
         let resumes = !redeploys && resumes(&service, &spec);
         let mut service = Arc::unwrap_or_clone(service);
-        service.remember_what_it_is();
+        service.record_initial_revision();
         service.previous = previous(&service, &spec, redeploys);
         let old = std::mem::replace(&mut service.spec, Arc::new(spec));
         service.endpoint = endpoint;
@@ -241,7 +241,7 @@ impl State {
         service.ok_or_else(|| not_found(Kind::Service, &id))
     }
 
-    /// Asks for its tasks to be moved until its nodes are even, or ends that.
+    /// Starts or ends the rebalancing of a service's tasks.
     pub(super) fn set_rebalance(
         &mut self,
         index: u64,
@@ -262,7 +262,7 @@ impl State {
     }
 
     fn check_dependencies(&self, spec: &ServiceSpec) -> Result<(), Rejected> {
-        match self.dependency_circle(spec) {
+        match self.dependency_cycle(spec) {
             None => Ok(()),
             Some(circle) => Err(Rejected::DependencyCircle {
                 name: spec.name.clone(),
@@ -357,9 +357,9 @@ fn redeploys(old: &ServiceSpec, new: &ServiceSpec) -> bool {
         || !old.extends_same_tasks(new)
 }
 
-/// Whether an update of the policies alone sets a paused rollout going again.
+/// Whether an update of the policies alone resumes a paused rollout.
 fn resumes(service: &Service, new: &ServiceSpec) -> bool {
-    // What somebody paused only they set going again.
+    // A rollout that a user paused must be resumed explicitly.
     let paused = service
         .rollout
         .as_ref()
@@ -371,9 +371,9 @@ fn resumes(service: &Service, new: &ServiceSpec) -> bool {
             || service.spec.rollback_policy() != new.rollback_policy())
 }
 
-/// What a rollback returns to after an update. While a rollout is unfinished, an update that only
-/// scales, labels or changes policies must not make its half-deployed spec the one to return to:
-/// what it was before stays, with the new scale.
+/// Returns the rollback target after an update. While a rollout is unfinished, an update that only
+/// changes the scale, labels or policies must not make the half-deployed spec the target. The
+/// previous target is kept instead, with the new scale.
 fn previous(service: &Service, new: &ServiceSpec, redeploys: bool) -> Option<Previous> {
     let unfinished = service.rollout.as_ref().is_some_and(Rollout::is_unfinished);
     if redeploys || !unfinished {

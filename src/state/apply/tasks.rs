@@ -55,7 +55,7 @@ impl State {
     pub(crate) fn touch_waiting(&mut self, index: u64) {
         // Once per command is enough. A service that starts waiting later in the same command is
         // marked by that change.
-        if !self.touched.begins_to_tell(index) {
+        if !self.touched.begin_waking(index) {
             return;
         }
         let waiting: Vec<ServiceId> = self

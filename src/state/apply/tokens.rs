@@ -12,7 +12,7 @@ use crate::objects::token::JoinToken;
 
 /// Maximum number of valid tokens. Expired and used-up tokens are deleted when a new one is
 /// created.
-const MOST: usize = 1_000;
+const TOKENS_MAX: usize = 1_000;
 
 impl State {
     pub(super) fn create_token(&mut self, index: u64, at: Timestamp, token: JoinToken) -> Applied {
@@ -22,10 +22,10 @@ impl State {
             return Ok(Reply::Written { version: index });
         }
         let good = |known: &&Arc<JoinToken>| known.problem(at).is_none();
-        if cluster.tokens.iter().filter(good).count() >= MOST {
+        if cluster.tokens.iter().filter(good).count() >= TOKENS_MAX {
             return Err(Rejected::Invalid {
                 field: "token".to_owned(),
-                problem: format!("there are {MOST} that are good: remove some first"),
+                problem: format!("there are {TOKENS_MAX} that are good: remove some first"),
             });
         }
         let cluster = Arc::make_mut(cluster);

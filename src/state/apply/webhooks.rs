@@ -12,7 +12,7 @@ use crate::objects::rejected::{Kind, Rejected};
 use crate::objects::webhook::{Delivered, Webhook, WebhookSpec};
 
 /// Maximum number of webhooks. The leader delivers to each of them.
-const MOST: usize = 100;
+const WEBHOOKS_MAX: usize = 100;
 
 impl State {
     pub(super) fn create_webhook(
@@ -26,10 +26,10 @@ impl State {
             let kind = Kind::Webhook;
             return Err(Rejected::NameTaken { kind, name });
         }
-        if self.webhooks.len() >= MOST {
+        if self.webhooks.len() >= WEBHOOKS_MAX {
             return Err(Rejected::Invalid {
                 field: "webhook".to_owned(),
-                problem: format!("there are {MOST} already: remove some first"),
+                problem: format!("there are {WEBHOOKS_MAX} already: remove some first"),
             });
         }
         let webhook = Webhook {

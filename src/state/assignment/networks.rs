@@ -31,18 +31,18 @@ pub struct AssignedNetwork {
     pub name: String,
     pub vni: u32,
     pub subnet: Subnet,
-    /// Where it speaks IPv6: every address has its twin there, with the same offset.
+    /// The IPv6 subnet, if any. Each IPv4 address has a derived address in it, at the same offset.
     #[serde(default)]
     pub subnet6: Option<Subnet6>,
     /// This node's address on it, the gateway of the containers here.
     pub gateway: Ipv4Addr,
     pub internal: bool,
     pub attachable: bool,
-    /// It is the routing mesh's own.
+    /// Whether it is the ingress network.
     #[serde(default)]
     pub ingress: bool,
     pub mtu: Option<u16>,
-    /// Its packets between nodes go through the encrypted tunnels, and by no other way.
+    /// Whether its traffic between nodes must use the encrypted tunnels.
     #[serde(default)]
     pub encrypted: bool,
     pub peers: Vec<Peer>,
@@ -98,7 +98,7 @@ impl AssignedNetwork {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Peer {
     pub node: NodeId,
-    /// Where its end of the network's tunnels is: inside the encrypted ones, or beside them.
+    /// Its VXLAN endpoint address, inside or outside the encrypted tunnels.
     pub vtep: Ipv4Addr,
     pub gateway: Ipv4Addr,
 }
@@ -112,16 +112,16 @@ pub struct NetworkService {
     /// `None` for `dnsrr`.
     pub virtual_address: Option<Ipv4Addr>,
     pub endpoints: Vec<NetworkEndpoint>,
-    /// What its tasks serve, as far as it is published.
+    /// The target ports of its published ports.
     #[serde(default)]
     pub ports: Vec<ServicePort>,
-    /// A caller comes to the same endpoint each time.
+    /// Whether each client is always routed to the same endpoint.
     #[serde(default)]
     pub sticky: bool,
-    /// Endpoints of other nodes get nothing while one of the node's own serves.
+    /// Whether remote endpoints are left out while a local one is serving.
     #[serde(default)]
     pub prefer_local: bool,
-    /// While it has no task, whoever connects to it waits for one.
+    /// Whether connections are held until a task starts, while it is scaled to zero.
     #[serde(default, skip_serializing_if = "is_default")]
     pub wakes: bool,
     /// The stack that it belongs to.
@@ -138,16 +138,16 @@ pub struct ServicePort {
     pub target: u16,
 }
 
-/// A task's place on one network.
+/// A task's endpoint on one network.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkEndpoint {
     pub task: TaskId,
     pub slot: Slot,
     pub address: Ipv4Addr,
     pub node: NodeId,
-    /// Takes new connections: running, wanted, its node alive.
+    /// Whether it accepts new connections: it is running as desired, on a live node.
     pub serving: bool,
-    /// How many times the connections of one of weight 1 it gets.
+    /// Its relative share of new connections.
     #[serde(default = "one")]
     pub weight: u8,
     /// It should run and its node is up, but it does not serve yet.
@@ -273,7 +273,7 @@ impl State {
             .collect()
     }
 
-    /// The services of a network, as its nodes hear of them: their names, and where these lead.
+    /// Returns the services of a network as they are sent to its nodes, with their names and endpoints.
     pub fn services_on(&self, network: &Network) -> Vec<NetworkService> {
         let mut endpoints: BTreeMap<ServiceId, Vec<NetworkEndpoint>> = BTreeMap::new();
         let mut partly_open = BTreeSet::new();
@@ -340,7 +340,7 @@ impl State {
             .collect()
     }
 
-    /// How many times the connections of another a task gets for its node's sake.
+    /// Returns the load-balancing weight that a task gets from its node.
     fn weight(&self, task: &Task, node: NodeId) -> u8 {
         let service = self.services.get(&task.service);
         let connections = service.and_then(|service| service.spec.connections());

@@ -77,7 +77,7 @@ impl State {
                         proxy_protocol: service
                             .spec
                             .port_extension(port)
-                            .and_then(|said| said.proxy_protocol),
+                            .and_then(|options| options.proxy_protocol),
                         network,
                         // A UDP socket answers from the address of the interface that has the route.
                         masquerade: masquerade

@@ -7,7 +7,7 @@ use super::log::{AuditLog, Entry};
 use super::record::{Link, Record};
 
 /// Maximum number of problems that are reported individually.
-const MOST_PROBLEMS: usize = 20;
+const PROBLEMS_MAX: usize = 20;
 
 /// Formats an entry as a line, without the newline.
 pub fn line(entry: &Entry) -> String {
@@ -53,61 +53,61 @@ pub struct Verification {
 /// Verifies the hash chain from the lines on disk up to the replicated head. An attacker who edits
 /// a record can recompute the later hashes on disk, but not those in the replicated state.
 pub fn examine(written: &str, trail: &AuditLog) -> Verification {
-    let mut walk = Walk::default();
+    let mut verifier = Verifier::default();
     for (place, line) in written.lines().enumerate() {
         match read(line) {
-            Some((hash, record, json)) => walk.step(trail, record.number, hash, json),
-            None => walk.problem(format!("line {} cannot be read", place + 1)),
+            Some((hash, record, json)) => verifier.step(trail, record.number, hash, json),
+            None => verifier.problem(format!("line {} cannot be parsed", place + 1)),
         }
     }
-    for entry in trail.after(walk.former.map_or(0, |former| former.number)) {
-        walk.step(trail, entry.record.number, entry.hash, &entry.json);
+    for entry in trail.after(verifier.previous.map_or(0, |previous| previous.number)) {
+        verifier.step(trail, entry.record.number, entry.hash, &entry.json);
     }
     Verification {
-        first: walk.first.unwrap_or(0),
+        first: verifier.first.unwrap_or(0),
         head: trail.head(),
-        problems: walk.problems,
+        problems: verifier.problems,
     }
 }
 
 #[derive(Debug, Default)]
-struct Walk {
+struct Verifier {
     first: Option<u64>,
-    former: Option<Link>,
+    previous: Option<Link>,
     problems: Vec<String>,
 }
 
-impl Walk {
+impl Verifier {
     fn step(&mut self, trail: &AuditLog, number: u64, hash: Digest, json: &str) {
         let here = Link { number, hash };
         self.first.get_or_insert(number);
         // Records before the first one may have been deleted to free space.
-        let former = self.former.or((number == 1).then_some(Link::START));
-        let wanted = former.map(|former| former.next(json));
-        match wanted {
-            Some(wanted) if number > wanted.number => {
-                self.problem(missing(wanted.number, number - 1));
+        let previous = self.previous.or((number == 1).then_some(Link::START));
+        let expected = previous.map(|previous| previous.next(json));
+        match expected {
+            Some(expected) if number > expected.number => {
+                self.problem(missing(expected.number, number - 1));
             }
-            Some(wanted) if number < wanted.number => {
-                self.problem(format!("record {number} is not in its place"));
+            Some(expected) if number < expected.number => {
+                self.problem(format!("record {number} is out of order"));
             }
-            Some(wanted) if here != wanted => {
-                self.problem(format!("record {number} is not as it was written"));
+            Some(expected) if here != expected => {
+                self.problem(format!("record {number} was modified"));
             }
             _ if trail.link(number).is_some_and(|agreed| agreed != here) => {
                 self.problem(format!(
-                    "record {number} is not what the managers agreed on: it was changed, or one before it"
+                    "record {number} does not match the replicated hash: it or an earlier record was modified"
                 ));
             }
             _ => {}
         }
-        self.former = Some(here);
+        self.previous = Some(here);
     }
 
     fn problem(&mut self, problem: String) {
         match self.problems.len() {
-            MOST_PROBLEMS => self.problems.push("and more".to_owned()),
-            more if more > MOST_PROBLEMS => {}
+            PROBLEMS_MAX => self.problems.push("and more".to_owned()),
+            more if more > PROBLEMS_MAX => {}
             _ => self.problems.push(problem),
         }
     }

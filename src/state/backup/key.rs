@@ -14,7 +14,7 @@ pub struct BackupKey([u8; 32]);
 
 /// The text is not a valid backup key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("this is no key of a backup: want {PREFIX} and 43 characters")]
+#[error("invalid backup key: expected {PREFIX} followed by 43 characters")]
 pub struct InvalidKey;
 
 impl BackupKey {

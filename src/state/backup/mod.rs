@@ -1,4 +1,4 @@
-//! The backup format: a cluster's whole state in one encrypted file. Layer: pure.
+//! The backup format: a cluster's whole state in one encrypted file.
 
 mod key;
 mod sealed;
@@ -45,9 +45,9 @@ pub struct Contents {
 pub enum BackupError {
     #[error(transparent)]
     Sealed(#[from] SealedError),
-    #[error("this version of swarmr cannot read what is in it: {0}")]
+    #[error("this version of swarmr cannot decode the backup: {0}")]
     Unreadable(String),
-    #[error("there is no cluster in it")]
+    #[error("the backup contains no cluster")]
     Empty,
 }
 

@@ -22,13 +22,11 @@ const TAG_BYTES: usize = 16;
 /// An error encrypting or decrypting a backup.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SealedError {
-    #[error("this is no backup of swarmr, or of a later version")]
+    #[error("the file is not a swarmr backup, or was created by a newer version")]
     NotABackup,
-    #[error(
-        "the key is not the one that it was made with, or the file is damaged or cut off in its first 1 MiB"
-    )]
+    #[error("wrong backup key, or the file is damaged or truncated in its first 1 MiB")]
     WrongKey,
-    #[error("the file is damaged or cut off within 1 MiB after byte {0}")]
+    #[error("the file is damaged or truncated within 1 MiB after byte {0}")]
     Damaged(usize),
     #[error("the cryptographic library failed")]
     Library,

@@ -13,9 +13,9 @@ const LEVELS_MAX: usize = 192;
 /// An error from decoding.
 #[derive(Debug, thiserror::Error)]
 pub enum DecodeError {
-    #[error("no bytes")]
+    #[error("the input is empty")]
     Empty,
-    #[error("format version {got}, this build reads {VERSION}: upgrade this node")]
+    #[error("unsupported format version {got} (expected {VERSION}): upgrade this node")]
     Version { got: u8 },
     #[error("malformed")]
     Malformed(#[from] rmp_serde::decode::Error),

@@ -12,7 +12,7 @@ pub const USUAL_LIFE: Nanos = Nanos::from_secs(2_160 * 3_600);
 /// How long after its certificate has expired a node can still renew it with the same key.
 pub const RETURN_WITHIN: Nanos = Nanos::from_secs(30 * 24 * 3_600);
 /// Maximum number of revoked nodes in an assignment. Managers know all of them.
-const MOST_TOLD: usize = 4_096;
+const REVOKED_MAX: usize = 4_096;
 
 /// The certificate status that a node reports.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -69,8 +69,9 @@ impl Node {
 impl Cluster {
     /// How long certificates of nodes are valid.
     pub fn certificate_life(&self) -> Nanos {
-        let said = self.spec.ca_config.node_cert_expiry;
-        said.filter(|life| *life > Nanos::ZERO)
+        let configured = self.spec.ca_config.node_cert_expiry;
+        configured
+            .filter(|life| *life > Nanos::ZERO)
             .unwrap_or(USUAL_LIFE)
     }
 
@@ -87,7 +88,7 @@ impl Cluster {
         let managers = state.nodes().filter(|node| node.is_manager());
         AssignedTrust {
             since: self.certificates_since,
-            revoked: self.turned_away().take(MOST_TOLD).collect(),
+            revoked: self.turned_away().take(REVOKED_MAX).collect(),
             former_is_lost: self.lost_before > 0 && self.former.is_none(),
             managers: managers.map(|node| node.id).collect(),
             as_of: state.index(),

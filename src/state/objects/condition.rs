@@ -96,13 +96,13 @@ impl fmt::Display for Shortage {
         match self.of {
             Scarce::Bytes => write!(
                 f,
-                "{} MiB free for the log in {path}, {} MiB wanted",
+                "{} MiB free for the log in {path}, {} MiB required",
                 mib(free),
                 mib(wanted)
             ),
             Scarce::Files => write!(
                 f,
-                "{free} more files possible for the log in {path}, {wanted} wanted"
+                "{free} inodes free for the log in {path}, {wanted} required"
             ),
         }
     }
@@ -137,7 +137,7 @@ mod tests {
         let short = find(255, None, 0, None).unwrap();
         assert_eq!(
             short.to_string(),
-            "255 MiB free for the log in /log, 256 MiB wanted"
+            "255 MiB free for the log in /log, 256 MiB required"
         );
         // A state of 300 MiB needs more.
         assert_eq!(find(632, None, 300 * MIB, None), None);

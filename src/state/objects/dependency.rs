@@ -41,7 +41,7 @@ impl fmt::Display for Unmet {
             DependencyState::Updating => write!(f, "waiting for the update of service {service}"),
             DependencyState::Tasks { reached, wanted } => write!(
                 f,
-                "waiting for service {service} to be {condition}: {reached} of {wanted} tasks are"
+                "waiting for service {service} to be {condition}: {reached} of {wanted} tasks so far"
             ),
         }
     }
@@ -71,7 +71,7 @@ impl State {
 
     /// Returns the dependency cycle that `spec` would create, as names from the service back to
     /// itself.
-    pub(crate) fn dependency_circle(&self, spec: &ServiceSpec) -> Option<Vec<String>> {
+    pub(crate) fn dependency_cycle(&self, spec: &ServiceSpec) -> Option<Vec<String>> {
         let mut seen = BTreeSet::new();
         let mut ways: Vec<Vec<String>> = vec![vec![spec.name.clone()]];
         while let Some(way) = ways.pop() {

@@ -7,7 +7,7 @@ use swarmr_spec::{TaskId, Timestamp};
 
 use super::task::{Slot, Waiting};
 
-/// What a running task waits for before it leaves its node.
+/// The reason why a running task has not left its draining node yet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DrainBlocker {
     /// No other node can run it, for the given reason. It keeps running until one can, or until the
@@ -36,13 +36,13 @@ impl fmt::Display for DrainBlocker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NowhereElse(why) => write!(f, "cannot leave its node: {why}"),
-            Self::Turn => f.write_str("waits for its turn to leave its node"),
+            Self::Turn => f.write_str("waiting for its turn to leave its node"),
             Self::Down(slot) => write!(
                 f,
-                "waits to leave its node: slot {slot} of its service does not run"
+                "waiting to leave its node: slot {slot} of its service is not running"
             ),
             Self::Delay(until) => write!(f, "leaves its node at {until} at the earliest"),
-            Self::Successor(task) => write!(f, "leaves its node once task {task} runs"),
+            Self::Successor(task) => write!(f, "leaves its node once task {task} is running"),
             Self::Last => f.write_str("stops once the other tasks have left its node"),
         }
     }

@@ -78,7 +78,7 @@ impl Release {
 /// The cluster's level is newer than this build supports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the cluster is at level {0}, and this swarmr understands none above {newest}: upgrade swarmr on this node",
+    "the cluster is at level {0}, but this version of swarmr supports at most level {newest}: upgrade swarmr on this node",
     newest = ClusterVersion::NEWEST
 )]
 pub struct NotUnderstood(pub ClusterVersion);

@@ -97,12 +97,12 @@ impl<'de> Deserialize<'de> for ClusterMembers {
             type Value = ClusterMembers;
 
             fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                f.write_str("the bytes of a list of nodes")
+                f.write_str("an encoded node list")
             }
 
             fn visit_bytes<E: serde::de::Error>(self, bytes: &[u8]) -> Result<ClusterMembers, E> {
                 ClusterMembers::from_bytes(bytes)
-                    .ok_or_else(|| E::custom("a list of nodes that is cut off or of a newer kind"))
+                    .ok_or_else(|| E::custom("the node list is truncated or in a newer format"))
             }
         }
         deserializer

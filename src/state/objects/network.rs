@@ -19,15 +19,15 @@ pub struct Network {
     pub meta: Meta,
     pub spec: NetworkSpec,
     pub subnet: Subnet,
-    /// Where it speaks IPv6: every address has its twin there, with the same offset.
+    /// The IPv6 subnet, if any. Each IPv4 address has a derived address in it, at the same offset.
     #[serde(default)]
     pub subnet6: Option<Subnet6>,
     /// VXLAN network identifier.
     pub vni: u32,
     /// Addresses in use, by their offset in the subnet.
     pub held: Held,
-    /// Where the search for a free address goes on, so that one just freed is not used again
-    /// while somebody may still remember its last holder.
+    /// The offset at which the search for a free address continues, so that a freed address is not
+    /// reused while peers may still have its previous owner cached.
     pub next_offset: u32,
     /// Set if its spec has a range or a gateway, and the cluster's level honours them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -59,7 +59,7 @@ impl Layout {
     }
 }
 
-/// Who holds an address.
+/// The owner of an address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Holder {
     /// A node's own address on its bridge: the gateway of the containers there.
@@ -187,7 +187,7 @@ impl Network {
         first.max(1)..end.min(size(self.subnet).saturating_sub(1))
     }
 
-    /// Addresses that nobody holds.
+    /// Returns the number of unallocated addresses.
     pub fn free(&self) -> u64 {
         let held = match self.range() {
             Some(_) => self.held.range(self.pool()).count(),

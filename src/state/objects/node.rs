@@ -158,8 +158,8 @@ impl Node {
     /// Returns the reason for the node's state, which may be empty.
     pub fn reason(&self) -> &str {
         match (self.goes_down(), self.was_shut_down()) {
-            (true, _) => "its machine is being shut down",
-            (_, true) => "its machine was shut down",
+            (true, _) => "its host is shutting down",
+            (_, true) => "its host was shut down",
             _ => &self.status.message,
         }
     }

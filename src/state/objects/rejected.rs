@@ -1,4 +1,8 @@
-//! Why a command was refused. A refusal is part of the reply and leaves the state untouched.
+//! The errors of rejected commands. A rejection is part of the reply and leaves the state untouched.
+//!
+//! `apply` stores the text of an error that prevents an automatic rollback or aborts a volume move.
+//! Managers of different releases must therefore render these variants identically: `NotFound`,
+//! `PortTaken`, `PortsExhausted`, `AddressesExhausted`, `NoPreviousSpec`, `Invalid` and `Volume`.
 
 use serde::{Deserialize, Serialize};
 use swarmr_spec::network::Subnet;
@@ -7,12 +11,12 @@ use swarmr_spec::{OperationId, TaskId};
 
 use super::level::ClusterVersion;
 
-/// A refusal: what, got, allowed, and what to do next, as far as the state knows.
+/// The reason why a command was rejected, with the remedy if the state can determine one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Rejected {
     #[error("this node is not part of a swarm: run swarmr init or swarmr join")]
     NoCluster,
-    #[error("this cluster exists already")]
+    #[error("the cluster is already initialized")]
     ClusterExists,
     #[error("{kind} {name} not found")]
     NotFound { kind: Kind, name: String },
@@ -59,7 +63,7 @@ pub enum Rejected {
         taken: Subnet6,
     },
     #[error(
-        "no free subnet of length {prefix} in the address pools ({pools}); remove a network, or give --subnet"
+        "no free subnet of length {prefix} in the address pools ({pools}); remove a network, or specify --subnet"
     )]
     PoolExhausted { prefix: u8, pools: String },
     #[error("no free address in network {network} ({subnet})")]
@@ -89,13 +93,13 @@ pub enum Rejected {
     #[error("service {name} has no revision {revision}; swarmr service history {name} lists them")]
     NoSuchRevision { name: String, revision: u64 },
     #[error(
-        "service {name} is no job, so it cannot be run; \
+        "service {name} is not a job, so it cannot be run; \
          \"swarmr service update --force {name}\" replaces its tasks"
     )]
     NotAJob { name: String },
     #[error(
-        "run {run} of {name} goes on, and its schedule allows no other beside it: \
-         wait until it has ended, or update the job with another --concurrency"
+        "run {run} of {name} is still in progress, and its schedule forbids concurrent runs: \
+         wait until it has finished, or update the job with a different --concurrency"
     )]
     RunGoesOn { name: String, run: u64 },
     #[error(
@@ -104,29 +108,29 @@ pub enum Rejected {
     )]
     Unchangeable { name: String, what: String },
     #[error(
-        "only updates to Labels are allowed: {kind} {name} is immutable; \"swarmr {kind} update {name} FILE\" puts \
-         another one in its place"
+        "only updates to Labels are allowed: {kind} {name} is immutable; \
+         use \"swarmr {kind} update {name} FILE\" to replace it"
     )]
     Immutable { kind: Kind, name: String },
     #[error("invalid {field}: {problem}")]
     Invalid { field: String, problem: String },
-    #[error("service {name} would wait for itself: {circle}: remove one of these dependencies")]
+    #[error("service {name} has a dependency cycle: {circle}: remove one of these dependencies")]
     DependencyCircle { name: String, circle: String },
-    #[error("this leader's term {term} is over")]
+    #[error("this leader's term {term} has ended")]
     OldTerm { term: u64 },
     #[error("ingress network ({name}) is already present: remove it first")]
     IngressPresent { name: String },
-    #[error("the join token is not valid any more: {problem}; swarmr token create makes another")]
+    #[error("the join token is not valid: {problem}; create a new one with swarmr token create")]
     TokenSpent { problem: String },
-    #[error("this needs level {needs}, and the cluster is at level {level}: {why}")]
+    #[error("this operation needs level {needs}, but the cluster is at level {level}: {why}")]
     LevelTooLow {
         needs: ClusterVersion,
         level: ClusterVersion,
         why: String,
     },
     #[error(
-        "the swarmr on node {name} is too old for a manager of this cluster: it understands level {known}, \
-         and the cluster is at level {level}; upgrade it there, then try again"
+        "swarmr on node {name} is too old for a manager of this cluster: it supports level {known}, \
+         but the cluster is at level {level}; upgrade it there, then try again"
     )]
     ManagerTooOld {
         name: String,
@@ -134,16 +138,16 @@ pub enum Rejected {
         level: ClusterVersion,
     },
     #[error(
-        "the Idempotency-Key came before, with another request (swarmr op {operation} shows it): nothing was done; \
-         use a new key for each change"
+        "the Idempotency-Key was already used for a different request (see swarmr op {operation}): \
+         nothing was changed; use a new key for each change"
     )]
     KeyInUse { operation: OperationId },
-    #[error("operation {operation} was carried out before: nothing was done now")]
+    #[error("operation {operation} was already applied: nothing was changed")]
     DoneBefore { operation: OperationId },
     #[error("{why}")]
     Denied { why: String },
     #[error(
-        "no free subnet in the address pools ({pools}): they overlap {with}. Give --subnet, or create the cluster \
+        "no free subnet in the address pools ({pools}): they overlap {with}. Specify --subnet, or create the cluster \
          with another --default-addr-pool"
     )]
     PoolOverlapsHosts { pools: String, with: String },
@@ -151,7 +155,7 @@ pub enum Rejected {
     Volume { name: String, problem: String },
 }
 
-/// Docker's words for the same refusal, which clients match.
+/// Docker's wording for the same error, which clients match.
 fn docker_phrase(unchangeable: &str) -> &'static str {
     match unchangeable {
         "the name" => "renaming services is not supported: ",

@@ -43,7 +43,7 @@ impl fmt::Display for RevisionCause {
             Self::Created => ("created", None),
             Self::Updated => ("updated", None),
             Self::RolledBack { to } => ("rolled back", *to),
-            Self::RolledBackByItself { to } => ("rolled back by itself", *to),
+            Self::RolledBackByItself { to } => ("rolled back automatically", *to),
         };
         f.write_str(words)?;
         to.map_or(Ok(()), |to| write!(f, " to {to}"))
@@ -80,7 +80,7 @@ impl Service {
     }
 
     /// Records the current spec as the first revision of a service that predates revisions.
-    pub(crate) fn remember_what_it_is(&mut self) {
+    pub(crate) fn record_initial_revision(&mut self) {
         if self.revisions.is_empty() {
             self.record_revision(self.meta.created_at, RevisionCause::Created);
         }

@@ -22,7 +22,7 @@ use crate::State;
 
 /// How long an emergency rotation waits for responsive nodes, which normally move within a second
 /// or two.
-const EMERGENCY_PATIENCE: Nanos = Nanos::from_secs(10);
+const EMERGENCY_TIMEOUT: Nanos = Nanos::from_secs(10);
 
 /// The incoming certificate authority.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -101,7 +101,7 @@ impl State {
         }
         let managers: Vec<_> = self.nodes().filter(|it| it.member.is_some()).collect();
         let moved = managers.iter().filter(|it| rotation.has_moved(it)).count();
-        let has_waited = now >= rotation.began_at + EMERGENCY_PATIENCE;
+        let has_waited = now >= rotation.began_at + EMERGENCY_TIMEOUT;
         2 * moved > managers.len() && (has_waited || waiting.all(|node| node.is_down()))
     }
 

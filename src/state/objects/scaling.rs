@@ -52,7 +52,7 @@ impl Scaling {
     const PARTS: i64 = 10;
     /// Maximum gap between observations. After a longer one, all replicas are assumed to have been
     /// needed.
-    const UNSEEN: Nanos = Nanos::from_secs(30);
+    const GAP_MAX: Nanos = Nanos::from_secs(30);
 
     /// Returns the state of a service whose replica count a user has just set, and clamps that
     /// count to the widest bounds.
@@ -74,7 +74,7 @@ impl Scaling {
     pub fn note(&mut self, at: Timestamp, needed: u64, replicas: u64, window: Nanos) {
         let part = Nanos(window.0 / Self::PARTS);
         let seen = self.peaks.last().map(|newest| newest.at + part);
-        if seen.is_some_and(|seen| at - seen > Self::UNSEEN) {
+        if seen.is_some_and(|seen| at - seen > Self::GAP_MAX) {
             self.peaks.clear();
         }
         if self.peaks.is_empty() && needed < replicas {
@@ -186,7 +186,7 @@ impl Service {
     /// Changes the replica count without creating a new spec version.
     pub fn scale(&mut self, version: u64, at: Timestamp, replicas: u64, why: String) {
         let from = self.spec.replicas().unwrap_or(0);
-        self.remember_what_it_is();
+        self.record_initial_revision();
         let mut spec = ServiceSpec::clone(&self.spec);
         spec.mode = Mode::Replicated(Replicated {
             replicas: Some(replicas),

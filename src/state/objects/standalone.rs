@@ -36,7 +36,7 @@ pub struct AttachRequest {
     pub id: RequestId,
     /// The network's name or id.
     pub network: String,
-    /// The fixed addresses that the user asked for.
+    /// The fixed addresses that the user requested.
     pub address: Option<Ipv4Addr>,
     pub address6: Option<Ipv6Addr>,
 }

@@ -42,7 +42,7 @@ pub struct Task {
     /// When the managers learned that it was running, if they ever did.
     #[serde(default)]
     pub running_since: Option<Timestamp>,
-    /// What must have happened before a prepared task may start.
+    /// The conditions for starting a prepared task.
     pub gate: DefaultBox<Gate>,
     /// Whether it replaced another task in a rollout. Its slot is in flight until it runs.
     #[serde(default)]
@@ -242,7 +242,7 @@ pub struct TaskStatus {
     pub applied_at: Timestamp,
     /// The step, in Docker's words: `preparing`, `started`, …
     pub message: Text,
-    /// What went wrong; empty when nothing did.
+    /// The error message, or empty if there is none.
     pub err: Text,
     pub container: Option<Box<ContainerStatus>>,
 }
@@ -267,7 +267,7 @@ pub struct Attachment {
     pub address: Ipv4Addr,
 }
 
-/// What must have happened before a prepared task may start.
+/// The conditions for starting a prepared task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Gate {
     /// The restart delay.
@@ -403,8 +403,8 @@ impl fmt::Display for NodeRejection {
             Self::UnsupportedPlatform => "unsupported platform",
             Self::HostPortInUse => "host-mode port already in use",
             Self::MaxReplicasPerNode => "max replicas per node limit exceed",
-            Self::AffinityNotSatisfied => "no task to be near to",
-            Self::AntiAffinity => "task to be apart from",
+            Self::AffinityNotSatisfied => "affinity not satisfied",
+            Self::AntiAffinity => "anti-affinity not satisfied",
             Self::NetworkConflict => "network subnet conflicts with the host",
             Self::NodeTooOld => "swarmr too old for the service's networks",
         })
@@ -455,13 +455,13 @@ impl fmt::Display for Waiting {
                 let until = until.whole_seconds();
                 write!(
                     f,
-                    "task {task} may still run on node {node}, which is silent and stops it by {until}"
+                    "task {task} may still run on node {node}, which is unreachable and will stop it by {until}"
                 )
             }
             Self::AddressesExhausted(network) => {
                 write!(
                     f,
-                    "no free address in network {network}: remove services from it or make a larger one"
+                    "no free address in network {network}: remove services from it or create a larger one"
                 )
             }
         }

@@ -30,7 +30,7 @@ impl fmt::Display for Violation {
 /// Checks the invariants that `apply` must preserve for any command. The result is empty for a
 /// valid state.
 pub fn check(state: &State) -> Vec<Violation> {
-    let mut found = Found::default();
+    let mut found = Violations::default();
     indexes(state, &mut found);
     for service in state.services.values() {
         specs(service, &mut found);
@@ -42,7 +42,7 @@ pub fn check(state: &State) -> Vec<Violation> {
         });
     }
     for task in state.tasks.iter() {
-        task_is_sound(state, task, &mut found);
+        check_task(state, task, &mut found);
     }
     ports(state, &mut found);
     let networks: Vec<_> = state.networks.values().collect();
@@ -64,7 +64,7 @@ pub fn check(state: &State) -> Vec<Violation> {
 /// state is running, or two during a replacement: either with different specs, or as part of a
 /// move.
 pub fn check_slots(state: &State) -> Vec<Violation> {
-    let mut found = Found::default();
+    let mut found = Violations::default();
     let mut slots: BTreeMap<(ServiceId, Slot), Vec<&Task>> = BTreeMap::new();
     for task in state.tasks.iter() {
         if task.desired == DesiredState::Running && !task.has_ended() {
@@ -92,11 +92,11 @@ pub fn check_slots(state: &State) -> Vec<Violation> {
 }
 
 #[derive(Debug, Default)]
-struct Found {
+struct Violations {
     violations: Vec<Violation>,
 }
 
-impl Found {
+impl Violations {
     fn unless(&mut self, holds: bool, object: impl fmt::Display, problem: impl FnOnce() -> String) {
         if !holds {
             self.violations.push(Violation {
@@ -122,7 +122,7 @@ fn named(network: &Network) -> Object<&str> {
 }
 
 /// Checks that the indexes match the tables.
-fn indexes(state: &State, found: &mut Found) {
+fn indexes(state: &State, found: &mut Violations) {
     let mut fresh = state.clone();
     fresh.rebuild_indexes();
     let mut same = |holds: bool, index: &str| {
@@ -144,7 +144,7 @@ fn indexes(state: &State, found: &mut Found) {
     same(state.trail.is_indexed(), "trail");
 }
 
-fn specs(service: &Service, found: &mut Found) {
+fn specs(service: &Service, found: &mut Violations) {
     let current = service.spec_at(service.spec_version);
     found.unless(
         current == Some(&service.spec),
@@ -153,18 +153,21 @@ fn specs(service: &Service, found: &mut Found) {
     );
 }
 
-fn task_is_sound(state: &State, task: &Task, found: &mut Found) {
+fn check_task(state: &State, task: &Task, found: &mut Violations) {
     let object = Object("task", task.id);
     let is_family = task.id.family() == task.service.family();
     found.unless(is_family, object, || {
-        format!("has an id as no task of service {} has", task.service)
+        format!("has an ID that does not belong to service {}", task.service)
     });
     match state.service(task.service) {
         Some(service) => found.unless(service.spec_at(task.spec_version).is_some(), object, || {
-            format!("runs version {}, which is forgotten", task.spec_version)
+            format!(
+                "runs version {}, which is no longer stored",
+                task.spec_version
+            )
         }),
         None => found.unless(task.desired == DesiredState::Remove, object, || {
-            "is wanted, but its service is gone".to_owned()
+            "should be running, but its service was removed".to_owned()
         }),
     }
     found.unless(
@@ -182,20 +185,23 @@ fn task_is_sound(state: &State, task: &Task, found: &mut Found) {
             network.held.get(&offset).copied()
         });
         found.unless(holder == Some(Holder::Task(task.id)), object, || {
-            format!("has address {}, which is not its own", attachment.address)
+            format!(
+                "has address {}, which is not allocated to it",
+                attachment.address
+            )
         });
         let reached = task.node.is_some_and(|node| {
             !state.nodes.contains_key(&node)
                 || network.is_some_and(|network| network.gateway(node).is_some())
         });
         found.unless(reached, object, || {
-            format!("its node takes no part in network {}", attachment.network)
+            format!("its node is not attached to network {}", attachment.network)
         });
     }
 }
 
 /// Checks that the holder of each address exists and records that address.
-fn addresses(state: &State, network: &Network, found: &mut Found) {
+fn addresses(state: &State, network: &Network, found: &mut Violations) {
     for (offset, holder) in &network.held {
         let Some(address) = network.subnet.host(*offset) else {
             found.unless(false, named(network), || {
@@ -218,7 +224,7 @@ fn addresses(state: &State, network: &Network, found: &mut Found) {
             }),
         };
         found.unless(known, named(network), || {
-            format!("{address} is held by {holder:?}, which does not know of it")
+            format!("{address} is held by {holder:?}, which has no record of it")
         });
     }
     for service in state.services.values() {
@@ -232,13 +238,13 @@ fn addresses(state: &State, network: &Network, found: &mut Found) {
         found.unless(
             holder == Some(&Holder::Service(service.id)),
             Object("service", service.name()),
-            || format!("has virtual address {address}, which is not its own"),
+            || format!("has virtual address {address}, which is not allocated to it"),
         );
     }
 }
 
 /// Every standalone container is on an existing network and holds its address there.
-fn attachments(state: &State, found: &mut Found) {
+fn attachments(state: &State, found: &mut Violations) {
     for (node, attachments) in &state.attachments {
         let object = Object("node", node);
         for network in attachments.networks() {
@@ -264,7 +270,7 @@ fn attached(task: &Task, network: NetworkId) -> Option<std::net::Ipv4Addr> {
 }
 
 /// No port of the routing mesh is published twice at one address, in whatever mode.
-fn ports(state: &State, found: &mut Found) {
+fn ports(state: &State, found: &mut Violations) {
     let mut taken: BTreeMap<(Protocol, u16), Vec<(PortBinding, bool)>> = BTreeMap::new();
     for service in state.services.values() {
         for port in &service.endpoint.ports {
@@ -283,7 +289,7 @@ fn ports(state: &State, found: &mut Found) {
                     (meshed || *theirs) && other.overlaps(&binding)
                 };
                 found.unless(!others.iter().any(clashes), object, || {
-                    format!("published port {binding} is not its own")
+                    format!("published port {binding} is not allocated to it")
                 });
                 others.push((binding, meshed));
             }
@@ -291,7 +297,7 @@ fn ports(state: &State, found: &mut Found) {
     }
 }
 
-fn members(state: &State, found: &mut Found) {
+fn members(state: &State, found: &mut Violations) {
     let mut raft_ids = BTreeSet::new();
     for node in state.nodes.values() {
         if let Some(member) = node.member {

@@ -20,14 +20,15 @@ pub struct DiskPressure(Vec<(String, Shortage)>);
 impl fmt::Display for DiskPressure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(
-            "the disks of too many managers are nearly full, so nothing is written that can wait: ",
+            "the disks of too many managers are nearly full, so non-essential writes are rejected: ",
         )?;
         for (place, (name, shortage)) in self.0.iter().enumerate() {
             let separator = if place == 0 { "" } else { "; " };
             write!(f, "{separator}{name} has {shortage}")?;
         }
         f.write_str(
-            ". Free some there, and it goes on by itself. What is there can be read, stopped and removed meanwhile",
+            ". Writes resume automatically once you free disk space there. \
+             Until then, existing objects can be read, stopped and removed",
         )
     }
 }

@@ -22,7 +22,7 @@ use crate::objects::volume::{Volume, VolumeMove};
 use crate::objects::webhook::Webhook;
 use crate::{State, Table};
 
-/// What a snapshot holds.
+/// The contents of a snapshot.
 #[derive(Serialize, Deserialize)]
 struct Stored {
     index: u64,

@@ -88,7 +88,7 @@ impl Touched {
 
     /// Returns `true` on the first call for each log index, when the waiting services still have to
     /// be marked.
-    pub(crate) const fn begins_to_tell(&mut self, index: u64) -> bool {
+    pub(crate) const fn begin_waking(&mut self, index: u64) -> bool {
         let begins = self.waiting != index;
         self.waiting = index;
         begins

@@ -149,8 +149,8 @@ fn connections_are_held_to_tasks_that_stop_and_not_to_those_of_a_node_that_is_do
     log.create(1, on_network(named("web"), 8));
     log.running(1, 1, 1);
     let held = |log: &Log| {
-        let told = log.state.assignment(node(1), Stamp::default(), &[].into());
-        let networks = told.unwrap().networks;
+        let assigned = log.state.assignment(node(1), Stamp::default(), &[].into());
+        let networks = assigned.unwrap().networks;
         let app = networks.into_iter().find(|it| it.id == network(8)).unwrap();
         app.held
     };
@@ -175,14 +175,14 @@ fn a_task_weighs_what_its_nodes_label_says() {
     });
     log.create(1, spec);
     log.running(1, 1, 1);
-    let told = |log: &Log| {
-        let told = log.state.assignment(node(1), Stamp::default(), &[].into());
-        let mut networks = told.unwrap().networks.into_iter();
+    let assigned = |log: &Log| {
+        let assigned = log.state.assignment(node(1), Stamp::default(), &[].into());
+        let mut networks = assigned.unwrap().networks.into_iter();
         let app = networks.find(|it| it.id == network(8)).unwrap();
         let web = app.services.first().unwrap().clone();
         (web.endpoints[0].weight, web.prefer_local, web.sticky)
     };
-    assert_eq!(told(&log), (1, true, false));
+    assert_eq!(assigned(&log), (1, true, false));
     let known = log.state.node(node(1)).unwrap();
     let (mut spec, version) = (known.spec.clone(), known.meta.version);
     spec.labels.insert("size".to_owned(), "3".to_owned());
@@ -193,6 +193,6 @@ fn a_task_weighs_what_its_nodes_label_says() {
         spec,
         drain_limit: None,
     });
-    assert_eq!(told(&log), (3, true, false));
+    assert_eq!(assigned(&log), (3, true, false));
     assert!(log.state.touched().assignments() > before, "nobody is told");
 }

@@ -18,8 +18,8 @@ fn known(registry: &str, password: &'static str) -> Op {
 }
 
 fn assigned(log: &Log) -> Vec<AssignedLogin> {
-    let told = log.state.assignment(node(1), Stamp::default(), &[].into());
-    told.unwrap().logins
+    let assigned = log.state.assignment(node(1), Stamp::default(), &[].into());
+    assigned.unwrap().logins
 }
 
 fn login(of: u128, auth: Option<&'static str>, helper: Option<&str>) -> AssignedLogin {

@@ -47,7 +47,7 @@ fn writing_ends_before_a_majority_has_no_room() {
     assert_eq!(log.state.no_room(), None, "two can write without it");
     log.tell_room(2, true);
     let said = log.state.no_room().unwrap().to_string();
-    for word in ["n1 has 100 MiB free", "n2 has", "/raft", "256 MiB wanted"] {
+    for word in ["n1 has 100 MiB free", "n2 has", "/raft", "256 MiB required"] {
         assert!(said.contains(word), "{said}");
     }
     log.tell_room(2, false);

@@ -47,18 +47,18 @@ fn tasks_of_a_removed_service_are_stopped_as_its_spec_says() {
     let kept = State::from_snapshot(&log.state.to_snapshot().unwrap()).unwrap();
     for state in [&log.state, &kept] {
         let stamp = Stamp::default();
-        let told = state.assignment(node(2), stamp, &[task(1)].into()).unwrap();
-        assert_eq!(told.tasks[0].want, DesiredPhase::Removed);
-        assert_eq!(told.specs[0].spec.name, "web");
+        let assigned = state.assignment(node(2), stamp, &[task(1)].into()).unwrap();
+        assert_eq!(assigned.tasks[0].want, DesiredPhase::Removed);
+        assert_eq!(assigned.specs[0].spec.name, "web");
         assert_eq!(check(state), []);
     }
     log.plan(vec![Change::DeleteTask { task: task(1) }]);
     assert_eq!(check(&log.state), []);
-    let told = log
+    let assigned = log
         .state
         .assignment(node(2), Stamp::default(), &[].into())
         .unwrap();
-    assert!(told.specs.is_empty());
+    assert!(assigned.specs.is_empty());
 }
 
 #[test]

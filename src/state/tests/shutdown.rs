@@ -74,11 +74,11 @@ fn it_is_told_what_becomes_of_a_machine() {
     assert_eq!(seen(&log).reason(), "");
     let node = shut_down(&mut log);
     assert!(node.goes_down() && node.is_expected_back(log.state.clock()));
-    assert_eq!(node.reason(), "its machine is being shut down");
+    assert_eq!(node.reason(), "its host is shutting down");
     log.observe(2, NodeState::Down);
     let node = seen(&log);
     assert!(node.was_shut_down() && !node.goes_down());
-    assert_eq!(node.reason(), "its machine was shut down");
+    assert_eq!(node.reason(), "its host was shut down");
     let later = log.state.clock() + Nanos::from_secs(3_600);
     assert!(!node.is_expected_back(later));
     start(&mut log, 1);

@@ -216,7 +216,7 @@ fn whatever_is_done_to_the_lines_is_found() {
 
     let mut changed = lines.clone();
     changed[2] = changed[2].replace("\"s3\"", "\"s9\"");
-    said(&changed, &["record 3 is not as it was written"]);
+    said(&changed, &["record 3 was modified"]);
     let mut removed = lines.clone();
     removed.remove(3);
     said(&removed, &["record 4 is missing"]);
@@ -225,13 +225,13 @@ fn whatever_is_done_to_the_lines_is_found() {
     swapped.swap(1, 2);
     let out_of_place = [
         "record 2 is missing",
-        "record 2 is not in its place",
+        "record 2 is out of order",
         "record 3 is missing",
     ];
     said(&swapped, &out_of_place);
     let mut torn = lines.clone();
     torn[5].truncate(90);
-    said(&torn, &["line 6 cannot be read"]);
+    said(&torn, &["line 6 cannot be parsed"]);
 
     // An attacker who knows the format recomputes all hashes.
     let mut former = Link::START;
@@ -244,7 +244,7 @@ fn whatever_is_done_to_the_lines_is_found() {
         })
         .collect();
     let found = problems(&forged);
-    assert!(found[0].starts_with("record 3 is not what the managers agreed on"));
+    assert!(found[0].starts_with("record 3 does not match the replicated hash"));
 }
 
 #[test]

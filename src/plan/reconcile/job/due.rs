@@ -11,46 +11,46 @@ use crate::reconcile::reconciler::ServiceReconciler;
 use crate::reconcile::wait::Wait;
 
 /// Maximum number of missed times that are counted. Beyond it, the count is a lower bound.
-const COUNTED: usize = 1_000;
+const MISSED_MAX: usize = 1_000;
 
 /// Starts the run that is due, or records why it was skipped. Returns whether a run was started.
 ///
 /// A time is marked as handled in the same change that starts its run, so no leader starts it
 /// twice.
-pub(super) fn start(desk: &mut ServiceReconciler<'_>) -> bool {
-    let Some(schedule) = desk.service.spec.schedule() else {
+pub(super) fn start(reconciler: &mut ServiceReconciler<'_>) -> bool {
+    let Some(schedule) = reconciler.service.spec.schedule() else {
         return false;
     };
     if schedule.suspended {
-        desk.wait(Wait::Suspended);
+        reconciler.wait(Wait::Suspended);
         return false;
     }
     let clock = match schedule.clock() {
         Ok(clock) => clock,
         Err(error) => {
             // The schedule was written by a newer release that accepts more.
-            desk.wait(Wait::NoTimes(error.to_string()));
+            reconciler.wait(Wait::NoTimes(error.to_string()));
             return false;
         }
     };
-    let now = desk.now;
-    let version = desk.service.spec_version;
-    let Some(since) = desk.job.as_ref().map(|job| job.decided_until) else {
+    let now = reconciler.now;
+    let version = reconciler.service.spec_version;
+    let Some(since) = reconciler.job.as_ref().map(|job| job.decided_until) else {
         return false;
     };
     let due = Due::at(now, since, &clock, schedule);
     let completed = match &due {
-        Some(_) => completed_by_run(desk.tasks()),
+        Some(_) => completed_by_run(reconciler.tasks()),
         None => BTreeMap::new(),
     };
-    let Some(job) = desk.job.as_mut() else {
+    let Some(job) = reconciler.job.as_mut() else {
         return false;
     };
     let started = due.is_some_and(|due| due.decide(job, schedule, version, &completed, now));
     let latest = now.max(job.decided_until);
     if let Some(next) = clock.after(latest) {
-        desk.wake(next);
-        desk.wait(Wait::NextRun(next));
+        reconciler.wake(next);
+        reconciler.wait(Wait::NextRun(next));
     }
     started
 }
@@ -72,7 +72,7 @@ impl Due {
         let times: Vec<Timestamp> = clock
             .times_after(since)
             .take_while(|time| *time <= now)
-            .take(COUNTED)
+            .take(MISSED_MAX)
             .collect();
         let (first, counted) = (*times.first()?, *times.last()?);
         let last = clock.last_between(counted, now).unwrap_or(counted);

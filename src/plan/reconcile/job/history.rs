@@ -9,9 +9,9 @@ use crate::reconcile::reconciler::ServiceReconciler;
 /// Keeps the tasks of as many finished runs as the cluster's task history limit allows, and deletes
 /// the rest. The current run of a job without a schedule always keeps its tasks, because they
 /// record that it is done.
-pub(crate) fn forget(desk: &mut ServiceReconciler<'_>) {
-    let Some(job) = &desk.job else { return };
-    let limit = desk
+pub(crate) fn prune(reconciler: &mut ServiceReconciler<'_>) {
+    let Some(job) = &reconciler.job else { return };
+    let limit = reconciler
         .state
         .cluster()
         .and_then(|cluster| cluster.spec.task_history_limit())
@@ -29,13 +29,13 @@ pub(crate) fn forget(desk: &mut ServiceReconciler<'_>) {
                 .take(limit),
         )
         .collect();
-    let forgotten: Vec<TaskId> = desk
+    let forgotten: Vec<TaskId> = reconciler
         .tasks()
         .filter(|task| task.has_ended())
         .filter(|task| task.slot.run().is_some_and(|run| !kept.contains(&run)))
         .map(|task| task.id)
         .collect();
     for task in forgotten {
-        desk.delete(task);
+        reconciler.delete(task);
     }
 }

@@ -15,42 +15,42 @@ use super::wait::Wait;
 use crate::nodes::capacity::CapacityTracker;
 
 /// Maximum time that a run's tasks wait for those of replaced runs to stop.
-const PATIENCE: Nanos = Nanos::from_secs(60);
+const STOP_TIMEOUT: Nanos = Nanos::from_secs(60);
 
-pub(crate) use history::forget;
+pub(crate) use history::prune;
 
 /// Reconciles the active runs, and starts those that are due.
-pub(crate) fn step(desk: &mut ServiceReconciler<'_>, board: &mut CapacityTracker<'_>) {
-    settle_runs(desk, board);
-    if due::start(desk) {
-        settle_runs(desk, board);
+pub(crate) fn step(reconciler: &mut ServiceReconciler<'_>, capacity: &mut CapacityTracker<'_>) {
+    settle_runs(reconciler, capacity);
+    if due::start(reconciler) {
+        settle_runs(reconciler, capacity);
     }
 }
 
-fn settle_runs(desk: &mut ServiceReconciler<'_>, board: &mut CapacityTracker<'_>) {
-    stop_ended_runs(desk);
-    let Some(job) = &desk.job else { return };
+fn settle_runs(reconciler: &mut ServiceReconciler<'_>, capacity: &mut CapacityTracker<'_>) {
+    stop_ended_runs(reconciler);
+    let Some(job) = &reconciler.job else { return };
     let mut runs: Vec<Run> = job.live_runs().cloned().collect();
     // The newest run of a job without a schedule is reopened when there is more work.
     runs.extend(job.standing_run().filter(|run| run.end.is_some()).cloned());
     for run in runs {
-        let may_begin = may_begin(desk, &run);
-        let end = run::settle(desk, board, &run, may_begin);
+        let may_begin = may_begin(reconciler, &run);
+        let end = run::settle(reconciler, capacity, &run, may_begin);
         let news = match (&run.end, &end) {
             (Some(before), Some(now)) => !run::same_end(before, now),
             (before, now) => before.is_some() != now.is_some(),
         };
-        if let Some(job) = desk.job.as_mut().filter(|_| news) {
+        if let Some(job) = reconciler.job.as_mut().filter(|_| news) {
             job.set_end(run.number, end);
         }
     }
 }
 
 /// Stops the remaining tasks of runs that a newer run has replaced.
-fn stop_ended_runs(desk: &mut ServiceReconciler<'_>) {
-    let Some(job) = &desk.job else { return };
+fn stop_ended_runs(reconciler: &mut ServiceReconciler<'_>) {
+    let Some(job) = &reconciler.job else { return };
     let standing = job.standing_run().map(|run| run.number);
-    let leftovers: Vec<_> = desk
+    let leftovers: Vec<_> = reconciler
         .tasks()
         .filter(|task| task.is_wanted() && !has_completed(task))
         .filter_map(|task| {
@@ -67,7 +67,7 @@ fn stop_ended_runs(desk: &mut ServiceReconciler<'_>) {
         })
         .collect();
     for (task, desired) in leftovers {
-        desk.set_desired(task, desired);
+        reconciler.set_desired(task, desired);
     }
 }
 
@@ -77,17 +77,17 @@ pub(crate) fn has_completed(task: &Task) -> bool {
 
 /// Returns whether a run's tasks may be created. They wait for the tasks of replaced runs to stop,
 /// for at most a minute.
-fn may_begin(desk: &mut ServiceReconciler<'_>, run: &Run) -> bool {
-    let until = run.started_at + PATIENCE;
-    if until <= desk.now {
+fn may_begin(reconciler: &mut ServiceReconciler<'_>, run: &Run) -> bool {
+    let until = run.started_at + STOP_TIMEOUT;
+    if until <= reconciler.now {
         return true;
     }
-    let stopping: Vec<_> = desk
+    let stopping: Vec<_> = reconciler
         .tasks()
-        .filter(|task| !task.is_wanted() && task.occupies_node() && !desk.is_lost(task))
+        .filter(|task| !task.is_wanted() && task.occupies_node() && !reconciler.is_lost(task))
         .filter(|task| {
             let number = task.slot.run();
-            let job = desk.job.as_ref();
+            let job = reconciler.job.as_ref();
             number.is_some_and(|number| {
                 number < run.number && job.is_some_and(|job| !job.is_live(number))
             })
@@ -97,7 +97,7 @@ fn may_begin(desk: &mut ServiceReconciler<'_>, run: &Run) -> bool {
     if stopping.is_empty() {
         return true;
     }
-    desk.wake(until);
-    desk.wait(Wait::RunsStopping(stopping));
+    reconciler.wake(until);
+    reconciler.wait(Wait::RunsStopping(stopping));
     false
 }

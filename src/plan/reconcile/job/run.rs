@@ -11,7 +11,7 @@ use swarmr_state::objects::task::{DesiredState, Gate, Slot};
 
 use super::has_completed;
 use crate::nodes::capacity::CapacityTracker;
-use crate::nodes::filters::Needs;
+use crate::nodes::filters::Requirements;
 use crate::reconcile::reconciler::ServiceReconciler;
 use crate::reconcile::rollout::drain;
 use crate::reconcile::wait::Wait;
@@ -22,7 +22,7 @@ const TASKS_AT_ONCE: u64 = 10_000;
 
 /// The state of one slot of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Standing {
+enum SlotState {
     /// One of its tasks has completed.
     Done,
     /// The restart policy allows no further attempt.
@@ -44,29 +44,29 @@ struct Counts {
 /// Restarts failed tasks and, if `may_begin` is set, creates missing ones. Returns the run's
 /// outcome if nothing is left to do.
 pub(super) fn settle(
-    desk: &mut ServiceReconciler<'_>,
-    board: &mut CapacityTracker<'_>,
+    reconciler: &mut ServiceReconciler<'_>,
+    capacity: &mut CapacityTracker<'_>,
     run: &Run,
     may_begin: bool,
 ) -> Option<End> {
-    let (slots, left) = match &desk.service.spec.mode {
+    let (slots, left) = match &reconciler.service.spec.mode {
         Mode::ReplicatedJob(job) => {
             let (most, total) = (job.max_concurrent(), job.total_completions());
-            let slots = slots_below(desk, run, total);
-            let counts = mend(desk, &slots);
-            drain::step_job(desk, board, &slots);
+            let slots = slots_below(reconciler, run, total);
+            let counts = repair_slots(reconciler, &slots);
+            drain::step_job(reconciler, capacity, &slots);
             let missing = total
                 .saturating_sub(counts.done)
                 .saturating_sub(counts.given_up)
                 .saturating_sub(counts.live);
             let room = most.saturating_sub(counts.live).min(missing);
             if may_begin {
-                fill_lowest(desk, run, total, room.min(TASKS_AT_ONCE));
+                fill_lowest(reconciler, run, total, room.min(TASKS_AT_ONCE));
             }
             (slots, counts.live + missing)
         }
         Mode::GlobalJob(_) => {
-            let nodes = nodes(desk, run);
+            let nodes = nodes(reconciler, run);
             let slots: Vec<Slot> = nodes
                 .iter()
                 .map(|node| Slot::RunOnNode {
@@ -74,22 +74,23 @@ pub(super) fn settle(
                     node: *node,
                 })
                 .collect();
-            let counts = mend(desk, &slots);
-            let vacant = vacant_on_open_nodes(desk, &slots);
+            let counts = repair_slots(reconciler, &slots);
+            let vacant = vacant_on_open_nodes(reconciler, &slots);
             for slot in vacant.iter().filter(|_| may_begin) {
-                fill(desk, run, *slot);
+                fill(reconciler, run, *slot);
             }
             // Otherwise the run would count as completed on no node.
-            let wait = volumes::global_wait(desk.state, desk.service).filter(|_| counts.done == 0);
+            let wait = volumes::global_wait(reconciler.state, reconciler.service)
+                .filter(|_| counts.done == 0);
             let held = u64::from(wait.is_some());
             if let Some(wait) = wait {
-                desk.wait(Wait::Volume(Box::new(wait)));
+                reconciler.wait(Wait::Volume(Box::new(wait)));
             }
             (slots, counts.live + vacant.len() as u64 + held)
         }
         Mode::Replicated(_) | Mode::Global(_) => return None,
     };
-    (left == 0).then(|| end(desk, &slots))
+    (left == 0).then(|| end(reconciler, &slots))
 }
 
 /// Returns whether two outcomes have the same result and counts, ignoring their times.
@@ -98,36 +99,36 @@ pub(super) fn same_end(one: &End, other: &End) -> bool {
 }
 
 /// Returns the slots of a run that have tasks. Slots beyond `total` are removed instead.
-fn slots_below(desk: &mut ServiceReconciler<'_>, run: &Run, total: u64) -> Vec<Slot> {
-    let (slots, surplus): (Vec<Slot>, Vec<Slot>) = desk
+fn slots_below(reconciler: &mut ServiceReconciler<'_>, run: &Run, total: u64) -> Vec<Slot> {
+    let (slots, surplus): (Vec<Slot>, Vec<Slot>) = reconciler
         .slots()
         .into_iter()
         .filter(|slot| slot.run() == Some(run.number))
         .partition(|slot| slot.number().is_some_and(|number| number < total));
     for slot in surplus {
-        replicas::remove(desk, slot);
+        replicas::remove(reconciler, slot);
     }
     slots
 }
 
 /// Returns the nodes of a run: the eligible ones, and those on which it has completed. Tasks on
 /// other nodes are stopped.
-fn nodes(desk: &mut ServiceReconciler<'_>, run: &Run) -> BTreeSet<NodeId> {
-    let spec = desk.service.spec_at(run.spec_version);
-    let needs = Needs::of(desk.state, spec.unwrap_or(&desk.service.spec));
-    let (state, service, now) = (desk.state, desk.service, desk.now);
+fn nodes(reconciler: &mut ServiceReconciler<'_>, run: &Run) -> BTreeSet<NodeId> {
+    let spec = reconciler.service.spec_at(run.spec_version);
+    let needs = Requirements::of(reconciler.state, spec.unwrap_or(&reconciler.service.spec));
+    let (state, service, now) = (reconciler.state, reconciler.service, reconciler.now);
     let qualifies = |node: &Node| {
         node.keeps_tasks(now)
             && !node.is_draining(now)
             && needs.suits(node)
             && volumes::allow_global(state, service, node.id)
     };
-    let slots: Vec<Slot> = desk
+    let slots: Vec<Slot> = reconciler
         .slots()
         .into_iter()
         .filter(|slot| slot.run() == Some(run.number))
         .collect();
-    let mut nodes: BTreeSet<NodeId> = desk
+    let mut nodes: BTreeSet<NodeId> = reconciler
         .state
         .nodes()
         .filter(|node| qualifies(node))
@@ -137,19 +138,19 @@ fn nodes(desk: &mut ServiceReconciler<'_>, run: &Run) -> BTreeSet<NodeId> {
         let Some(id) = slot.node().filter(|node| !nodes.contains(node)) else {
             continue;
         };
-        if desk.in_slot(slot).any(|task| has_completed(task)) {
+        if reconciler.in_slot(slot).any(|task| has_completed(task)) {
             nodes.insert(id);
-        } else if desk.state.node(id).is_none() {
-            replicas::remove(desk, slot);
-        } else if let Some(until) = outage_ends(desk, slot, id, &needs) {
+        } else if reconciler.state.node(id).is_none() {
+            replicas::remove(reconciler, slot);
+        } else if let Some(until) = outage_ends(reconciler, slot, id, &needs) {
             // The task is kept. The run waits for it only briefly, or one lost node would hold up all runs.
             if until > now {
-                desk.wake(until);
+                reconciler.wake(until);
                 nodes.insert(id);
             }
         } else {
-            for task in desk.wanted(slot) {
-                desk.set_desired(task.id, DesiredState::Shutdown);
+            for task in reconciler.wanted(slot) {
+                reconciler.set_desired(task.id, DesiredState::Shutdown);
             }
         }
     }
@@ -158,74 +159,74 @@ fn nodes(desk: &mut ServiceReconciler<'_>, run: &Run) -> BTreeSet<NodeId> {
 
 /// If the slot's task was running when its node failed: until when that counts as a brief outage.
 fn outage_ends(
-    desk: &ServiceReconciler<'_>,
+    reconciler: &ServiceReconciler<'_>,
     slot: Slot,
     node: NodeId,
-    needs: &Needs<'_>,
+    needs: &Requirements<'_>,
 ) -> Option<Timestamp> {
-    let node = desk.state.node(node)?;
-    let is_kept = node_loss::may_return(node, desk.now)
+    let node = reconciler.state.node(node)?;
+    let is_kept = node_loss::may_return(node, reconciler.now)
         && !node.is_drained()
         && needs.suits(node)
-        && volumes::allow_global(desk.state, desk.service, node.id)
-        && desk.in_slot(slot).any(|task| task.is_serving());
+        && volumes::allow_global(reconciler.state, reconciler.service, node.id)
+        && reconciler.in_slot(slot).any(|task| task.is_serving());
     is_kept.then(|| node.silent_since() + ReplaceAfter::CAUTIOUS)
 }
 
 /// Returns the vacant slots whose nodes accept tasks. A paused node gets no new task.
-fn vacant_on_open_nodes(desk: &ServiceReconciler<'_>, slots: &[Slot]) -> Vec<Slot> {
+fn vacant_on_open_nodes(reconciler: &ServiceReconciler<'_>, slots: &[Slot]) -> Vec<Slot> {
     slots
         .iter()
         .copied()
-        .filter(|slot| stand(desk, *slot) == Standing::Vacant)
+        .filter(|slot| classify(reconciler, *slot) == SlotState::Vacant)
         .filter(|slot| {
-            let node = slot.node().and_then(|node| desk.state.node(node));
+            let node = slot.node().and_then(|node| reconciler.state.node(node));
             node.is_some_and(|node| node.takes_tasks())
         })
         .collect()
 }
 
 /// Replaces failed and lost tasks, stops redundant ones, and counts the slots by state.
-fn mend(desk: &mut ServiceReconciler<'_>, slots: &[Slot]) -> Counts {
+fn repair_slots(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) -> Counts {
     let (done, open): (Vec<Slot>, Vec<Slot>) = slots
         .iter()
         .copied()
-        .partition(|slot| stand(desk, *slot) == Standing::Done);
+        .partition(|slot| classify(reconciler, *slot) == SlotState::Done);
     for slot in done {
-        for task in desk.wanted(slot) {
+        for task in reconciler.wanted(slot) {
             if !has_completed(&task) {
                 // The slot completed on a node that was wrongly considered lost.
-                desk.set_desired(task.id, DesiredState::Shutdown);
+                reconciler.set_desired(task.id, DesiredState::Shutdown);
             }
         }
     }
-    restart::repair(desk, &open);
+    restart::repair(reconciler, &open);
     let mut counts = Counts::default();
     for slot in slots {
-        match stand(desk, *slot) {
-            Standing::Done => counts.done += 1,
-            Standing::GivenUp => counts.given_up += 1,
-            Standing::Live => counts.live += 1,
-            Standing::Vacant => {}
+        match classify(reconciler, *slot) {
+            SlotState::Done => counts.done += 1,
+            SlotState::GivenUp => counts.given_up += 1,
+            SlotState::Live => counts.live += 1,
+            SlotState::Vacant => {}
         }
     }
     counts
 }
 
-fn stand(desk: &ServiceReconciler<'_>, slot: Slot) -> Standing {
-    if desk.in_slot(slot).any(|task| has_completed(task)) {
-        Standing::Done
-    } else if desk.in_slot(slot).any(|task| task.is_wanted()) {
-        Standing::Live
-    } else if restart::is_finished(desk, slot) {
-        Standing::GivenUp
+fn classify(reconciler: &ServiceReconciler<'_>, slot: Slot) -> SlotState {
+    if reconciler.in_slot(slot).any(|task| has_completed(task)) {
+        SlotState::Done
+    } else if reconciler.in_slot(slot).any(|task| task.is_wanted()) {
+        SlotState::Live
+    } else if restart::is_finished(reconciler, slot) {
+        SlotState::GivenUp
     } else {
-        Standing::Vacant
+        SlotState::Vacant
     }
 }
 
 /// Creates tasks for the `count` vacant slots with the lowest numbers.
-fn fill_lowest(desk: &mut ServiceReconciler<'_>, run: &Run, total: u64, count: u64) {
+fn fill_lowest(reconciler: &mut ServiceReconciler<'_>, run: &Run, total: u64, count: u64) {
     if count == 0 {
         return;
     }
@@ -234,55 +235,57 @@ fn fill_lowest(desk: &mut ServiceReconciler<'_>, run: &Run, total: u64, count: u
             run: run.number,
             number,
         })
-        .filter(|slot| stand(desk, *slot) == Standing::Vacant)
+        .filter(|slot| classify(reconciler, *slot) == SlotState::Vacant)
         .take(usize::try_from(count).unwrap_or(0))
         .collect();
     for slot in vacant {
-        fill(desk, run, slot);
+        fill(reconciler, run, slot);
     }
 }
 
 /// Creates a task for a vacant slot. It waits for any task that is still stopping there.
-fn fill(desk: &mut ServiceReconciler<'_>, run: &Run, slot: Slot) {
-    let after = desk
+fn fill(reconciler: &mut ServiceReconciler<'_>, run: &Run, slot: Slot) {
+    let after = reconciler
         .in_slot(slot)
         .next_back()
         .filter(|newest| newest.desired != DesiredState::Remove)
-        .and_then(|newest| desk.still_stopping(newest));
+        .and_then(|newest| reconciler.still_stopping(newest));
     let gate = Gate {
         not_before: None,
         after,
         dependencies: false,
     };
-    let known = desk.service.spec_at(run.spec_version).is_some();
+    let known = reconciler.service.spec_at(run.spec_version).is_some();
     let spec_version = if known {
         run.spec_version
     } else {
-        desk.service.spec_version
+        reconciler.service.spec_version
     };
-    desk.create(slot, spec_version, gate);
+    reconciler.create(slot, spec_version, gate);
 }
 
 /// Returns the outcome of a run that has no slots left to do.
-fn end(desk: &ServiceReconciler<'_>, slots: &[Slot]) -> End {
+fn end(reconciler: &ServiceReconciler<'_>, slots: &[Slot]) -> End {
     let count = |standing| {
         let slots = slots.iter();
-        slots.filter(|slot| stand(desk, **slot) == standing).count() as u64
+        slots
+            .filter(|slot| classify(reconciler, **slot) == standing)
+            .count() as u64
     };
     let failed = slots
         .iter()
-        .filter(|slot| stand(desk, **slot) == Standing::GivenUp)
-        .filter_map(|slot| desk.in_slot(*slot).next_back())
+        .filter(|slot| classify(reconciler, **slot) == SlotState::GivenUp)
+        .filter_map(|slot| reconciler.in_slot(*slot).next_back())
         .find(|task| !task.status.err.is_empty());
-    let given_up = count(Standing::GivenUp);
+    let given_up = count(SlotState::GivenUp);
     End {
-        at: desk.now,
+        at: reconciler.now,
         outcome: if given_up == 0 {
             Outcome::Completed
         } else {
             Outcome::Failed
         },
-        completed: count(Standing::Done),
+        completed: count(SlotState::Done),
         failed: given_up,
         err: failed.map_or_else(String::new, |task| task.status.err.to_string()),
         exit_code: failed

@@ -25,12 +25,12 @@ impl ServiceReconciler<'_> {
     /// Marks a task as finished on the managers' behalf.
     pub(crate) fn end(&mut self, id: TaskId, state: TaskState, err: &str) {
         let now = self.now;
-        let Some(task) = self.roster.change(id) else {
+        let Some(task) = self.task_index.change(id) else {
             return;
         };
         task.status.state = state;
         task.status.applied_at = now;
-        self.restless.insert(task.slot);
+        self.unsettled.insert(task.slot);
         self.changes.push(Change::SetState {
             task: id,
             state,
@@ -41,7 +41,7 @@ impl ServiceReconciler<'_> {
 
     /// Reserves capacity for `more` new tasks.
     pub(crate) fn reserve(&mut self, more: usize) {
-        self.roster.reserve(more);
+        self.task_index.reserve(more);
         self.changes.reserve(more);
     }
 
@@ -96,13 +96,13 @@ impl ServiceReconciler<'_> {
         id
     }
 
-    pub(crate) fn assign(&mut self, id: TaskId, node: NodeId, board: &mut CapacityTracker<'_>) {
+    pub(crate) fn assign(&mut self, id: TaskId, node: NodeId, capacity: &mut CapacityTracker<'_>) {
         let Some(version) = self.task(id).map(|task| task.spec_version) else {
             return;
         };
         let demand = self.demand(version);
-        let claims = demand.claims_on(self.state, node, board);
-        let Some(task) = self.roster.change(id) else {
+        let claims = demand.claims_on(self.state, node, capacity);
+        let Some(task) = self.task_index.change(id) else {
             return;
         };
         task.node = Some(node);
@@ -110,11 +110,14 @@ impl ServiceReconciler<'_> {
         task.status.state = TaskState::Assigned;
         task.waiting = None;
         task.claims = claims;
-        board.take(node, task, &demand.networks);
+        capacity.take(node, task, &demand.networks);
         // Tasks with claims get a separate `Assign`, so that `apply` allocates in the order of the
         // decisions.
-        let birth = self.roster.birth(id).filter(|_| demand.ask.is_empty());
-        match birth.and_then(|birth| self.changes.get_mut(birth)) {
+        let created_by = self
+            .task_index
+            .created_by(id)
+            .filter(|_| demand.request.is_empty());
+        match created_by.and_then(|created_by| self.changes.get_mut(created_by)) {
             Some(Change::CreateTask(new) | Change::ReplaceTask { new, .. }) => {
                 new.node = Some(node);
             }
@@ -123,7 +126,7 @@ impl ServiceReconciler<'_> {
     }
 
     pub(crate) fn delete(&mut self, id: TaskId) {
-        if self.roster.remove(id) {
+        if self.task_index.remove(id) {
             self.changes.push(Change::DeleteTask { task: id });
         }
     }
@@ -157,8 +160,8 @@ impl ServiceReconciler<'_> {
     }
 
     /// Emits a change for each task whose reason for waiting has changed.
-    pub(crate) fn say_what_tasks_wait_for(&mut self) {
-        for task in self.roster.tasks() {
+    pub(crate) fn record_waiting_reasons(&mut self) {
+        for task in self.task_index.tasks() {
             if task.waiting.is_none() && self.holds.is_empty() {
                 continue;
             }
@@ -194,20 +197,21 @@ impl ServiceReconciler<'_> {
         };
         let meta = Meta::new(self.state.index(), self.now);
         // An up-to-date task in a new slot needs no further decision.
-        if new.spec_version != self.service.spec_version || self.roster.has_slot(slot) {
-            self.restless.insert(slot);
+        if new.spec_version != self.service.spec_version || self.task_index.has_slot(slot) {
+            self.unsettled.insert(slot);
         }
         // The next change is the one that creates it.
-        let birth = self.changes.len();
-        self.roster.add(Task::new(new.clone(), meta), birth);
+        let created_by = self.changes.len();
+        self.task_index
+            .add(Task::new(new.clone(), meta), created_by);
         new
     }
 
     fn lower(&mut self, id: TaskId, desired: DesiredState) {
-        let Some(task) = self.roster.change(id) else {
+        let Some(task) = self.task_index.change(id) else {
             return;
         };
-        self.restless.insert(task.slot);
+        self.unsettled.insert(task.slot);
         task.desired = task.desired.max(desired);
         if !task.is_wanted() && task.node.is_none() && !task.has_ended() {
             // `apply` does the same for a task that was never placed.

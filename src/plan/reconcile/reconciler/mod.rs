@@ -19,7 +19,7 @@ use super::wait::Wait;
 use super::{node_loss, volumes};
 use crate::ReconcileResult;
 use crate::nodes::demand::Demand;
-use crate::nodes::filters::Needs;
+use crate::nodes::filters::Requirements;
 use crate::reconcile::rollout::update;
 
 pub(crate) use decisions::Successor;
@@ -31,19 +31,19 @@ pub(crate) struct ServiceReconciler<'a> {
     pub(crate) now: Timestamp,
     /// The current spec's node requirements. Set only if an older spec differs in placement alone,
     /// so that they decide whether a task is up to date.
-    needs: Option<Needs<'a>>,
+    needs: Option<Requirements<'a>>,
     /// The working copy, which is written back if it changes.
     pub(crate) rollout: Option<Rollout>,
     /// The working copy, which is written back if it changes.
     pub(crate) job: Option<Job>,
     ids: Ids,
-    roster: TaskIndex<'a>,
+    task_index: TaskIndex<'a>,
     /// Slots that may need a decision, that is, all except those whose single task runs as desired.
-    restless: BTreeSet<Slot>,
+    unsettled: BTreeSet<Slot>,
     /// The requirements of each spec version.
     demands: BTreeMap<u64, Arc<Demand<'a>>>,
     /// How each spec version of the existing tasks relates to the current one.
-    kinships: BTreeMap<u64, SpecChange>,
+    spec_changes: BTreeMap<u64, SpecChange>,
     /// The reasons for waiting that this reconciliation has found.
     holds: BTreeMap<TaskId, Waiting>,
     changes: Vec<Change>,
@@ -55,52 +55,52 @@ impl<'a> ServiceReconciler<'a> {
     /// Returns `None` if the service does not exist.
     pub(crate) fn of(state: &'a State, id: ServiceId, now: Timestamp) -> Option<Self> {
         let service = state.service(id)?;
-        let kinships: BTreeMap<u64, SpecChange> = service
+        let spec_changes: BTreeMap<u64, SpecChange> = service
             .specs
             .iter()
             .filter(|(version, _)| **version != service.spec_version)
             .map(|(version, spec)| {
-                let kinship = if *version < service.renewed {
+                let difference = if *version < service.renewed {
                     SpecChange::Different
                 } else {
                     SpecChange::between(spec, &service.spec)
                 };
-                (*version, kinship)
+                (*version, difference)
             })
             .collect();
-        let moved = kinships.values().any(|it| *it == SpecChange::Moved);
-        let mut desk = Self {
+        let moved = spec_changes.values().any(|it| *it == SpecChange::Moved);
+        let mut reconciler = Self {
             state,
             service,
             now,
-            needs: moved.then(|| Needs::of(state, &service.spec)),
+            needs: moved.then(|| Requirements::of(state, &service.spec)),
             rollout: service.rollout.clone(),
             job: service.job.clone(),
             ids: ids(state, id),
-            roster: TaskIndex::of(state.tasks_of(id)),
-            restless: BTreeSet::new(),
+            task_index: TaskIndex::of(state.tasks_of(id)),
+            unsettled: BTreeSet::new(),
             demands: BTreeMap::new(),
-            kinships,
+            spec_changes,
             holds: BTreeMap::new(),
             changes: Vec::new(),
             waits: Vec::new(),
             wake_at: None,
         };
-        let delay = update::policy(&desk).delay;
+        let delay = update::policy(&reconciler).delay;
         let limit = state.cluster().and_then(|it| it.spec.task_history_limit());
         let most = limit.unwrap_or(usize::MAX).max(1);
-        let restless = desk.roster.only(most).filter(|(_, only)| {
-            let quiet = only.is_some_and(|task| desk.is_quiet(task, delay));
+        let unsettled = reconciler.task_index.only(most).filter(|(_, only)| {
+            let quiet = only.is_some_and(|task| reconciler.is_settled(task, delay));
             !quiet
         });
-        desk.restless = restless.map(|(slot, _)| slot).collect();
-        Some(desk)
+        reconciler.unsettled = unsettled.map(|(slot, _)| slot).collect();
+        Some(reconciler)
     }
 
     /// Returns whether a slot's only task needs no decision: it is running or about to, is up to
     /// date, may stay on its node, and the step that created it is over. `delay` is the delay after
     /// each step of a rollout.
-    fn is_quiet(&self, task: &Task, delay: Nanos) -> bool {
+    fn is_settled(&self, task: &Task, delay: Nanos) -> bool {
         let over = match task.running_since {
             Some(since) => !task.came_by_a_step() || since + delay <= self.now,
             None => !task.came_by_a_step() && task.restarts.count == 0,
@@ -112,41 +112,41 @@ impl<'a> ServiceReconciler<'a> {
     }
 
     /// Returns those of `slots` that may need a decision.
-    pub(crate) fn restless(&self, slots: &[Slot]) -> Vec<Slot> {
-        if self.restless.is_empty() {
+    pub(crate) fn unsettled(&self, slots: &[Slot]) -> Vec<Slot> {
+        if self.unsettled.is_empty() {
             return Vec::new();
         }
-        let restless = |slot: &&Slot| self.is_restless(**slot);
-        slots.iter().filter(restless).copied().collect()
+        let unsettled = |slot: &&Slot| self.is_unsettled(**slot);
+        slots.iter().filter(unsettled).copied().collect()
     }
 
-    pub(crate) fn is_restless(&self, slot: Slot) -> bool {
-        self.restless.contains(&slot)
+    pub(crate) fn is_unsettled(&self, slot: Slot) -> bool {
+        self.unsettled.contains(&slot)
     }
 
     /// All slots that have tasks of any kind.
     pub(crate) fn slots(&self) -> Vec<Slot> {
-        self.roster.slots()
+        self.task_index.slots()
     }
 
     /// Returns all tasks, in a deterministic order.
     pub(crate) fn tasks(&self) -> impl Iterator<Item = &Arc<Task>> {
-        self.roster.tasks()
+        self.task_index.tasks()
     }
 
     /// Returns all tasks, each with its value in the state, if it exists there.
     pub(crate) fn tasks_before(&self) -> impl Iterator<Item = (&Arc<Task>, Option<&Arc<Task>>)> {
-        self.roster.tasks_before()
+        self.task_index.tasks_before()
     }
 
     /// Returns a task with the pending changes applied.
     pub(crate) fn task(&self, id: TaskId) -> Option<&Arc<Task>> {
-        self.roster.get(id)
+        self.task_index.get(id)
     }
 
     /// The tasks of a slot, oldest first.
     pub(crate) fn in_slot(&self, slot: Slot) -> impl DoubleEndedIterator<Item = &Arc<Task>> {
-        self.roster.in_slot(slot)
+        self.task_index.in_slot(slot)
     }
 
     /// Returns the tasks of a slot whose desired state is ready or running, including finished
@@ -181,7 +181,7 @@ impl<'a> ServiceReconciler<'a> {
         if task.spec_version == self.service.spec_version {
             return true;
         }
-        match self.kinships.get(&task.spec_version) {
+        match self.spec_changes.get(&task.spec_version) {
             Some(SpecChange::Same) => true,
             Some(SpecChange::Moved) => task
                 .node
@@ -219,7 +219,7 @@ impl<'a> ServiceReconciler<'a> {
 
     /// Returns the spec version for a new slot. While a staged update has steps left, only those
     /// steps spread the new spec, so the slot gets the most common outdated version.
-    pub(crate) fn newcomer_version(&self) -> u64 {
+    pub(crate) fn new_slot_version(&self) -> u64 {
         if crate::reconcile::rollout::steps::next(self).is_none() {
             return self.service.spec_version;
         }

@@ -13,7 +13,7 @@ use crate::reconcile::reconciler::ServiceReconciler;
 /// Counts the slots that have newly missed the deadline as failures, and marks them overdue, which
 /// takes them out of flight. A rollout that is not active has no deadline.
 pub(crate) fn count_overdue(
-    desk: &mut ServiceReconciler<'_>,
+    reconciler: &mut ServiceReconciler<'_>,
     record: &mut Rollout,
     policy: &UpdatePolicy,
 ) -> Option<Reason> {
@@ -21,24 +21,24 @@ pub(crate) fn count_overdue(
     if !record.state.is_active() {
         return None;
     }
-    let waited_for: Vec<_> = desk
+    let waited_for: Vec<_> = reconciler
         .tasks()
         .filter(|task| task.is_wanted() && flight::is_in_flight(task))
         // A task of an earlier rollout that this one has not reached yet blocks nothing.
-        .filter(|task| desk.is_clean(task) || !update::is_open(desk, task.slot))
+        .filter(|task| reconciler.is_clean(task) || !update::is_open(reconciler, task.slot))
         .filter(|task| !record.overdue.contains(&task.slot))
         .map(|task| (task.slot, ends_at(task, record, allowed), task.clone()))
         .collect();
     let mut reason = None;
     for (slot, ends_at, task) in waited_for {
-        if ends_at > desk.now {
-            desk.wake(ends_at);
+        if ends_at > reconciler.now {
+            reconciler.wake(ends_at);
         } else if record.overdue.insert(slot) {
             record.failures += 1;
             let because = format!(
                 "because task {} did not run within {allowed}: {}",
                 task.id,
-                lacks(desk, &task)
+                lacks(reconciler, &task)
             );
             reason = Some(Reason::deadline(task.id, because));
         }
@@ -55,7 +55,7 @@ fn ends_at(task: &Task, rollout: &Rollout, allowed: Nanos) -> Timestamp {
 }
 
 /// Describes what a task is waiting for.
-fn lacks(desk: &ServiceReconciler<'_>, task: &Task) -> String {
+fn lacks(reconciler: &ServiceReconciler<'_>, task: &Task) -> String {
     if let Some(waiting) = &task.waiting {
         return waiting.to_string();
     }
@@ -65,7 +65,7 @@ fn lacks(desk: &ServiceReconciler<'_>, task: &Task) -> String {
     {
         return err.to_string();
     }
-    let has_check = desk
+    let has_check = reconciler
         .spec_of(task)
         .task_template
         .container_spec
@@ -73,11 +73,11 @@ fn lacks(desk: &ServiceReconciler<'_>, task: &Task) -> String {
         .is_some();
     let what = match task.status.state {
         TaskState::New | TaskState::Pending => "waiting for a node",
-        TaskState::Assigned | TaskState::Accepted => "waiting for its node to take it up",
+        TaskState::Assigned | TaskState::Accepted => "waiting for its node to prepare it",
         TaskState::Preparing => "still pulling its image or joining its networks",
         TaskState::Ready => "waiting to be started",
         TaskState::Starting if has_check => "its health check has not passed",
-        _ => "it has not come up",
+        _ => "it has not started",
     };
     let detail = if err.is_empty() {
         String::new()

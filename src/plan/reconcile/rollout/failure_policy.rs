@@ -12,9 +12,9 @@ use crate::reconcile::reconciler::ServiceReconciler;
 
 /// Whether reconciliation continues with the current spec.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Judgement {
+pub(crate) enum FailureOutcome {
     /// Continue. The rollout may have been paused.
-    Go,
+    Continue,
     /// The service is about to roll back to its previous spec.
     RollBack,
 }
@@ -29,22 +29,22 @@ pub(crate) struct Reason {
 /// Counts the failures since the last reconciliation and applies the policy's failure action. While
 /// a user has paused the rollout, failures are still counted, but the action waits until it is
 /// resumed.
-pub(crate) fn count_failures(desk: &mut ServiceReconciler<'_>) -> Judgement {
-    let Some(mut rollout) = desk
+pub(crate) fn count_failures(reconciler: &mut ServiceReconciler<'_>) -> FailureOutcome {
+    let Some(mut rollout) = reconciler
         .rollout
         .clone()
         .filter(|it| it.state.is_active() || it.hold == Some(Hold::User))
     else {
-        return Judgement::Go;
+        return FailureOutcome::Continue;
     };
-    let policy = update::policy(desk);
-    let ended = count_ended(desk, &mut rollout, &policy);
-    let overdue = deadline::count_overdue(desk, &mut rollout, &policy);
+    let policy = update::policy(reconciler);
+    let ended = count_ended(reconciler, &mut rollout, &policy);
+    let overdue = deadline::count_overdue(reconciler, &mut rollout, &policy);
     let reason = ended.or(overdue);
     let has_failed = rollout.failures > 0;
     if !has_failed || !rollout.state.is_active() || !too_many(&rollout, &policy) {
-        desk.rollout = Some(rollout);
-        return Judgement::Go;
+        reconciler.rollout = Some(rollout);
+        return FailureOutcome::Continue;
     }
     let reason = reason.unwrap_or_else(|| Reason {
         hold: Hold::Failure(None),
@@ -53,22 +53,22 @@ pub(crate) fn count_failures(desk: &mut ServiceReconciler<'_>) -> Judgement {
             rollout.failures, rollout.slots
         ),
     });
-    act(desk, rollout, &policy, reason)
+    act(reconciler, rollout, &policy, reason)
 }
 
 fn act(
-    desk: &mut ServiceReconciler<'_>,
+    reconciler: &mut ServiceReconciler<'_>,
     mut rollout: Rollout,
     policy: &UpdatePolicy,
     reason: Reason,
-) -> Judgement {
+) -> FailureOutcome {
     let (because, noun) = (reason.because, rollout.noun());
     // A restart cannot be rolled back, because the spec has not changed.
     let updating = rollout.state == RolloutState::Updating && !rollout.restart;
     match policy.failure_action {
         FailureAction::Rollback if updating => {
-            desk.roll_back(format!("update rolled back {because}"));
-            return Judgement::RollBack;
+            reconciler.roll_back(format!("update rolled back {because}"));
+            return FailureOutcome::RollBack;
         }
         FailureAction::Pause | FailureAction::Rollback => {
             rollout.state = if rollout.state.is_rollback() {
@@ -81,8 +81,8 @@ fn act(
         }
         FailureAction::Continue => {}
     }
-    desk.rollout = Some(rollout);
-    Judgement::Go
+    reconciler.rollout = Some(rollout);
+    FailureOutcome::Continue
 }
 
 fn too_many(rollout: &Rollout, policy: &UpdatePolicy) -> bool {
@@ -93,13 +93,13 @@ fn too_many(rollout: &Rollout, policy: &UpdatePolicy) -> bool {
 
 /// Counts the new tasks that have failed or exited early.
 fn count_ended(
-    desk: &ServiceReconciler<'_>,
+    reconciler: &ServiceReconciler<'_>,
     rollout: &mut Rollout,
     policy: &UpdatePolicy,
 ) -> Option<Reason> {
-    let mut failed: Vec<_> = desk
+    let mut failed: Vec<_> = reconciler
         .tasks()
-        .filter(|task| is_failure(desk, task, rollout, policy))
+        .filter(|task| is_failure(reconciler, task, rollout, policy))
         .map(|task| (task.status.applied_at, task.id))
         .collect();
     failed.sort();
@@ -129,7 +129,7 @@ impl Reason {
 /// before it had run for the monitor time. Later attempts and overdue slots add no information
 /// about the spec.
 fn is_failure(
-    desk: &ServiceReconciler<'_>,
+    reconciler: &ServiceReconciler<'_>,
     task: &Task,
     rollout: &Rollout,
     policy: &UpdatePolicy,
@@ -142,14 +142,16 @@ fn is_failure(
     let early = task
         .running_since
         .is_none_or(|since| task.status.applied_at - since <= policy.monitor);
-    of_rollout && uncounted && early && task.is_wanted() && ended_badly(desk, task)
+    of_rollout && uncounted && early && task.is_wanted() && ended_badly(reconciler, task)
 }
 
-fn ended_badly(desk: &ServiceReconciler<'_>, task: &Task) -> bool {
+fn ended_badly(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
     match task.status.state {
         TaskState::Failed | TaskState::Rejected => true,
         // A clean exit is a failure only if the policy would restart the task.
-        TaskState::Complete => desk.restart_policy_of(task).condition() == RestartCondition::Any,
+        TaskState::Complete => {
+            reconciler.restart_policy_of(task).condition() == RestartCondition::Any
+        }
         _ => false,
     }
 }

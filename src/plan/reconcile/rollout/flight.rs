@@ -14,7 +14,7 @@ use crate::reconcile::wait::Wait;
 
 /// The slots of one service that are in flight, and how many more may be.
 #[derive(Debug)]
-pub(crate) struct Flight {
+pub(crate) struct InFlightSlots {
     /// `None` is no limit.
     limit: Option<u64>,
     /// Tasks that do not run yet.
@@ -33,10 +33,10 @@ pub(crate) enum Progress {
     /// Its new task is running, and the delay before the next step lasts until this time.
     Delay(Timestamp),
     /// It is not in flight, and may never have been.
-    Landed,
+    Done,
 }
 
-impl Flight {
+impl InFlightSlots {
     pub(crate) const fn new(limit: Option<u64>) -> Self {
         Self {
             limit,
@@ -47,19 +47,19 @@ impl Flight {
     }
 
     /// Counts a slot according to its progress.
-    pub(crate) fn note(&mut self, desk: &mut ServiceReconciler<'_>, progress: Progress) {
+    pub(crate) fn note(&mut self, reconciler: &mut ServiceReconciler<'_>, progress: Progress) {
         match progress {
             Progress::InFlight(task) => self.tasks.push(task),
             Progress::Delay(until) => {
-                desk.wake(until);
+                reconciler.wake(until);
                 self.delays.push(until);
             }
-            Progress::Landed => {}
+            Progress::Done => {}
         }
     }
 
     /// Takes one more slot if the limit allows it.
-    pub(crate) const fn take_off(&mut self) -> bool {
+    pub(crate) const fn try_take_slot(&mut self) -> bool {
         let busy = self.tasks.len() as u64 + self.delays.len() as u64 + self.taken;
         let room = match self.limit {
             Some(limit) => busy < limit,
@@ -72,7 +72,7 @@ impl Flight {
     }
 
     /// Returns whether every slot's new task is running or was abandoned.
-    pub(crate) const fn has_landed(&self) -> bool {
+    pub(crate) const fn are_all_done(&self) -> bool {
         self.tasks.is_empty() && self.taken == 0
     }
 
@@ -100,40 +100,44 @@ pub(crate) fn taken_at(task: &Task) -> Timestamp {
 }
 
 /// Returns whether a slot missed the progress deadline and is no longer waited for.
-pub(crate) fn is_overdue(desk: &ServiceReconciler<'_>, slot: Slot) -> bool {
-    desk.rollout
+pub(crate) fn is_overdue(reconciler: &ServiceReconciler<'_>, slot: Slot) -> bool {
+    reconciler
+        .rollout
         .as_ref()
         .is_some_and(|rollout| rollout.overdue.contains(&slot))
 }
 
 /// Returns the progress of a slot whose task is up to date. Only a slot's first attempt counts,
 /// because later ones add no information.
-pub(crate) fn progress(desk: &ServiceReconciler<'_>, task: &Task, delay: Nanos) -> Progress {
-    if is_overdue(desk, task.slot) {
-        return Progress::Landed;
+pub(crate) fn progress(reconciler: &ServiceReconciler<'_>, task: &Task, delay: Nanos) -> Progress {
+    if is_overdue(reconciler, task.slot) {
+        return Progress::Done;
     }
     if is_in_flight(task) {
         return Progress::InFlight(task.id);
     }
     let first = task.came_by_a_step();
-    let started_at = desk.rollout.as_ref().map(|rollout| rollout.started_at);
+    let started_at = reconciler
+        .rollout
+        .as_ref()
+        .map(|rollout| rollout.started_at);
     if started_at.is_none_or(|started_at| task.meta.created_at <= started_at) {
-        return Progress::Landed;
+        return Progress::Done;
     }
     let free_at = if first && task.has_ended() {
         task.status.applied_at + delay
     } else if first {
-        task.running_since.unwrap_or(desk.now) + delay
+        task.running_since.unwrap_or(reconciler.now) + delay
     } else if task.restarts.count == 1 && task.running_since.is_none() {
         // This task was created when the first attempt failed, so the delay starts there.
         task.meta.created_at + delay
     } else {
-        return Progress::Landed;
+        return Progress::Done;
     };
-    if free_at > desk.now {
+    if free_at > reconciler.now {
         Progress::Delay(free_at)
     } else {
-        Progress::Landed
+        Progress::Done
     }
 }
 
@@ -141,23 +145,23 @@ pub(crate) fn progress(desk: &ServiceReconciler<'_>, task: &Task, delay: Nanos) 
 /// the old one has stopped. With start-first, the old one keeps running until the new one runs.
 /// `in_flight` sets whether the slot counts as in flight until then.
 pub(crate) fn replace(
-    desk: &mut ServiceReconciler<'_>,
+    reconciler: &mut ServiceReconciler<'_>,
     old: &Task,
     order: UpdateOrder,
     in_flight: bool,
 ) {
     let serves = old.is_wanted() && old.status.state == TaskState::Running;
-    let start_first = order == UpdateOrder::StartFirst && serves && !desk.is_lost(old);
+    let start_first = order == UpdateOrder::StartFirst && serves && !reconciler.is_lost(old);
     let (old_desired, after) = if start_first {
         (old.desired, None)
     } else {
         // A down node that returns before the new task is placed stops the old one first.
         let unconfirmed = old.occupies_node().then_some(old.id);
-        let after = desk.still_stopping(old).or(unconfirmed);
+        let after = reconciler.still_stopping(old).or(unconfirmed);
         (DesiredState::Shutdown, after)
     };
     let successor = Successor {
-        spec_version: desk.service.spec_version,
+        spec_version: reconciler.service.spec_version,
         gate: Gate {
             not_before: None,
             after,
@@ -168,5 +172,5 @@ pub(crate) fn replace(
         taken_at: None,
         restarts: DefaultBox::default(),
     };
-    desk.replace(old, old_desired, successor);
+    reconciler.replace(old, old_desired, successor);
 }

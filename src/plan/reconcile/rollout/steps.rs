@@ -32,12 +32,15 @@ impl Next {
 }
 
 /// Returns the step that currently limits the service's update, or `None` if it may take all slots.
-pub(crate) fn next(desk: &ServiceReconciler<'_>) -> Option<Next> {
-    let rollout = desk.rollout.as_ref().filter(|it| it.is_unfinished())?;
+pub(crate) fn next(reconciler: &ServiceReconciler<'_>) -> Option<Next> {
+    let rollout = reconciler
+        .rollout
+        .as_ref()
+        .filter(|it| it.is_unfinished())?;
     if rollout.state.is_rollback() || rollout.restart {
         return None;
     }
-    let steps = desk.service.spec.update_steps();
+    let steps = reconciler.service.spec.update_steps();
     let step = *steps.get(usize::try_from(rollout.step).ok()?)?;
     Some(Next {
         step,
@@ -49,34 +52,34 @@ pub(crate) fn next(desk: &ServiceReconciler<'_>) -> Option<Next> {
 
 /// Waits for promotion or for the step's delay, and then advances. The step was completed at
 /// `since`, and its tasks have run for the monitor time.
-pub(crate) fn rest(
-    desk: &mut ServiceReconciler<'_>,
+pub(crate) fn wait_after_step(
+    reconciler: &mut ServiceReconciler<'_>,
     rollout: &mut Rollout,
     stage: Stage,
     since: Timestamp,
 ) {
-    let Some(next) = next(desk) else {
+    let Some(next) = next(reconciler) else {
         return;
     };
     let Some(until) = next.step.delay.map(|delay| since + delay) else {
         rollout.hold = Some(Hold::Promotion);
         rollout.message = format!(
             "update waits for promotion after {stage}: swarmr service promote {}",
-            desk.service.name()
+            reconciler.service.name()
         );
-        return desk.wait(Wait::Promotion { step: stage });
+        return reconciler.wait(Wait::Promotion { step: stage });
     };
-    if until > desk.now {
-        desk.wake(until);
-        return desk.wait(Wait::Step { step: stage, until });
+    if until > reconciler.now {
+        reconciler.wake(until);
+        return reconciler.wait(Wait::Step { step: stage, until });
     }
     rollout.step += 1;
     rollout.settled_at = None;
 }
 
 /// Lifts the wait for promotion because the step has more to do, for example after scaling.
-pub(crate) fn go_on(desk: &mut ServiceReconciler<'_>) {
-    if let Some(rollout) = desk.rollout.as_mut()
+pub(crate) fn resume(reconciler: &mut ServiceReconciler<'_>) {
+    if let Some(rollout) = reconciler.rollout.as_mut()
         && rollout.hold == Some(Hold::Promotion)
         && rollout.state == RolloutState::Updating
     {

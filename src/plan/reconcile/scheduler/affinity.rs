@@ -15,7 +15,7 @@ use swarmr_spec::{NodeId, ServiceSpec};
 use swarmr_state::objects::task::NodeRejection;
 use swarmr_state::{Node, Service, Task};
 
-use super::place::is_on_its_way_out;
+use super::place::is_being_replaced;
 use crate::nodes::capacity::CapacityTracker;
 use crate::nodes::spread::value_of;
 use crate::reconcile::reconciler::ServiceReconciler;
@@ -29,7 +29,7 @@ pub(crate) struct Affinity<'a> {
 
 #[derive(Debug)]
 pub(crate) struct Rule<'a> {
-    pub(crate) kind: Kind,
+    pub(crate) kind: RuleKind,
     pub(crate) rule: &'a AffinityRule,
     /// The name of the service that defines the rule.
     pub(crate) owner: &'a str,
@@ -41,7 +41,7 @@ pub(crate) struct Rule<'a> {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum RuleKind {
     Together(Strength),
     Apart(Strength),
 }
@@ -50,8 +50,8 @@ impl<'a> Affinity<'a> {
     /// Collects the rules for tasks of `spec`, which is a current or earlier spec of the service
     /// being reconciled.
     pub(crate) fn of(
-        desk: &ServiceReconciler<'a>,
-        board: &CapacityTracker<'_>,
+        reconciler: &ServiceReconciler<'a>,
+        capacity: &CapacityTracker<'_>,
         spec: &'a ServiceSpec,
     ) -> Self {
         let mut rules = Vec::new();
@@ -59,20 +59,20 @@ impl<'a> Affinity<'a> {
             let kinds = [
                 (
                     &extension.affinities,
-                    Kind::Together as fn(Strength) -> Kind,
+                    RuleKind::Together as fn(Strength) -> RuleKind,
                 ),
-                (&extension.anti_affinities, Kind::Apart),
+                (&extension.anti_affinities, RuleKind::Apart),
             ];
             for (list, kind) in kinds {
                 for rule in list {
                     let kind = kind(rule.strength);
-                    rules.extend(Rule::own(desk, board, spec, rule, kind));
+                    rules.extend(Rule::own(reconciler, capacity, spec, rule, kind));
                 }
             }
         }
-        for other in desk.state.services_keeping_apart() {
-            if other.id != desk.service.id {
-                rules.extend(theirs(desk, board, other, spec));
+        for other in reconciler.state.services_keeping_apart() {
+            if other.id != reconciler.service.id {
+                rules.extend(theirs(reconciler, capacity, other, spec));
             }
         }
         Self { rules }
@@ -89,8 +89,8 @@ impl<'a> Affinity<'a> {
 
     pub(crate) fn reject(&self, node: &Node) -> Option<NodeRejection> {
         self.broken_on(node).next().map(|rule| match rule.kind {
-            Kind::Together(_) => NodeRejection::AffinityNotSatisfied,
-            Kind::Apart(_) => NodeRejection::AntiAffinity,
+            RuleKind::Together(_) => NodeRejection::AffinityNotSatisfied,
+            RuleKind::Apart(_) => NodeRejection::AntiAffinity,
         })
     }
 
@@ -100,13 +100,13 @@ impl<'a> Affinity<'a> {
     }
 
     /// Returns a node's penalty under the preferred rules. Lower is better.
-    pub(crate) fn dislike(&self, node: &Node) -> i64 {
+    pub(crate) fn penalty(&self, node: &Node) -> i64 {
         let of_rule = |rule: &Rule<'_>| match rule.kind {
-            Kind::Together(Strength::Preferred) => -i64::from(rule.tasks_near(node) > 0),
-            Kind::Apart(Strength::Preferred) => {
+            RuleKind::Together(Strength::Preferred) => -i64::from(rule.tasks_near(node) > 0),
+            RuleKind::Apart(Strength::Preferred) => {
                 i64::try_from(rule.tasks_near(node)).unwrap_or(i64::MAX)
             }
-            Kind::Together(Strength::Required) | Kind::Apart(Strength::Required) => 0,
+            RuleKind::Together(Strength::Required) | RuleKind::Apart(Strength::Required) => 0,
         };
         self.rules.iter().map(of_rule).fold(0, i64::saturating_add)
     }
@@ -121,12 +121,12 @@ impl<'a> Affinity<'a> {
     }
 
     /// Returns whether a placement on `placed` can change how the rules evaluate `node`.
-    pub(crate) fn tells_on(&self, placed: &Node, node: &Node) -> bool {
+    pub(crate) fn affects(&self, placed: &Node, node: &Node) -> bool {
         self.rules
             .iter()
             .filter(|rule| rule.counts_own)
             .any(|rule| {
-                let first = matches!(rule.kind, Kind::Together(Strength::Required))
+                let first = matches!(rule.kind, RuleKind::Together(Strength::Required))
                     && rule.tasks.values().sum::<u64>() == 1;
                 first || value_of(rule.topology, placed) == value_of(rule.topology, node)
             })
@@ -135,29 +135,29 @@ impl<'a> Affinity<'a> {
 
 impl<'a> Rule<'a> {
     fn own(
-        desk: &ServiceReconciler<'a>,
-        board: &CapacityTracker<'_>,
+        reconciler: &ServiceReconciler<'a>,
+        capacity: &CapacityTracker<'_>,
         spec: &'a ServiceSpec,
         rule: &'a AffinityRule,
-        kind: Kind,
+        kind: RuleKind,
     ) -> Option<Self> {
         let mut own = Self {
             kind,
             rule,
-            owner: desk.service.name(),
+            owner: reconciler.service.name(),
             topology: Topology::parse(&rule.topology)?,
             tasks: BTreeMap::new(),
             counts_own: rule.selects(&spec.labels),
         };
         if own.counts_own {
-            let stay = desk
-                .tasks()
-                .filter(|task| !desk.is_leaving(task) && !is_on_its_way_out(desk, task));
-            own.count(desk, stay.filter_map(|task| place_of(task)));
+            let stay = reconciler.tasks().filter(|task| {
+                !reconciler.is_leaving(task) && !is_being_replaced(reconciler, task)
+            });
+            own.count(reconciler, stay.filter_map(|task| place_of(task)));
         }
-        for other in desk.state.services() {
-            if other.id != desk.service.id && rule.selects(&other.spec.labels) {
-                own.count_service(desk, board, other);
+        for other in reconciler.state.services() {
+            if other.id != reconciler.service.id && rule.selects(&other.spec.labels) {
+                own.count_service(reconciler, capacity, other);
             }
         }
         Some(own)
@@ -165,24 +165,24 @@ impl<'a> Rule<'a> {
 
     fn count_service(
         &mut self,
-        desk: &ServiceReconciler<'a>,
-        board: &CapacityTracker<'_>,
+        reconciler: &ServiceReconciler<'a>,
+        capacity: &CapacityTracker<'_>,
         other: &Service,
     ) {
-        let apart = matches!(self.kind, Kind::Apart(_));
-        let tasks = desk.state.tasks_of(other.id);
+        let apart = matches!(self.kind, RuleKind::Apart(_));
+        let tasks = reconciler.state.tasks_of(other.id);
         let there = tasks.filter(|task| task.occupies_node() && (apart || task.is_wanted()));
-        self.count(desk, there.filter_map(|task| task.node));
+        self.count(reconciler, there.filter_map(|task| task.node));
         // Placements of this pass count only against nodes, never in their favour. A service that
         // waits for an affinity is reconciled again once the placement has been applied.
         if apart {
-            self.count(desk, board.placed(other.id));
+            self.count(reconciler, capacity.placed(other.id));
         }
     }
 
-    fn count(&mut self, desk: &ServiceReconciler<'a>, nodes: impl Iterator<Item = NodeId>) {
+    fn count(&mut self, reconciler: &ServiceReconciler<'a>, nodes: impl Iterator<Item = NodeId>) {
         for node in nodes {
-            let value = desk
+            let value = reconciler
                 .state
                 .node(node)
                 .and_then(|node| value_of(self.topology, node));
@@ -202,22 +202,22 @@ impl<'a> Rule<'a> {
 
     fn is_broken_on(&self, node: &Node) -> bool {
         match self.kind {
-            Kind::Apart(Strength::Required) => self.tasks_near(node) > 0,
+            RuleKind::Apart(Strength::Required) => self.tasks_near(node) > 0,
             // The first task of a group with affinity to itself may go to any node that has the
             // label.
-            Kind::Together(Strength::Required) if self.counts_own && self.tasks.is_empty() => {
+            RuleKind::Together(Strength::Required) if self.counts_own && self.tasks.is_empty() => {
                 value_of(self.topology, node).is_none()
             }
-            Kind::Together(Strength::Required) => self.tasks_near(node) == 0,
-            Kind::Together(Strength::Preferred) | Kind::Apart(Strength::Preferred) => false,
+            RuleKind::Together(Strength::Required) => self.tasks_near(node) == 0,
+            RuleKind::Together(Strength::Preferred) | RuleKind::Apart(Strength::Preferred) => false,
         }
     }
 }
 
 /// Returns the required anti-affinity rules of another service that match `spec`.
 fn theirs<'a>(
-    desk: &ServiceReconciler<'a>,
-    board: &CapacityTracker<'_>,
+    reconciler: &ServiceReconciler<'a>,
+    capacity: &CapacityTracker<'_>,
     other: &'a Service,
     spec: &ServiceSpec,
 ) -> Vec<Rule<'a>> {
@@ -229,14 +229,14 @@ fn theirs<'a>(
         .filter(|rule| rule.strength == Strength::Required && rule.selects(&spec.labels));
     let rules = rules.filter_map(|rule| {
         let mut theirs = Rule {
-            kind: Kind::Apart(Strength::Required),
+            kind: RuleKind::Apart(Strength::Required),
             rule,
             owner: other.name(),
             topology: Topology::parse(&rule.topology)?,
             tasks: BTreeMap::new(),
             counts_own: false,
         };
-        theirs.count_service(desk, board, other);
+        theirs.count_service(reconciler, capacity, other);
         Some(theirs)
     });
     rules.collect()

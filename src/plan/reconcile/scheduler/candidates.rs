@@ -16,21 +16,21 @@ use swarmr_state::{Node, State};
 
 use super::affinity::Affinity;
 use super::place::tallies;
-use crate::nodes::candidate_cache::{Kind, Ranking, strategy_of};
+use crate::nodes::candidate_cache::{Ranking, RankingKey, strategy_of};
 use crate::nodes::capacity::CapacityTracker;
-use crate::nodes::filters::Needs;
+use crate::nodes::filters::Requirements;
 use crate::nodes::spread::{Candidate, Leaf, Rank, Tally};
 use crate::reconcile::reconciler::ServiceReconciler;
 
 #[derive(Debug)]
 pub(crate) struct CandidateSet<'a> {
     state: &'a State,
-    pub(crate) needs: Needs<'a>,
-    pub(crate) neighbours: Affinity<'a>,
+    pub(crate) needs: Requirements<'a>,
+    pub(crate) affinity: Affinity<'a>,
     strategy: Strategy,
     /// Whether the cached rank is exact for nodes that have no task of the service.
     is_plain: bool,
-    view: Ranking,
+    ranking: Ranking,
     tallies: ById<NodeId, Tally>,
     /// The task counts that were added to the leaves of the cached tree.
     counted: BTreeMap<Leaf, i64>,
@@ -43,103 +43,106 @@ pub(crate) struct CandidateSet<'a> {
 
 impl<'a> CandidateSet<'a> {
     pub(crate) fn new(
-        desk: &ServiceReconciler<'a>,
-        board: &mut CapacityTracker<'_>,
+        reconciler: &ServiceReconciler<'a>,
+        capacity: &mut CapacityTracker<'_>,
         spec: &'a ServiceSpec,
         spec_version: u64,
     ) -> Self {
-        let needs = Needs::of(desk.state, spec);
-        let mut view = board.views().take(&Kind::of(spec));
-        view.catch_up(desk.state, board, spec, &needs);
-        let neighbours = Affinity::of(desk, board, spec);
-        let mut field = Self {
-            state: desk.state,
-            is_plain: needs.are_plain() && neighbours.is_empty(),
-            neighbours,
+        let needs = Requirements::of(reconciler.state, spec);
+        let mut ranking = capacity.rankings().take(&RankingKey::of(spec));
+        ranking.catch_up(reconciler.state, capacity, spec, &needs);
+        let affinity = Affinity::of(reconciler, capacity, spec);
+        let mut candidates = Self {
+            state: reconciler.state,
+            is_plain: needs.are_plain() && affinity.is_empty(),
+            affinity,
             needs,
             strategy: strategy_of(spec),
-            view,
+            ranking,
             tallies: ById::default(),
             counted: BTreeMap::new(),
             moved: Vec::new(),
             rejected: None,
             exhausted: None,
         };
-        field.take_in(desk, board, spec_version);
-        if !field.neighbours.is_empty() {
-            for candidate in 0..field.view.len() {
-                field.judge_anew(board, candidate);
+        candidates.count_existing(reconciler, capacity, spec_version);
+        if !candidates.affinity.is_empty() {
+            for candidate in 0..candidates.ranking.len() {
+                candidates.reevaluate(capacity, candidate);
             }
         }
-        field
+        candidates
     }
 
     /// Counts the service's existing tasks on each node.
-    fn take_in(
+    fn count_existing(
         &mut self,
-        desk: &ServiceReconciler<'_>,
-        board: &CapacityTracker<'_>,
+        reconciler: &ServiceReconciler<'_>,
+        capacity: &CapacityTracker<'_>,
         spec_version: u64,
     ) {
-        let (tallies, on) = tallies(desk, spec_version);
+        let (tallies, on) = tallies(reconciler, spec_version);
         self.tallies = tallies;
         for node in on {
             let tally = self.tallies.get(&node).copied().unwrap_or_default();
-            let Some(candidate) = self.view.candidate(node) else {
+            let Some(candidate) = self.ranking.candidate(node) else {
                 continue;
             };
             // Tasks that must leave their node no longer count towards any branch.
             let leaves = self
-                .view
+                .ranking
                 .node(candidate)
-                .is_none_or(|node| node.is_draining(desk.now) || node.is_down());
+                .is_none_or(|node| node.is_draining(reconciler.now) || node.is_down());
             if !leaves {
                 let tasks = i64::try_from(tally.own).unwrap_or(i64::MAX);
-                *self.counted.entry(self.view.leaf(candidate)).or_default() += tasks;
+                *self
+                    .counted
+                    .entry(self.ranking.leaf(candidate))
+                    .or_default() += tasks;
             }
             if tally.counted > tally.own {
-                self.judge_anew(board, candidate);
+                self.reevaluate(capacity, candidate);
             }
         }
         for (leaf, tasks) in &self.counted {
-            self.view.count(*leaf, *tasks);
+            self.ranking.count(*leaf, *tasks);
         }
     }
 
     /// Restores the cached ranking and returns it to the cache.
-    pub(crate) fn close(mut self, board: &mut CapacityTracker<'_>) {
+    pub(crate) fn close(mut self, capacity: &mut CapacityTracker<'_>) {
         for (leaf, tasks) in &self.counted {
-            self.view.count(*leaf, -tasks);
-            self.view.clear_aside(*leaf);
+            self.ranking.count(*leaf, -tasks);
+            self.ranking.clear_aside(*leaf);
         }
-        self.view.settle(&mut self.moved, board);
-        board.views().give_back(self.view);
+        self.ranking.settle(&mut self.moved, capacity);
+        capacity.rankings().give_back(self.ranking);
     }
 
     /// Removes and returns the best node, or the reason why there is none.
     pub(crate) fn choose(
         &mut self,
-        board: &CapacityTracker<'_>,
+        capacity: &CapacityTracker<'_>,
         networks: &[NetworkId],
     ) -> Result<(Candidate, NodeId, Rank), Waiting> {
-        if let Some(network) = board.exhausted(networks) {
+        if let Some(network) = capacity.exhausted(networks) {
             return Err(Waiting::AddressesExhausted(network));
         }
-        while let Some((candidate, rank)) = self.view.pop() {
+        while let Some((candidate, rank)) = self.ranking.pop() {
             self.moved.push(candidate);
-            let Some(node) = self.view.node(candidate) else {
+            let Some(node) = self.ranking.node(candidate) else {
                 continue;
             };
             let found = if self.is_plain && !self.tallies.contains(&node.id) {
                 // The cached rank is exact.
                 Ok(rank)
             } else {
-                self.judge(board, node, true)
+                self.evaluate(capacity, node, true)
             };
             match found {
                 Err(_) => {}
                 Ok(found) if found > rank => self.put_back(candidate, found),
-                Ok(_) => match board.exhausted_for(networks, node.id) {
+                Ok(_) => match capacity.exhausted_for(networks, node.id) {
                     // Free addresses only decrease, so this node is out for all tasks of the group.
                     Some(network) => self.exhausted = Some(network),
                     None => return Ok((candidate, node.id, rank)),
@@ -148,31 +151,36 @@ impl<'a> CandidateSet<'a> {
         }
         Err(match self.exhausted {
             Some(network) => Waiting::AddressesExhausted(network),
-            None => Waiting::NoSuitableNode(self.rejections(board)),
+            None => Waiting::NoSuitableNode(self.rejections(capacity)),
         })
     }
 
     /// Records a placement on a candidate that was chosen with `rank`, and re-ranks it for the next
     /// task.
-    pub(crate) fn placed(&mut self, board: &CapacityTracker<'_>, candidate: Candidate, rank: Rank) {
-        let Some(id) = self.view.node(candidate).map(|node| node.id) else {
+    pub(crate) fn placed(
+        &mut self,
+        capacity: &CapacityTracker<'_>,
+        candidate: Candidate,
+        rank: Rank,
+    ) {
+        let Some(id) = self.ranking.node(candidate).map(|node| node.id) else {
             return;
         };
         self.rejected = None;
         let tally = self.tallies.get_or_insert_with(id, Tally::default);
         tally.own += 1;
         tally.counted += 1;
-        let leaf = self.view.leaf(candidate);
+        let leaf = self.ranking.leaf(candidate);
         *self.counted.entry(leaf).or_default() += 1;
-        self.view.count(leaf, 1);
-        if self.neighbours.change() {
-            return self.judge_around(board, candidate, id);
+        self.ranking.count(leaf, 1);
+        if self.affinity.change() {
+            return self.reevaluate_domain(capacity, candidate, id);
         }
         // If its new rank can be derived, defer the evaluation until it reaches the front.
-        let node = || self.view.node(candidate);
+        let node = || self.ranking.node(candidate);
         let next = rank
             .with_one_more(self.strategy)
-            .or_else(|| self.judge(board, node()?, true).ok());
+            .or_else(|| self.evaluate(capacity, node()?, true).ok());
         if let Some(next) = next {
             self.put_back(candidate, next);
         }
@@ -180,50 +188,57 @@ impl<'a> CandidateSet<'a> {
 
     /// Re-evaluates a candidate after a placement, together with the nodes that affinity rules link
     /// to it.
-    fn judge_around(&mut self, board: &CapacityTracker<'_>, candidate: Candidate, node: NodeId) {
+    fn reevaluate_domain(
+        &mut self,
+        capacity: &CapacityTracker<'_>,
+        candidate: Candidate,
+        node: NodeId,
+    ) {
         let Some(node) = self.state.node(node) else {
             return;
         };
-        self.neighbours.placed(node);
-        for other in 0..self.view.len() {
-            let told = |other: &Arc<Node>| self.neighbours.tells_on(node, other);
-            if self.view.has_rank(other) && self.view.node(other).is_some_and(told) {
-                self.judge_anew(board, other);
+        self.affinity.placed(node);
+        for other in 0..self.ranking.len() {
+            let is_affected = |other: &Arc<Node>| self.affinity.affects(node, other);
+            if self.ranking.has_rank(other) && self.ranking.node(other).is_some_and(is_affected) {
+                self.reevaluate(capacity, other);
             }
         }
-        self.judge_anew(board, candidate);
+        self.reevaluate(capacity, candidate);
     }
 
     /// Reinserts a popped candidate, with a rank that is no better than before.
     fn put_back(&mut self, candidate: Candidate, rank: Rank) {
-        if self.neighbours.change() {
+        if self.affinity.change() {
             // Later placements may improve its rank.
-            return self.view.set_rank(candidate, Some(rank));
+            return self.ranking.set_rank(candidate, Some(rank));
         }
         // Record its leaf, so that `close` clears it.
-        self.counted.entry(self.view.leaf(candidate)).or_default();
-        self.view.put_aside(candidate, rank);
+        self.counted
+            .entry(self.ranking.leaf(candidate))
+            .or_default();
+        self.ranking.put_aside(candidate, rank);
     }
 
-    fn judge_anew(&mut self, board: &CapacityTracker<'_>, candidate: Candidate) {
-        let node = self.view.node(candidate);
-        let suits = self.view.suits(candidate);
+    fn reevaluate(&mut self, capacity: &CapacityTracker<'_>, candidate: Candidate) {
+        let node = self.ranking.node(candidate);
+        let suits = self.ranking.suits(candidate);
         let rank = node
             .filter(|_| suits)
-            .and_then(|node| self.judge(board, node, true).ok());
-        self.view.set_rank(candidate, rank);
+            .and_then(|node| self.evaluate(capacity, node, true).ok());
+        self.ranking.set_rank(candidate, rank);
         self.moved.push(candidate);
     }
 
     /// Ranks a node for the next task, or returns why it is not eligible. `suits` means that the
     /// node is already known to satisfy the spec's constraints and platforms.
-    fn judge(
+    fn evaluate(
         &self,
-        board: &CapacityTracker<'_>,
+        capacity: &CapacityTracker<'_>,
         node: &Node,
         suits: bool,
     ) -> Result<Rank, NodeRejection> {
-        let usage = board.usage(node.id);
+        let usage = capacity.usage(node.id);
         let tally = self.tallies.get(&node.id).copied().unwrap_or_default();
         let rejection = if suits {
             self.needs.reject_suitable(node, usage, tally.own)
@@ -233,21 +248,21 @@ impl<'a> CandidateSet<'a> {
         if let Some(rejection) = rejection {
             return Err(rejection);
         }
-        if let Some(rejection) = self.neighbours.reject(node) {
+        if let Some(rejection) = self.affinity.reject(node) {
             return Err(rejection);
         }
-        let dislike = self.neighbours.dislike(node);
-        Ok(tally.marks(node, usage, dislike).rank(self.strategy))
+        let penalty = self.affinity.penalty(node);
+        Ok(tally.scores(node, usage, penalty).rank(self.strategy))
     }
 
     /// Returns the reasons why nodes are not eligible, most frequent first.
-    fn rejections(&mut self, board: &CapacityTracker<'_>) -> Vec<(NodeRejection, u64)> {
+    fn rejections(&mut self, capacity: &CapacityTracker<'_>) -> Vec<(NodeRejection, u64)> {
         if let Some(known) = &self.rejected {
             return known.clone();
         }
         let mut counts: BTreeMap<NodeRejection, u64> = BTreeMap::new();
         for node in self.state.nodes() {
-            if let Err(rejection) = self.judge(board, node, false) {
+            if let Err(rejection) = self.evaluate(capacity, node, false) {
                 *counts.entry(rejection).or_default() += 1;
             }
         }

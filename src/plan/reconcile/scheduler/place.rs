@@ -12,7 +12,7 @@ use super::affinity::Affinity;
 use super::candidates::CandidateSet;
 use super::surge;
 use crate::nodes::capacity::CapacityTracker;
-use crate::nodes::filters::Needs;
+use crate::nodes::filters::Requirements;
 use crate::nodes::spread::Tally;
 use crate::reconcile::reconciler::ServiceReconciler;
 use crate::reconcile::volumes;
@@ -21,10 +21,10 @@ use crate::reconcile::volumes;
 const FAILURES_WITHIN: Nanos = Nanos::from_secs(5 * 60);
 
 /// Assigns nodes to the service's pending tasks, or records why there is none.
-pub(crate) fn place(desk: &mut ServiceReconciler<'_>, board: &mut CapacityTracker<'_>) {
+pub(crate) fn place(reconciler: &mut ServiceReconciler<'_>, capacity: &mut CapacityTracker<'_>) {
     let mut groups: BTreeMap<u64, Vec<Arc<Task>>> = BTreeMap::new();
     let mut fixed = Vec::new();
-    for task in desk.tasks().filter(|task| task.is_unplaced()) {
+    for task in reconciler.tasks().filter(|task| task.is_unplaced()) {
         match task.slot.node() {
             None => groups
                 .entry(task.spec_version)
@@ -34,83 +34,88 @@ pub(crate) fn place(desk: &mut ServiceReconciler<'_>, board: &mut CapacityTracke
         }
     }
     for (node, task) in fixed {
-        place_on(desk, board, &task, node);
+        place_on(reconciler, capacity, &task, node);
     }
     for mut tasks in groups.into_values() {
         tasks.sort_by_key(|task| (task.slot, task.id));
-        let tasks = volumes::place(desk, board, tasks);
-        place_group(desk, board, &tasks);
+        let tasks = volumes::place(reconciler, capacity, tasks);
+        place_group(reconciler, capacity, &tasks);
     }
 }
 
 /// Places a task that is tied to one node.
 fn place_on(
-    desk: &mut ServiceReconciler<'_>,
-    board: &mut CapacityTracker<'_>,
+    reconciler: &mut ServiceReconciler<'_>,
+    capacity: &mut CapacityTracker<'_>,
     task: &Task,
     node: NodeId,
 ) {
-    let spec = desk.placing_spec_of(task);
-    let (needs, neighbours) = (Needs::of(desk.state, spec), Affinity::of(desk, board, spec));
-    let own = own_beside(desk, task, node);
-    let rejection = match desk.state.node(node) {
+    let spec = reconciler.placing_spec_of(task);
+    let (needs, affinity) = (
+        Requirements::of(reconciler.state, spec),
+        Affinity::of(reconciler, capacity, spec),
+    );
+    let own = own_beside(reconciler, task, node);
+    let rejection = match reconciler.state.node(node) {
         Some(node) => needs
-            .reject(node, board.usage(node.id), own)
-            .or_else(|| neighbours.reject(node)),
+            .reject(node, capacity.usage(node.id), own)
+            .or_else(|| affinity.reject(node)),
         None => Some(NodeRejection::NotAvailable),
     };
-    let demand = desk.demand(task.spec_version);
+    let demand = reconciler.demand(task.spec_version);
     let networks = &demand.networks;
     if let Some(rejection) = rejection {
         let waiting = Waiting::NoSuitableNode(vec![(rejection, 1)]);
-        let waiting = surge::make(desk, board, (&needs, &neighbours), task, waiting);
-        desk.hold(task.id, waiting);
-    } else if let Some(network) = board.exhausted_for(networks, node) {
-        desk.hold(task.id, Waiting::AddressesExhausted(network));
+        let waiting = surge::fall_back(reconciler, capacity, (&needs, &affinity), task, waiting);
+        reconciler.hold(task.id, waiting);
+    } else if let Some(network) = capacity.exhausted_for(networks, node) {
+        reconciler.hold(task.id, Waiting::AddressesExhausted(network));
     } else {
-        desk.assign(task.id, node, board);
+        reconciler.assign(task.id, node, capacity);
     }
 }
 
 /// Places tasks of one spec, each on the best node given the earlier placements.
 fn place_group(
-    desk: &mut ServiceReconciler<'_>,
-    board: &mut CapacityTracker<'_>,
+    reconciler: &mut ServiceReconciler<'_>,
+    capacity: &mut CapacityTracker<'_>,
     tasks: &[Arc<Task>],
 ) {
     let Some(first) = tasks.first() else { return };
-    let spec = desk.placing_spec_of(first);
-    let demand = desk.demand(first.spec_version);
-    let mut field = CandidateSet::new(desk, board, spec, first.spec_version);
+    let spec = reconciler.placing_spec_of(first);
+    let demand = reconciler.demand(first.spec_version);
+    let mut candidates = CandidateSet::new(reconciler, capacity, spec, first.spec_version);
     for task in tasks {
-        match field.choose(board, &demand.networks) {
+        match candidates.choose(capacity, &demand.networks) {
             Ok((candidate, node, rank)) => {
-                desk.assign(task.id, node, board);
-                field.placed(board, candidate, rank);
+                reconciler.assign(task.id, node, capacity);
+                candidates.placed(capacity, candidate, rank);
             }
             Err(waiting) => {
-                let filters = (&field.needs, &field.neighbours);
-                let waiting = surge::make(desk, board, filters, task, waiting);
-                desk.hold(task.id, waiting);
+                let filters = (&candidates.needs, &candidates.affinity);
+                let waiting = surge::fall_back(reconciler, capacity, filters, task, waiting);
+                reconciler.hold(task.id, waiting);
             }
         }
     }
-    field.close(board);
+    candidates.close(capacity);
 }
 
 /// Returns the best node for a task of this spec that is moving off another node, or why there is
 /// none.
 pub(crate) fn node_for(
-    desk: &ServiceReconciler<'_>,
-    board: &mut CapacityTracker<'_>,
+    reconciler: &ServiceReconciler<'_>,
+    capacity: &mut CapacityTracker<'_>,
     spec_version: u64,
 ) -> Result<NodeId, Waiting> {
-    let spec = desk.service.spec_at(spec_version);
-    let spec = spec.unwrap_or(&desk.service.spec);
-    let networks = desk.state.networks_of(spec);
-    let mut field = CandidateSet::new(desk, board, spec, spec_version);
-    let found = field.choose(board, &networks).map(|(_, node, _)| node);
-    field.close(board);
+    let spec = reconciler.service.spec_at(spec_version);
+    let spec = spec.unwrap_or(&reconciler.service.spec);
+    let networks = reconciler.state.networks_of(spec);
+    let mut candidates = CandidateSet::new(reconciler, capacity, spec, spec_version);
+    let found = candidates
+        .choose(capacity, &networks)
+        .map(|(_, node, _)| node);
+    candidates.close(capacity);
     found
 }
 
@@ -124,10 +129,10 @@ pub(crate) fn is_counted(task: &Task, before: Option<&Arc<Task>>) -> bool {
 }
 
 /// Returns whether the slot already has a newer task, as in a start-first replacement.
-pub(crate) fn is_on_its_way_out(desk: &ServiceReconciler<'_>, task: &Task) -> bool {
+pub(crate) fn is_being_replaced(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
     // One that is alone in its slot has no newer one.
-    desk.is_restless(task.slot)
-        && desk
+    reconciler.is_unsettled(task.slot)
+        && reconciler
             .in_slot(task.slot)
             .rev()
             .take_while(|newer| newer.id != task.id)
@@ -136,18 +141,18 @@ pub(crate) fn is_on_its_way_out(desk: &ServiceReconciler<'_>, task: &Task) -> bo
 
 /// Returns the service's task counts by node, and the list of those nodes.
 pub(crate) fn tallies(
-    desk: &ServiceReconciler<'_>,
+    reconciler: &ServiceReconciler<'_>,
     spec_version: u64,
 ) -> (ById<NodeId, Tally>, Vec<NodeId>) {
     let (mut tallies, mut on) = (ById::<NodeId, Tally>::default(), Vec::new());
-    for (task, before) in desk.tasks_before() {
+    for (task, before) in reconciler.tasks_before() {
         if let Some(node) = task.node {
             let new = || {
                 on.push(node);
                 Tally::default()
             };
             let tally = tallies.get_or_insert_with(node, new);
-            tally.count(desk, (task, before), spec_version);
+            tally.count(reconciler, (task, before), spec_version);
         }
     }
     (tallies, on)
@@ -155,8 +160,8 @@ pub(crate) fn tallies(
 
 /// Counts the tasks that apply to the per-node limit on the node of a global slot. Concurrent runs
 /// of a job share that limit.
-fn own_beside(desk: &ServiceReconciler<'_>, placed: &Task, node: NodeId) -> u64 {
-    let runs = desk.job.iter().flat_map(|job| job.live_runs());
+fn own_beside(reconciler: &ServiceReconciler<'_>, placed: &Task, node: NodeId) -> u64 {
+    let runs = reconciler.job.iter().flat_map(|job| job.live_runs());
     let of_runs = runs.map(|run| Slot::RunOnNode {
         run: run.number,
         node,
@@ -165,45 +170,49 @@ fn own_beside(desk: &ServiceReconciler<'_>, placed: &Task, node: NodeId) -> u64 
         .filter(|slot| *slot != placed.slot)
         .chain([placed.slot]);
     let there = slots
-        .flat_map(|slot| desk.in_slot(slot))
+        .flat_map(|slot| reconciler.in_slot(slot))
         .filter(|task| task.node == Some(node));
-    there.filter(|task| holds_place(desk, task)).count() as u64
+    there
+        .filter(|task| counts_toward_limit(reconciler, task))
+        .count() as u64
 }
 
 /// Whether a task counts against the limit per node.
-pub(crate) fn holds_place(desk: &ServiceReconciler<'_>, task: &Task) -> bool {
-    task.is_wanted() && !task.has_ended() && !is_on_its_way_out(desk, task)
+pub(crate) fn counts_toward_limit(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
+    task.is_wanted() && !task.has_ended() && !is_being_replaced(reconciler, task)
 }
 
 /// The service's tasks that count against the limit per node, by node.
-pub(crate) fn own_by_node(desk: &ServiceReconciler<'_>) -> BTreeMap<NodeId, u64> {
+pub(crate) fn own_by_node(reconciler: &ServiceReconciler<'_>) -> BTreeMap<NodeId, u64> {
     let mut own: BTreeMap<NodeId, u64> = BTreeMap::new();
-    for task in desk.tasks() {
+    for task in reconciler.tasks() {
         if let Some(node) = task.node {
-            *own.entry(node).or_default() += u64::from(holds_place(desk, task));
+            *own.entry(node).or_default() += u64::from(counts_toward_limit(reconciler, task));
         }
     }
     own
 }
 
 /// The service's tasks on a node that count against the limit per node.
-pub(crate) fn own_on(desk: &ServiceReconciler<'_>, node: NodeId) -> u64 {
-    let there = desk.tasks().filter(|task| task.node == Some(node));
-    there.filter(|task| holds_place(desk, task)).count() as u64
+pub(crate) fn own_on(reconciler: &ServiceReconciler<'_>, node: NodeId) -> u64 {
+    let there = reconciler.tasks().filter(|task| task.node == Some(node));
+    there
+        .filter(|task| counts_toward_limit(reconciler, task))
+        .count() as u64
 }
 
 impl Tally {
     fn count(
         &mut self,
-        desk: &ServiceReconciler<'_>,
+        reconciler: &ServiceReconciler<'_>,
         (task, before): (&Task, Option<&Arc<Task>>),
         spec_version: u64,
     ) {
         self.counted += u64::from(is_counted(task, before));
-        self.own += u64::from(holds_place(desk, task));
+        self.own += u64::from(counts_toward_limit(reconciler, task));
         if task.has_failed()
             && task.spec_version == spec_version
-            && desk.now - task.status.applied_at <= FAILURES_WITHIN
+            && reconciler.now - task.status.applied_at <= FAILURES_WITHIN
         {
             self.failures += 1;
         }

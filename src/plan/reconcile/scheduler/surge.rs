@@ -14,33 +14,34 @@ use swarmr_state::objects::task::{DesiredState, Waiting};
 use super::affinity::Affinity;
 use super::place::own_on;
 use crate::nodes::capacity::CapacityTracker;
-use crate::nodes::filters::Needs;
+use crate::nodes::filters::Requirements;
 use crate::reconcile::reconciler::ServiceReconciler;
 
 /// Returns what an unschedulable task waits for. If only stopping the slot's old task frees enough
 /// capacity, this stops that task and waits for it.
-pub(crate) fn make(
-    desk: &mut ServiceReconciler<'_>,
-    board: &CapacityTracker<'_>,
-    (needs, neighbours): (&Needs<'_>, &Affinity<'_>),
+pub(crate) fn fall_back(
+    reconciler: &mut ServiceReconciler<'_>,
+    capacity: &CapacityTracker<'_>,
+    (needs, affinity): (&Requirements<'_>, &Affinity<'_>),
     task: &Task,
     waiting: Waiting,
 ) -> Waiting {
-    let paused = desk
+    let paused = reconciler
         .rollout
         .as_ref()
         .is_some_and(|rollout| rollout.state.is_paused());
     if paused || !matches!(waiting, Waiting::NoSuitableNode(_)) {
         return waiting;
     }
-    let old: Vec<Arc<Task>> = desk
+    let old: Vec<Arc<Task>> = reconciler
         .in_slot(task.slot)
         .take_while(|old| old.id != task.id)
-        .filter(|old| old.occupies_node() && !desk.is_lost(old))
+        .filter(|old| old.occupies_node() && !reconciler.is_lost(old))
         .cloned()
         .collect();
-    let fits =
-        |gone: &[Arc<Task>], at: NodeId| fits_without(desk, board, (needs, neighbours), gone, at);
+    let fits = |gone: &[Arc<Task>], at: NodeId| {
+        fits_without(reconciler, capacity, (needs, affinity), gone, at)
+    };
     let with_place = |old: &&Arc<Task>| {
         let stopped = std::slice::from_ref(*old);
         old.node.is_some_and(|node| fits(stopped, node))
@@ -53,9 +54,9 @@ pub(crate) fn make(
         return waiting;
     };
     // Other tasks of the service are stopping. If their capacity is enough, this slot can stay up.
-    let leaving: Vec<Arc<Task>> = desk
+    let leaving: Vec<Arc<Task>> = reconciler
         .tasks()
-        .filter(|other| !other.is_wanted() && other.occupies_node() && !desk.is_lost(other))
+        .filter(|other| !other.is_wanted() && other.occupies_node() && !reconciler.is_lost(other))
         .cloned()
         .collect();
     let nodes = leaving.iter().filter_map(|other| other.node);
@@ -63,25 +64,25 @@ pub(crate) fn make(
         return waiting;
     }
     let old = old.id;
-    desk.set_desired(old, DesiredState::Shutdown);
+    reconciler.set_desired(old, DesiredState::Shutdown);
     Waiting::Predecessor(old)
 }
 
 /// Returns whether node `at` is eligible once the tasks in `gone` have stopped.
 fn fits_without(
-    desk: &ServiceReconciler<'_>,
-    board: &CapacityTracker<'_>,
-    (needs, neighbours): (&Needs<'_>, &Affinity<'_>),
+    reconciler: &ServiceReconciler<'_>,
+    capacity: &CapacityTracker<'_>,
+    (needs, affinity): (&Requirements<'_>, &Affinity<'_>),
     gone: &[Arc<Task>],
     at: NodeId,
 ) -> bool {
-    let Some(node) = desk.state.node(at) else {
+    let Some(node) = reconciler.state.node(at) else {
         return false;
     };
-    let mut usage = board.usage(at).clone();
+    let mut usage = capacity.usage(at).clone();
     for other in gone.iter().filter(|other| other.node == Some(at)) {
         usage.remove(&other.reserved, other.claims.as_deref(), other.is_wanted());
     }
-    let own = own_on(desk, at);
-    needs.reject(node, &usage, own).is_none() && neighbours.reject(node).is_none()
+    let own = own_on(reconciler, at);
+    needs.reject(node, &usage, own).is_none() && affinity.reject(node).is_none()
 }

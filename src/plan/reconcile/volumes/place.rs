@@ -6,14 +6,14 @@ use std::sync::Arc;
 use swarmr_spec::extension::ReplaceAfter;
 use swarmr_spec::{NodeId, ServiceSpec, TaskId};
 use swarmr_state::objects::task::{DesiredState, NodeRejection, Replacement, TaskState, Waiting};
-use swarmr_state::objects::volume::{Affinity, VolumeProblem, VolumeUse};
+use swarmr_state::objects::volume::{Affinity as VolumeAffinity, VolumeProblem, VolumeUse};
 use swarmr_state::{ClusterVersion, State, Task};
 
 use crate::nodes::capacity::CapacityTracker;
-use crate::nodes::filters::Needs;
+use crate::nodes::filters::Requirements;
 use crate::reconcile::node_loss;
 use crate::reconcile::reconciler::ServiceReconciler;
-use crate::reconcile::scheduler::affinity::Affinity as Neighbours;
+use crate::reconcile::scheduler::affinity::Affinity;
 use crate::reconcile::scheduler::{place as general, surge};
 
 /// The nodes that have a volume which a task must not leave behind. Never empty.
@@ -25,38 +25,38 @@ struct Required {
 
 /// The filters of one spec, with what the service has on each node.
 struct Filters<'a> {
-    needs: Needs<'a>,
-    neighbours: Neighbours<'a>,
+    needs: Requirements<'a>,
+    affinity: Affinity<'a>,
     own: BTreeMap<NodeId, u64>,
 }
 
 /// Places those of one spec's tasks whose volumes determine their node, or records what they wait
 /// for. Returns the others, which can go anywhere.
 pub(crate) fn place(
-    desk: &mut ServiceReconciler<'_>,
-    board: &mut CapacityTracker<'_>,
+    reconciler: &mut ServiceReconciler<'_>,
+    capacity: &mut CapacityTracker<'_>,
     tasks: Vec<Arc<Task>>,
 ) -> Vec<Arc<Task>> {
     let Some(first) = tasks
         .first()
-        .filter(|it| desk.spec_of(it).has_named_volumes())
+        .filter(|it| reconciler.spec_of(it).has_named_volumes())
     else {
         return tasks;
     };
-    let mut filters = Filters::new(desk, board, desk.placing_spec_of(first));
-    let demand = desk.demand(first.spec_version);
+    let mut filters = Filters::new(reconciler, capacity, reconciler.placing_spec_of(first));
+    let demand = reconciler.demand(first.spec_version);
     let mut unrestricted = Vec::new();
     for task in tasks {
-        match choose(desk, board, &filters, &task) {
+        match choose(reconciler, capacity, &filters, &task) {
             Ok(None) => unrestricted.push(task),
-            Ok(Some(node)) => match board.exhausted_for(&demand.networks, node) {
-                Some(network) => desk.hold(task.id, Waiting::AddressesExhausted(network)),
+            Ok(Some(node)) => match capacity.exhausted_for(&demand.networks, node) {
+                Some(network) => reconciler.hold(task.id, Waiting::AddressesExhausted(network)),
                 None => {
-                    desk.assign(task.id, node, board);
-                    filters.placed(desk.state, node);
+                    reconciler.assign(task.id, node, capacity);
+                    filters.placed(reconciler.state, node);
                 }
             },
-            Err(waiting) => desk.hold(task.id, waiting),
+            Err(waiting) => reconciler.hold(task.id, waiting),
         }
     }
     unrestricted
@@ -64,59 +64,65 @@ pub(crate) fn place(
 
 /// The node for the replacement of a task that leaves a drained node; `None` if any will do.
 pub(crate) fn preferred_node(
-    desk: &ServiceReconciler<'_>,
-    board: &CapacityTracker<'_>,
+    reconciler: &ServiceReconciler<'_>,
+    capacity: &CapacityTracker<'_>,
     task: &Task,
 ) -> Result<Option<NodeId>, Waiting> {
-    let uses = super::of(desk, task);
+    let uses = super::of(reconciler, task);
     if uses.is_empty() {
         return Ok(None);
     }
-    let filters = Filters::new(desk, board, desk.placing_spec_of(task));
-    let held = super::holding(desk, task).zip(task.node);
+    let filters = Filters::new(reconciler, capacity, reconciler.placing_spec_of(task));
+    let held = super::holding(reconciler, task).zip(task.node);
     let required = match held {
         Some((volume, node)) => Some(Required {
             volume,
             nodes: vec![node],
         }),
-        None => required(desk.state, &uses)?,
+        None => required(reconciler.state, &uses)?,
     };
     match required {
-        Some(required) => filters.among(desk.state, board, &required).map(Some),
-        None => Ok(filters.free_holder(desk.state, board, &uses)),
+        Some(required) => filters
+            .among(reconciler.state, capacity, &required)
+            .map(Some),
+        None => Ok(filters.free_holder(reconciler.state, capacity, &uses)),
     }
 }
 
 fn choose(
-    desk: &mut ServiceReconciler<'_>,
-    board: &CapacityTracker<'_>,
+    reconciler: &mut ServiceReconciler<'_>,
+    capacity: &CapacityTracker<'_>,
     filters: &Filters<'_>,
     task: &Task,
 ) -> Result<Option<NodeId>, Waiting> {
-    let (state, uses) = (desk.state, super::of(desk, task));
+    let (state, uses) = (reconciler.state, super::of(reconciler, task));
     if let Some(required) = required(state, &uses)? {
-        let node = filters.among(state, board, &required).map_err(|waiting| {
-            let mut nodes = required.nodes.iter();
-            let predecessor = nodes.find_map(|node| make_room(desk, board, filters, task, *node));
-            predecessor.unwrap_or(waiting)
-        })?;
+        let node = filters
+            .among(state, capacity, &required)
+            .map_err(|waiting| {
+                let mut nodes = required.nodes.iter();
+                let predecessor = nodes.find_map(|node| {
+                    wait_for_predecessor(reconciler, capacity, filters, task, *node)
+                });
+                predecessor.unwrap_or(waiting)
+            })?;
         return match departed_writer(state, &uses, node) {
             Some(writer) => Err(Waiting::Predecessor(writer)),
             None => Ok(Some(node)),
         };
     }
-    if let Some(node) = previous_node(desk, task, &uses) {
-        if filters.reject(state, board, node).is_none() {
+    if let Some(node) = previous_node(reconciler, task, &uses) {
+        if filters.reject(state, capacity, node).is_none() {
             return Ok(Some(node));
         }
-        let waiting =
-            brief_outage(desk, node).or_else(|| make_room(desk, board, filters, task, node));
+        let waiting = brief_outage(reconciler, node)
+            .or_else(|| wait_for_predecessor(reconciler, capacity, filters, task, node));
         if let Some(waiting) = waiting {
             return Err(waiting);
         }
     }
-    match filters.without_other_copy(state, board, &uses)? {
-        None => Ok(filters.free_holder(state, board, &uses)),
+    match filters.without_other_copy(state, capacity, &uses)? {
+        None => Ok(filters.free_holder(state, capacity, &uses)),
         node => Ok(node),
     }
 }
@@ -137,15 +143,17 @@ fn required(state: &State, uses: &[VolumeUse]) -> Result<Option<Required>, Waiti
             return Err(wait(name, moving.from, VolumeProblem::Moving { to }));
         }
         let nodes = match used.affinity {
-            Affinity::Bound(node)
+            VolumeAffinity::Bound(node)
                 if state.volume_node(name) == Some(node) && state.is_volume_missing(name) =>
             {
                 return Err(wait(name, node, VolumeProblem::Missing));
             }
-            Affinity::Bound(node) => vec![node],
+            VolumeAffinity::Bound(node) => vec![node],
             // The copies belong to other services if this one keeps its data separately.
-            Affinity::Binds if state.volume_node(name).is_none() => state.volume_holders(name),
-            Affinity::Binds | Affinity::Preferred | Affinity::None => continue,
+            VolumeAffinity::Binds if state.volume_node(name).is_none() => {
+                state.volume_holders(name)
+            }
+            VolumeAffinity::Binds | VolumeAffinity::Preferred | VolumeAffinity::None => continue,
         };
         match (&mut required, nodes.first().copied()) {
             (_, None) => {}
@@ -191,71 +199,78 @@ fn departed_writer(state: &State, uses: &[VolumeUse], node: NodeId) -> Option<Ta
 }
 
 /// The node on which the slot last had a container with one of these local volumes.
-fn previous_node(desk: &ServiceReconciler<'_>, task: &Task, uses: &[VolumeUse]) -> Option<NodeId> {
-    let mut earlier = desk
+fn previous_node(
+    reconciler: &ServiceReconciler<'_>,
+    task: &Task,
+    uses: &[VolumeUse],
+) -> Option<NodeId> {
+    let mut earlier = reconciler
         .in_slot(task.slot)
         .rev()
         .filter(|other| other.id != task.id);
     let last = earlier
         .find(|other| other.running_since.is_some() || other.status.state == TaskState::Complete)?;
     let node = last.node?;
-    let had = super::of(desk, last);
+    let had = super::of(reconciler, last);
     let is_kept = |used: &VolumeUse| {
         used.is_local()
             && had.iter().any(|it| it.name == used.name)
-            && !desk.state.is_outdated_copy(&used.name, node)
+            && !reconciler.state.is_outdated_copy(&used.name, node)
     };
     uses.iter().any(is_kept).then_some(node)
 }
 
 /// Keeps a replica from abandoning its copy while that node has only just gone down.
-fn brief_outage(desk: &mut ServiceReconciler<'_>, node: NodeId) -> Option<Waiting> {
-    let node = desk
+fn brief_outage(reconciler: &mut ServiceReconciler<'_>, node: NodeId) -> Option<Waiting> {
+    let node = reconciler
         .state
         .node(node)
-        .filter(|node| node_loss::may_return(node, desk.now))?;
-    let until = match desk.service.spec.replace_after() {
+        .filter(|node| node_loss::may_return(node, reconciler.now))?;
+    let until = match reconciler.service.spec.replace_after() {
         Some(ReplaceAfter::Silence(silence)) => node.silent_since() + silence,
         Some(ReplaceAfter::Never) | None => node.silent_since() + ReplaceAfter::CAUTIOUS,
     };
-    if until <= desk.now || node.is_drained() || desk.state.level() < ClusterVersion::THIRD {
+    if until <= reconciler.now
+        || node.is_drained()
+        || reconciler.state.level() < ClusterVersion::THIRD
+    {
         return None;
     }
-    desk.wake(until);
+    reconciler.wake(until);
     Some(Waiting::NodeDown(Replacement::At(until)))
 }
 
 /// Waits for the slot's old task if that is what keeps the new one off a node.
-fn make_room(
-    desk: &mut ServiceReconciler<'_>,
-    board: &CapacityTracker<'_>,
+fn wait_for_predecessor(
+    reconciler: &mut ServiceReconciler<'_>,
+    capacity: &CapacityTracker<'_>,
     filters: &Filters<'_>,
     task: &Task,
     node: NodeId,
 ) -> Option<Waiting> {
-    let mut slot = desk.in_slot(task.slot);
+    let mut slot = reconciler.in_slot(task.slot);
     if !slot.any(|old| old.node == Some(node) && old.occupies_node()) {
         return None;
     }
     drop(slot);
     let (needs, no_node) = (
-        (&filters.needs, &filters.neighbours),
+        (&filters.needs, &filters.affinity),
         Waiting::NoSuitableNode(Vec::new()),
     );
-    let waiting = surge::make(desk, board, needs, task, no_node);
+    let waiting = surge::fall_back(reconciler, capacity, needs, task, no_node);
     matches!(waiting, Waiting::Predecessor(_)).then_some(waiting)
 }
 
 impl<'a> Filters<'a> {
     fn new(
-        desk: &ServiceReconciler<'a>,
-        board: &CapacityTracker<'_>,
+        reconciler: &ServiceReconciler<'a>,
+        capacity: &CapacityTracker<'_>,
         spec: &'a ServiceSpec,
     ) -> Self {
         Self {
-            needs: Needs::of(desk.state, spec),
-            neighbours: Neighbours::of(desk, board, spec),
-            own: general::own_by_node(desk),
+            needs: Requirements::of(reconciler.state, spec),
+            affinity: Affinity::of(reconciler, capacity, spec),
+            own: general::own_by_node(reconciler),
         }
     }
 
@@ -266,44 +281,44 @@ impl<'a> Filters<'a> {
     fn placed(&mut self, state: &'a State, node: NodeId) {
         *self.own.entry(node).or_default() += 1;
         if let Some(node) = state.node(node) {
-            self.neighbours.placed(node);
+            self.affinity.placed(node);
         }
     }
 
     fn reject(
         &self,
         state: &State,
-        board: &CapacityTracker<'_>,
+        capacity: &CapacityTracker<'_>,
         id: NodeId,
     ) -> Option<NodeRejection> {
         let Some(node) = state.node(id) else {
             return Some(NodeRejection::NotAvailable);
         };
-        let rejection = self.needs.reject(node, board.usage(id), self.own_on(id));
-        rejection.or_else(|| self.neighbours.reject(node))
+        let rejection = self.needs.reject(node, capacity.usage(id), self.own_on(id));
+        rejection.or_else(|| self.affinity.reject(node))
     }
 
     fn best(
         &self,
         state: &State,
-        board: &CapacityTracker<'_>,
+        capacity: &CapacityTracker<'_>,
         nodes: impl Iterator<Item = NodeId>,
     ) -> Option<NodeId> {
-        let eligible = nodes.filter(|node| self.reject(state, board, *node).is_none());
-        eligible.min_by_key(|node| (self.own_on(*node), board.usage(*node).active))
+        let eligible = nodes.filter(|node| self.reject(state, capacity, *node).is_none());
+        eligible.min_by_key(|node| (self.own_on(*node), capacity.usage(*node).active))
     }
 
     fn among(
         &self,
         state: &State,
-        board: &CapacityTracker<'_>,
+        capacity: &CapacityTracker<'_>,
         required: &Required,
     ) -> Result<NodeId, Waiting> {
-        self.best(state, board, required.nodes.iter().copied())
+        self.best(state, capacity, required.nodes.iter().copied())
             .ok_or_else(|| {
                 let node = required.nodes[0];
                 let problem = state.volume_node_problem(node).unwrap_or_else(|| {
-                    let rejection = self.reject(state, board, node);
+                    let rejection = self.reject(state, capacity, node);
                     VolumeProblem::Rejected(rejection.unwrap_or(NodeRejection::NotAvailable))
                 });
                 Waiting::Volume(Box::new(state.volume_wait(&required.volume, node, problem)))
@@ -314,14 +329,18 @@ impl<'a> Filters<'a> {
     fn free_holder(
         &self,
         state: &State,
-        board: &CapacityTracker<'_>,
+        capacity: &CapacityTracker<'_>,
         uses: &[VolumeUse],
     ) -> Option<NodeId> {
         let preferred = uses
             .iter()
-            .filter(|used| used.affinity == Affinity::Preferred);
+            .filter(|used| used.affinity == VolumeAffinity::Preferred);
         let holders = preferred.flat_map(|used| state.volume_holders(&used.name));
-        self.best(state, board, holders.filter(|node| self.own_on(*node) == 0))
+        self.best(
+            state,
+            capacity,
+            holders.filter(|node| self.own_on(*node) == 0),
+        )
     }
 
     /// After a release, a task starts on an empty volume, never on an old or incomplete copy, or on another
@@ -329,10 +348,12 @@ impl<'a> Filters<'a> {
     fn without_other_copy(
         &self,
         state: &State,
-        board: &CapacityTracker<'_>,
+        capacity: &CapacityTracker<'_>,
         uses: &[VolumeUse],
     ) -> Result<Option<NodeId>, Waiting> {
-        let unbound = uses.iter().filter(|used| used.affinity == Affinity::Binds);
+        let unbound = uses
+            .iter()
+            .filter(|used| used.affinity == VolumeAffinity::Binds);
         let avoided: BTreeMap<NodeId, &str> = unbound
             .flat_map(|used| {
                 state
@@ -347,11 +368,11 @@ impl<'a> Filters<'a> {
             .nodes()
             .map(|node| node.id)
             .filter(|node| !avoided.contains_key(node));
-        if let Some(node) = self.best(state, board, others) {
+        if let Some(node) = self.best(state, capacity, others) {
             return Ok(Some(node));
         }
         let mut avoided = avoided.into_iter();
-        match avoided.find(|(node, _)| self.reject(state, board, *node).is_none()) {
+        match avoided.find(|(node, _)| self.reject(state, capacity, *node).is_none()) {
             Some((node, name)) => Err(Waiting::Volume(Box::new(state.volume_wait(
                 name,
                 node,

@@ -295,7 +295,7 @@ fn a_node_with_an_older_swarmr_is_not_chosen() {
     }
     world.want_managers(3);
     let told = world.watch_managers(Nanos::from_secs(60));
-    let rests = "n1: wants 3 and has 1: n2 has an older swarmr\n";
+    let rests = "n1: 3 desired, 1 available: n2 runs an older version of swarmr\n";
     assert!(told.lines().count() == 1 && told.ends_with(rests), "{told}");
 }
 

@@ -47,7 +47,7 @@ impl ClaimedResources {
         for resource in &claims.generic {
             match resource {
                 GenericResource::Named(named) => {
-                    lessen(&mut self.names, &(named.kind.clone(), named.value.clone()));
+                    decrement(&mut self.names, &(named.kind.clone(), named.value.clone()));
                 }
                 GenericResource::Discrete(discrete) => {
                     let left = self.count(&discrete.kind) - discrete.value;
@@ -60,7 +60,7 @@ impl ClaimedResources {
             }
         }
         for device in &claims.devices {
-            lessen(&mut self.devices, &(device.kind.clone(), device.id.clone()));
+            decrement(&mut self.devices, &(device.kind.clone(), device.id.clone()));
         }
     }
 
@@ -112,7 +112,7 @@ impl ClaimedResources {
     }
 }
 
-fn lessen(counts: &mut BTreeMap<(String, String), u32>, key: &(String, String)) {
+fn decrement(counts: &mut BTreeMap<(String, String), u32>, key: &(String, String)) {
     if let Some(count) = counts.get_mut(key) {
         *count -= 1;
         if *count == 0 {

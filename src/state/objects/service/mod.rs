@@ -96,7 +96,7 @@ impl Service {
     }
 }
 
-/// What a rollback returns to.
+/// The target of a rollback.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Previous {
     pub spec: Arc<ServiceSpec>,

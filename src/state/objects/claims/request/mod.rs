@@ -41,22 +41,28 @@ pub enum Shortage {
 
 impl fmt::Display for Shortage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let state = |exists: bool| if exists { "is taken" } else { "is not there" };
+        let state = |exists: bool| {
+            if exists {
+                "is in use"
+            } else {
+                "does not exist"
+            }
+        };
         match self {
             Self::Generic { kind, asked, free } => {
-                write!(f, "{kind}: {asked} asked for, {free} free")
+                write!(f, "{kind}: {asked} requested, {free} free")
             }
             Self::Named { kind, name, exists } => write!(f, "{kind}={name} {}", state(*exists)),
             Self::Devices {
                 kind,
                 asked: Some(asked),
                 free,
-            } => write!(f, "devices {kind}: {asked} asked for, {free} free"),
+            } => write!(f, "devices {kind}: {asked} requested, {free} free"),
             Self::Devices {
                 kind,
                 asked: None,
                 free,
-            } => write!(f, "devices {kind}: all asked for, {free} free"),
+            } => write!(f, "devices {kind}: all requested, {free} free"),
             Self::Device { name, exists } => write!(f, "device {name} {}", state(*exists)),
         }
     }
@@ -96,7 +102,7 @@ impl<'a> ResourceRequest<'a> {
         if self.is_empty() {
             return Ok(Claims::default());
         }
-        let mut giving = Giving {
+        let mut allocator = Allocator {
             node,
             taken,
             claims: Claims::default(),
@@ -106,35 +112,38 @@ impl<'a> ResourceRequest<'a> {
         // Allocate named requests first, because a counted request can use any of the others.
         for resource in self.generic {
             if let GenericResource::Named(named) = resource {
-                giving.name(&named.kind, &named.value, resource);
+                allocator.name(&named.kind, &named.value, resource);
             }
         }
         for resource in self.generic {
             if let GenericResource::Discrete(discrete) = resource {
-                giving.count(&discrete.kind, discrete.value);
+                allocator.count(&discrete.kind, discrete.value);
             }
         }
         for mapping in self.mappings {
-            giving.map(mapping);
+            allocator.map(mapping);
         }
         let by_id = |request: &DeviceRequest| !request.device_ids.is_empty();
         for chosen in [true, false] {
             for (place, request) in self.requests.iter().enumerate() {
                 if by_id(request) == chosen {
-                    giving.request(place, request);
+                    allocator.request(place, request);
                 }
             }
         }
-        if giving.short.is_empty() {
-            giving.claims.devices.sort_by_key(|device| device.request);
-            Ok(giving.claims)
+        if allocator.short.is_empty() {
+            allocator
+                .claims
+                .devices
+                .sort_by_key(|device| device.request);
+            Ok(allocator.claims)
         } else {
-            Err(giving.short)
+            Err(allocator.short)
         }
     }
 }
 
-struct Giving<'a> {
+struct Allocator<'a> {
     node: &'a NodeDescription,
     taken: &'a ClaimedResources,
     claims: Claims,
@@ -143,7 +152,7 @@ struct Giving<'a> {
     short: Vec<Shortage>,
 }
 
-impl<'a> Giving<'a> {
+impl<'a> Allocator<'a> {
     fn name(&mut self, kind: &str, name: &str, resource: &GenericResource) {
         let exists = self.node.generic_resources.contains(resource);
         if exists && self.is_free(kind, name, resource) {

@@ -89,7 +89,7 @@ fn counted_resources_are_given_by_number() {
     let (given, short) = fill(&reserving(vec![GenericResource::discrete("ssd", 2)]));
     assert_eq!(given.len(), 1);
     assert_eq!(given[0].generic, [GenericResource::discrete("ssd", 2)]);
-    assert_eq!(short, ["ssd: 2 asked for, 1 free"]);
+    assert_eq!(short, ["ssd: 2 requested, 1 free"]);
 }
 
 #[test]
@@ -103,7 +103,7 @@ fn named_resources_are_given_by_name() {
             &GenericResource::named("card", "b")
         ]
     );
-    assert_eq!(short, ["card: 1 asked for, 0 free"]);
+    assert_eq!(short, ["card: 1 requested, 0 free"]);
 }
 
 #[test]
@@ -120,9 +120,9 @@ fn a_name_that_is_asked_for_is_not_given_as_any_other() {
             GenericResource::named("card", "b")
         ]
     );
-    assert_eq!(short, ["card=a is taken", "card: 1 asked for, 0 free"]);
+    assert_eq!(short, ["card=a is in use", "card: 1 requested, 0 free"]);
     let (_, short) = fill(&reserving(vec![GenericResource::named("card", "z")]));
-    assert_eq!(short, ["card=z is not there"]);
+    assert_eq!(short, ["card=z does not exist"]);
 }
 
 #[test]
@@ -135,13 +135,13 @@ fn devices_are_given_one_by_one() {
     };
     let (given, short) = fill(&request(1));
     assert_eq!(ids(&given), [["0"], ["1"]]);
-    assert_eq!(short, ["devices gpu: 1 asked for, 0 free"]);
+    assert_eq!(short, ["devices gpu: 1 requested, 0 free"]);
     let (given, short) = fill(&request(-1));
     assert_eq!(ids(&given), [["0", "1"]]);
-    assert_eq!(short, ["devices gpu: all asked for, 0 free"]);
+    assert_eq!(short, ["devices gpu: all requested, 0 free"]);
     let (given, short) = fill(&request(3));
     assert!(given.is_empty());
-    assert_eq!(short, ["devices gpu: 3 asked for, 2 free"]);
+    assert_eq!(short, ["devices gpu: 3 requested, 2 free"]);
 }
 
 #[test]
@@ -160,7 +160,7 @@ fn a_device_asked_for_by_id_or_path_is_that_one() {
     assert_eq!(ids(&given), [["1", "0"]], "in the order of the requests");
     assert_eq!(
         short,
-        ["device gpu=0 is taken", "devices gpu: 1 asked for, 0 free"]
+        ["device gpu=0 is in use", "devices gpu: 1 requested, 0 free"]
     );
     let mapped = |path: &str| {
         extended(Extension {
@@ -173,9 +173,9 @@ fn a_device_asked_for_by_id_or_path_is_that_one() {
     };
     let (given, short) = fill(&mapped("/dev/fake1"));
     assert_eq!(ids(&given), [["1"]]);
-    assert_eq!(short, ["device /dev/fake1 is taken"]);
+    assert_eq!(short, ["device /dev/fake1 is in use"]);
     assert_eq!(fill(&mapped("/dev/dri")).0.len(), 10, "it is shared");
-    assert_eq!(fill(&mapped("/dev/x")).1, ["device /dev/x is not there"]);
+    assert_eq!(fill(&mapped("/dev/x")).1, ["device /dev/x does not exist"]);
 }
 
 #[test]

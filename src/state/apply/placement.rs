@@ -12,19 +12,19 @@ use crate::objects::usage::Reserved;
 
 /// The allocation requirements of one spec version, cached across the tasks of a plan.
 #[derive(Debug)]
-pub(super) struct Outfit {
+pub(super) struct TaskRequirements {
     pub(super) service: Arc<Service>,
     pub(super) spec_version: u64,
     reserved: Reserved,
     networks: Vec<NetworkId>,
     /// Whether the tasks request generic resources or devices.
-    asks: bool,
+    has_claims: bool,
     pub(super) has_volumes: bool,
 }
 
 /// The allocation that a task received on its node.
 #[derive(Debug)]
-pub(super) struct Given {
+pub(super) struct Allocation {
     node: NodeId,
     attachments: Box<[Attachment]>,
     reserved: Reserved,
@@ -33,84 +33,84 @@ pub(super) struct Given {
 
 /// The reason why a placement was refused.
 #[derive(Debug)]
-pub(super) enum Refused {
+pub(super) enum PlacementError {
     /// The node accepts no tasks, or lacks what this task requires.
-    NoRoom,
+    NotEligible,
     AddressesExhausted(NetworkId),
 }
 
 impl State {
-    /// Computes the requirements of a service's spec version, unless `outfit` already holds them.
-    pub(super) fn fit_out(
+    /// Computes the requirements of a service's spec version, unless `requirements` already holds them.
+    pub(super) fn load_requirements(
         &self,
-        outfit: &mut Option<Outfit>,
+        requirements: &mut Option<TaskRequirements>,
         service: ServiceId,
         spec_version: u64,
     ) {
-        let known = outfit.as_ref().is_some_and(|outfit| {
-            (outfit.service.id, outfit.spec_version) == (service, spec_version)
+        let known = requirements.as_ref().is_some_and(|requirements| {
+            (requirements.service.id, requirements.spec_version) == (service, spec_version)
         });
         if known {
             return;
         }
-        *outfit = self.services.get(&service).and_then(|service| {
+        *requirements = self.services.get(&service).and_then(|service| {
             let spec = service.specs.get(&spec_version)?;
-            Some(Outfit {
+            Some(TaskRequirements {
                 service: service.clone(),
                 spec_version,
                 reserved: Reserved::of(spec),
                 networks: self.networks_of(spec),
-                asks: !ResourceRequest::of(spec).is_empty(),
+                has_claims: !ResourceRequest::of(spec).is_empty(),
                 has_volumes: spec.has_named_volumes(),
             })
         });
     }
 
     /// Allocates resources and addresses for a task on `node`. The task holds them from then on.
-    pub(super) fn give(
+    pub(super) fn allocate_on_node(
         &mut self,
         (id, slot): (TaskId, Slot),
         node: NodeId,
-        outfit: &Outfit,
-    ) -> Result<Given, Refused> {
+        requirements: &TaskRequirements,
+    ) -> Result<Allocation, PlacementError> {
         let on = self.nodes.get(&node).filter(|node| node.takes_tasks());
-        let on = on.ok_or(Refused::NoRoom)?;
-        let spec = outfit.service.specs.get(&outfit.spec_version);
+        let on = on.ok_or(PlacementError::NotEligible)?;
+        let spec = requirements.service.specs.get(&requirements.spec_version);
         // Another service of the same plan may have bound one of its volumes.
-        if let Some(spec) = spec.filter(|_| outfit.has_volumes) {
-            let service = &outfit.service;
+        if let Some(spec) = spec.filter(|_| requirements.has_volumes) {
+            let service = &requirements.service;
             let uses = self.volume_uses(service.id, &service.spec, spec, slot);
             if !self.volumes_allow(&uses, node) {
-                return Err(Refused::NoRoom);
+                return Err(PlacementError::NotEligible);
             }
         }
-        let claims = match spec.filter(|_| outfit.asks) {
+        let claims = match spec.filter(|_| requirements.has_claims) {
             Some(spec) => {
                 let claims =
                     ResourceRequest::of(spec).claim(&on.description, &self.usage(node).taken);
-                Some(Box::new(claims.map_err(|_| Refused::NoRoom)?))
+                Some(Box::new(claims.map_err(|_| PlacementError::NotEligible)?))
             }
             None => None,
         };
         let attachments = self
-            .allocate_task(id, node, &outfit.networks)
-            .map_err(Refused::AddressesExhausted)?
+            .allocate_task(id, node, &requirements.networks)
+            .map_err(PlacementError::AddressesExhausted)?
             .into();
-        Ok(Given {
+        Ok(Allocation {
             node,
             attachments,
-            reserved: outfit.reserved.clone(),
+            reserved: requirements.reserved.clone(),
             claims,
         })
     }
 }
 
 /// Assigns a task to its node with the given allocation.
-pub(super) fn put_on(task: &mut Task, at: Timestamp, given: Given) {
-    task.node = Some(given.node);
-    task.attachments = given.attachments;
-    task.reserved = given.reserved;
-    task.claims = given.claims;
+pub(super) fn assign_to_node(task: &mut Task, at: Timestamp, allocation: Allocation) {
+    task.node = Some(allocation.node);
+    task.attachments = allocation.attachments;
+    task.reserved = allocation.reserved;
+    task.claims = allocation.claims;
     task.waiting = None;
     task.status.state = TaskState::Assigned;
     task.status.at = at;

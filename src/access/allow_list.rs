@@ -4,24 +4,24 @@
 use serde_json::{Map, Value};
 use swarmr_spec::nullable::is_trivial;
 
-/// Checks each key of an object and collects the reasons for denial. `judge` returns `None` for an
+/// Checks each key of an object and collects the reasons for denial. `check` returns `None` for an
 /// unknown key, or else the verdict on its value. An unknown key is removed if it has a zero value
 /// (null, false, 0 or empty), and denied otherwise.
 pub(crate) fn keep_known(
     object: &mut Map<String, Value>,
-    place: &str,
+    prefix: &str,
     reasons: &mut Vec<String>,
-    mut judge: impl FnMut(&str, &mut Value) -> Option<Verdict>,
+    mut check: impl FnMut(&str, &mut Value) -> Option<Verdict>,
 ) {
-    object.retain(|key, value| match judge(key, value) {
+    object.retain(|key, value| match check(key, value) {
         Some(Ok(())) => true,
         Some(Err(why)) => {
-            reasons.push(format!("{place}{key}: {why}"));
+            reasons.push(format!("{prefix}{key}: {why}"));
             true
         }
         None if is_trivial(value) => false,
         None => {
-            reasons.push(format!("{place}{key} is not known to be harmless"));
+            reasons.push(format!("{prefix}{key} is not on the allow list"));
             true
         }
     });
@@ -30,13 +30,13 @@ pub(crate) fn keep_known(
 /// Applies `keep_known` to a nested object.
 pub(crate) fn within(
     value: &mut Value,
-    judge: impl FnMut(&str, &mut Value) -> Option<Verdict>,
+    check: impl FnMut(&str, &mut Value) -> Option<Verdict>,
 ) -> Verdict {
     let Some(fields) = value.as_object_mut() else {
-        return unless_trivial(value, "it is no object");
+        return unless_trivial(value, "expected an object");
     };
     let mut reasons = Vec::new();
-    keep_known(fields, "", &mut reasons, judge);
+    keep_known(fields, "", &mut reasons, check);
     match reasons.is_empty() {
         true => Ok(()),
         false => Err(reasons.join(", ")),

@@ -12,7 +12,7 @@ use crate::objects::rejected::Rejected;
 use crate::objects::service::{Hold, Rollout, RolloutState, Service};
 
 impl State {
-    pub(super) fn steer_service(
+    pub(super) fn apply_service_action(
         &mut self,
         index: u64,
         at: Timestamp,
@@ -207,7 +207,7 @@ impl State {
             // Keep the current number of replicas.
             Arc::make_mut(&mut spec).mode = service.spec.mode.clone();
         }
-        self.return_to(index, at, id, spec, spec_version, number)?;
+        self.roll_back_to_revision(index, at, id, spec, spec_version, number)?;
         Ok(Reply::Written { version: index })
     }
 }
