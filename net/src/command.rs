@@ -8,7 +8,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
 /// Limit on how much of a tool's standard error is kept.
-const COMPLAINT_BYTES: usize = 2000;
+const MAX_STDERR_BYTES: usize = 2000;
 
 /// A tool failed.
 #[derive(Debug, Error)]
@@ -24,7 +24,7 @@ pub enum CommandError {
         source: std::io::Error,
     },
     /// The tool was killed at its deadline.
-    #[error("{program} gave no answer within {} s", deadline.as_secs())]
+    #[error("{program} timed out after {} s", deadline.as_secs())]
     TimedOut { program: String, deadline: Duration },
     /// The tool exited with an error.
     #[error("{program}: {complaint}")]
@@ -38,7 +38,7 @@ pub(crate) async fn run(
     input: &str,
     deadline: Duration,
 ) -> Result<String, CommandError> {
-    match tokio::time::timeout(deadline, talk(program, arguments, input)).await {
+    match tokio::time::timeout(deadline, communicate(program, arguments, input)).await {
         Ok(result) => result,
         // Dropping the future kills the child.
         Err(_) => Err(CommandError::TimedOut {
@@ -48,7 +48,7 @@ pub(crate) async fn run(
     }
 }
 
-async fn talk(program: &str, arguments: &[&str], input: &str) -> Result<String, CommandError> {
+async fn communicate(program: &str, arguments: &[&str], input: &str) -> Result<String, CommandError> {
     let start = |source: std::io::Error| match source.kind() {
         std::io::ErrorKind::NotFound => CommandError::Missing {
             program: program.to_owned(),
@@ -85,7 +85,7 @@ async fn talk(program: &str, arguments: &[&str], input: &str) -> Result<String, 
         program: program.to_owned(),
         complaint: match complaint {
             "" => output.status.to_string(),
-            text => text.chars().take(COMPLAINT_BYTES).collect(),
+            text => text.chars().take(MAX_STDERR_BYTES).collect(),
         },
     })
 }

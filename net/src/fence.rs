@@ -16,7 +16,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 /// Maximum interval between checks of the clock. A host that was suspended checks this soon after
 /// it resumes.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Length of a full container ID. Shorter IDs are never matched against cgroup names, because they
 /// could match other containers.
 const ID_DIGITS: usize = 64;
@@ -55,44 +55,44 @@ pub struct DesiredFence {
 /// Enforces the lease until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Fence {
-    want: watch::Sender<DesiredFence>,
+    desired: watch::Sender<DesiredFence>,
     _guard: AbortOnDropHandle<()>,
 }
 
 impl Fence {
     /// Must be called in a tokio runtime.
-    pub(crate) fn start(want: DesiredFence) -> Self {
-        let want = watch::Sender::new(want);
-        let guard = tokio::spawn(guard(want.subscribe()));
+    pub(crate) fn start(desired: DesiredFence) -> Self {
+        let desired = watch::Sender::new(desired);
+        let guard = tokio::spawn(guard(desired.subscribe()));
         Self {
-            want,
+            desired,
             _guard: AbortOnDropHandle::new(guard),
         }
     }
 
-    pub(crate) fn change(&self, want: DesiredFence) {
-        self.want.send_replace(want);
+    pub(crate) fn change(&self, desired: DesiredFence) {
+        self.desired.send_replace(desired);
     }
 }
 
 async fn guard(mut wants: watch::Receiver<DesiredFence>) {
     loop {
-        let want = wants.borrow_and_update().clone();
-        let mut left = want.until.left(Moment::now());
+        let desired = wants.borrow_and_update().clone();
+        let mut left = desired.until.left(Moment::now());
         if left.is_zero() {
-            let containers = want.containers;
+            let containers = desired.containers;
             let killed = tokio::task::spawn_blocking(move || kill(&containers)).await;
             if let Ok(killed @ 1..) = killed {
                 tracing::warn!(
                     processes = killed,
-                    "killed containers that must not run twice: no leader was heard for too long"
+                    "fencing: no contact with a leader for too long; killed containers that must not run twice"
                 );
             }
-            left = LOOK_EVERY;
+            left = CHECK_INTERVAL;
         }
         tokio::select! {
             changed = wants.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(left.min(LOOK_EVERY)) => {}
+            () = tokio::time::sleep(left.min(CHECK_INTERVAL)) => {}
         }
     }
 }

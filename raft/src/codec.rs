@@ -29,22 +29,22 @@ pub(crate) struct Request {
     /// The intended recipient. Its address may have been reassigned to another member.
     pub(crate) to: MemberId,
     pub(crate) from: MemberId,
-    pub(crate) ask: Ask,
+    pub(crate) ask: RequestBody,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Ask {
+pub(crate) enum RequestBody {
     Append(AppendEntriesRequest<TypeConfig>),
     Vote(VoteRequest<TypeConfig>),
     PreVote(VoteRequest<TypeConfig>),
     Transfer(TransferLeaderRequest<TypeConfig>),
-    Snapshot(SnapshotPiece),
+    Snapshot(SnapshotChunk),
     ReadIndex,
 }
 
 /// A chunk of a snapshot file. Chunks are sent in order, one at a time.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct SnapshotPiece {
+pub(crate) struct SnapshotChunk {
     /// The vote of the sending leader.
     pub(crate) vote: Vote,
     /// Identifies the transfer that this chunk belongs to.
@@ -55,7 +55,7 @@ pub(crate) struct SnapshotPiece {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Answer {
+pub(crate) enum Response {
     Append(AppendEntriesResponse<TypeConfig>),
     Vote(VoteResponse<TypeConfig>),
     Transfer {
@@ -76,26 +76,26 @@ pub(crate) enum Answer {
 pub(crate) enum Refusal {
     #[error("the request is malformed")]
     Malformed,
-    #[error("protocol version {0} is not spoken")]
+    #[error("unsupported protocol version {0}")]
     Version(u8),
-    #[error("the request was meant for another member than {0}")]
+    #[error("the request was sent to the wrong member ({0})")]
     WrongMember(MemberId),
-    #[error("not now: it may have to keep to another leader, or asks for votes itself")]
+    #[error("temporarily refused: the member may be bound by another leader's lease, or is campaigning")]
     NotNow,
-    #[error("it does not lead")]
+    #[error("not the leader")]
     NotLeader { leader: Option<Member> },
-    #[error("it has no quorum")]
+    #[error("no quorum")]
     NoQuorum,
-    #[error("it has stopped")]
+    #[error("the member has stopped")]
     Stopped,
-    #[error("it failed: {0}")]
+    #[error("the member failed: {0}")]
     Failed(String),
 }
 
 /// An error encoding or decoding a frame.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CodecError {
-    #[error("protocol version {0} is not spoken")]
+    #[error("unsupported protocol version {0}")]
     Version(u8),
     #[error("malformed frame: {0}")]
     Malformed(String),
@@ -119,7 +119,7 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError>
     if used == body.len() {
         Ok(frame)
     } else {
-        Err(malformed("bytes left over"))
+        Err(malformed("trailing bytes"))
     }
 }
 
@@ -135,7 +135,7 @@ mod tests {
         Request {
             to: 2,
             from: 1,
-            ask: Ask::Append(AppendEntriesRequest {
+            ask: RequestBody::Append(AppendEntriesRequest {
                 vote: Vote::from_leader_id(
                     LeaderId {
                         term: 3,
@@ -192,7 +192,7 @@ mod tests {
         // A refusal whose message claims to be 2^40 bytes long.
         let mut bytes = vec![VERSION, 6, 7, 253];
         bytes.extend_from_slice(&(1u64 << 40).to_le_bytes());
-        assert!(decode::<Answer>(&bytes).is_err());
+        assert!(decode::<Response>(&bytes).is_err());
     }
 
     proptest! {
@@ -201,7 +201,7 @@ mod tests {
             let mut framed = vec![VERSION];
             framed.extend(bytes);
             let _ = decode::<Request>(&framed);
-            let _ = decode::<Answer>(&framed);
+            let _ = decode::<Response>(&framed);
         }
     }
 }

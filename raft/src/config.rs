@@ -145,7 +145,7 @@ impl Config<DiskPath> {
         };
         if self.snapshot_every == 0 || self.segment_bytes == 0 || self.timing.heartbeat.is_zero() {
             return Err(StartError::Config(
-                "snapshot_every, segment_bytes and heartbeat must be above zero".into(),
+                "snapshot_every, segment_bytes and heartbeat must be greater than zero".into(),
             ));
         }
         let Timing {
@@ -155,8 +155,8 @@ impl Config<DiskPath> {
         } = self.timing;
         if heartbeat * 3 > lease || lease * 2 > election_max {
             return Err(StartError::Config(format!(
-                "lease {lease:?} must be three times heartbeat {heartbeat:?} or longer, and election_max \
-                 {election_max:?} twice lease or longer"
+                "lease {lease:?} must be at least three times heartbeat {heartbeat:?}, and election_max \
+                 {election_max:?} at least twice lease"
             )));
         }
         config

@@ -25,8 +25,8 @@ const BATCH: usize = 1024;
 
 /// Log growth that triggers a snapshot regardless of the state's size. Startup reads the whole log,
 /// and the location of each entry is kept in memory.
-const MOST_ENTRIES: u64 = 50_000;
-const MOST_BYTES: u64 = 64 << 20;
+const MAX_ENTRIES: u64 = 50_000;
+const MAX_BYTES: u64 = 64 << 20;
 
 type Encode = Box<dyn FnOnce() -> io::Result<Vec<u8>> + Send>;
 
@@ -60,12 +60,12 @@ pub(crate) struct Driver {
     snapshots: Arc<SnapshotStore>,
     last_applied: Option<LogId>,
     membership: StoredMembership,
-    since_snapshot: Since,
+    since_snapshot: LogGrowth,
 }
 
 /// Log growth since a snapshot was last started or installed.
 #[derive(Debug, Default)]
-struct Since {
+struct LogGrowth {
     entries: u64,
     /// Size of those entries in the log.
     bytes: u64,
@@ -73,13 +73,13 @@ struct Since {
     is_asked: bool,
 }
 
-impl Since {
+impl LogGrowth {
     /// Returns whether another snapshot is worth its cost. A snapshot rewrites the whole state, so
     /// it waits until the log has grown by about as much.
     const fn is_enough(&self, snapshot_bytes: u64) -> bool {
         self.is_asked
-            || self.entries >= MOST_ENTRIES
-            || self.bytes >= MOST_BYTES
+            || self.entries >= MAX_ENTRIES
+            || self.bytes >= MAX_BYTES
             || self.bytes >= snapshot_bytes
     }
 }
@@ -101,7 +101,7 @@ pub(crate) fn connect<M: Machine>(
         snapshots,
         last_applied: None,
         membership: StoredMembership::default(),
-        since_snapshot: Since::default(),
+        since_snapshot: LogGrowth::default(),
     };
     (engine, driver)
 }
@@ -169,14 +169,14 @@ impl<M: Machine> Engine<M> {
 
 impl Driver {
     /// Forces the next snapshot, regardless of log growth.
-    pub(crate) fn ask_for_snapshot(&mut self) {
+    pub(crate) fn request_snapshot(&mut self) {
         self.since_snapshot.is_asked = true;
     }
 
     /// Sends a job and waits for its outcome.
     async fn ask<T>(&self, job: impl FnOnce(oneshot::Sender<T>) -> Job) -> io::Result<T> {
         let gone =
-            || io::Error::other("the machine's thread has ended: it panicked or was stopped");
+            || io::Error::other("the state machine thread has exited: it panicked or was stopped");
         let (done, outcome) = oneshot::channel();
         self.jobs.send(job(done)).await.map_err(|_| gone())?;
         outcome.await.map_err(|_| gone())
@@ -231,7 +231,7 @@ impl RaftStateMachine<TypeConfig> for Driver {
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
-        self.since_snapshot = Since::default();
+        self.since_snapshot = LogGrowth::default();
         let encode = self.ask(|done| Job::Capture { done }).await;
         Builder {
             encode: Mutex::new(Some(encode)),
@@ -248,7 +248,7 @@ impl RaftStateMachine<TypeConfig> for Driver {
         let file = snapshot.clone();
         let (found, state) = blocking(move || file.load()).await??;
         if found != *meta {
-            return Err(io::Error::other("the snapshot is not the one described"));
+            return Err(io::Error::other("the snapshot does not match its metadata"));
         }
         let last_index = meta.last_log_id.map_or(0, |id| id.index);
         let state = self
@@ -262,7 +262,7 @@ impl RaftStateMachine<TypeConfig> for Driver {
         blocking(move || snapshots.adopt(&described, &snapshot, &state)).await??;
         self.last_applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
-        self.since_snapshot = Since::default();
+        self.since_snapshot = LogGrowth::default();
         Ok(())
     }
 
@@ -289,9 +289,9 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
         let encode = self
             .encode
             .get_mut()
-            .expect("nothing panics while holding it")
+            .expect("lock poisoned")
             .take()
-            .ok_or_else(|| io::Error::other("this snapshot was built already"))??;
+            .ok_or_else(|| io::Error::other("this snapshot was already built"))??;
         let (snapshots, meta) = (self.snapshots.clone(), self.meta.clone());
         let snapshot = blocking(move || snapshots.save(&meta, &encode()?)).await??;
         Ok(openraft::Snapshot {
@@ -307,7 +307,7 @@ mod tests {
 
     #[test]
     fn a_snapshot_waits_until_the_log_has_as_much_but_neither_for_ever_nor_when_it_is_asked_for() {
-        let since = |entries, bytes, is_asked| Since {
+        let since = |entries, bytes, is_asked| LogGrowth {
             entries,
             bytes,
             is_asked,
@@ -318,8 +318,8 @@ mod tests {
             (since(10_000, 3 * mib, false), 3 * mib, true),
             (since(10_000, 3 * mib, false), 9 * mib, false),
             (since(10_000, 3 * mib, true), 9 * mib, true),
-            (since(MOST_ENTRIES, 3 * mib, false), 9 * mib, true),
-            (since(10_000, MOST_BYTES, false), 900 * mib, true),
+            (since(MAX_ENTRIES, 3 * mib, false), 9 * mib, true),
+            (since(10_000, MAX_BYTES, false), 900 * mib, true),
         ] {
             let said = since.is_enough(snapshot_bytes);
             assert_eq!(said, is_enough, "{since:?} after {snapshot_bytes} bytes");

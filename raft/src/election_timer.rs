@@ -16,9 +16,9 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use crate::clock;
-use crate::codec::{Answer, Ask};
+use crate::codec::{Response, RequestBody};
 use crate::config::Timing;
-use crate::leader_contact::Heard;
+use crate::leader_contact::LeaderContact;
 use crate::member::{Member, MemberId};
 use crate::network::Network;
 use crate::status::{Role, Status};
@@ -26,17 +26,17 @@ use crate::transport::CallKind;
 use crate::types::{Consensus, LeaderId, TypeConfig, Vote};
 
 /// The timer task. Runs on the consensus thread until the member stops.
-pub(crate) struct Timekeeper {
+pub(crate) struct ElectionTimer {
     pub(crate) id: MemberId,
     pub(crate) consensus: Consensus,
     pub(crate) network: Network,
     pub(crate) timing: Timing,
     pub(crate) status: watch::Receiver<Status>,
-    pub(crate) heard: Arc<Mutex<Heard>>,
+    pub(crate) heard: Arc<Mutex<LeaderContact>>,
     pub(crate) called: Arc<Notify>,
 }
 
-impl Timekeeper {
+impl ElectionTimer {
     pub(crate) async fn run(mut self) {
         while self.keep().await.is_some() {}
     }
@@ -51,7 +51,7 @@ impl Timekeeper {
                 }
                 Some(())
             }
-            _ if !self.may_stand(&status) => self.status.changed().await.ok(),
+            _ if !self.may_campaign(&status) => self.status.changed().await.ok(),
             Role::Candidate => self.await_votes(&status).await,
             Role::Follower | Role::Learner => self.listen(&status).await,
         }
@@ -59,7 +59,7 @@ impl Timekeeper {
 
     /// Returns whether this member is a voter in the latest or the last committed membership. It
     /// may be the only member that knows of a new membership that excludes it.
-    fn may_stand(&self, status: &Status) -> bool {
+    fn may_campaign(&self, status: &Status) -> bool {
         let metrics = self.consensus.server_metrics();
         let decided = metrics.borrow_watched().committed_membership_config.clone();
         has_vote(self.id, &status.members)
@@ -71,7 +71,7 @@ impl Timekeeper {
     async fn await_votes(&mut self, status: &Status) -> Option<()> {
         match tokio::time::timeout(self.timing.election_max, self.status.changed()).await {
             Ok(changed) => changed.ok(),
-            Err(_) => self.stand(status).await,
+            Err(_) => self.campaign(status).await,
         }
     }
 
@@ -92,13 +92,13 @@ impl Timekeeper {
         let before = others.filter(|id| *id > self.id && Some(*id) != leader);
         let turn = u32::try_from(before.count()).unwrap_or(u32::MAX);
         let is_alone = status.members.iter().all(|member| member.id == self.id);
-        let stands_at = self.heard().stands_at(&self.timing, turn, is_alone);
-        let left = match stands_at {
+        let election_deadline = self.heard().election_deadline(&self.timing, turn, is_alone);
+        let left = match election_deadline {
             Some(at) => at.saturating_duration_since(clock::now()),
             None => self.timing.election_max,
         };
         if left.is_zero() {
-            return self.stand(status).await;
+            return self.campaign(status).await;
         }
         // Recompute periodically, because the timeout shortens once a new leader is established.
         let left = left.min(self.timing.lease);
@@ -112,18 +112,18 @@ impl Timekeeper {
     }
 
     /// Repeats the pre-vote until a majority has lost the leader too, then requests votes.
-    async fn stand(&mut self, status: &Status) -> Option<()> {
+    async fn campaign(&mut self, status: &Status) -> Option<()> {
         let began = clock::now();
         self.heard().stands = true;
-        let is_wanted = self.is_wanted(status, began).await;
+        let pre_vote_granted = self.pre_vote_granted(status, began).await;
         // The status may lag behind the result of this attempt.
-        self.heard().stood(clock::now() + self.timing.lease / 4);
+        self.heard().end_campaign(clock::now() + self.timing.lease / 4);
         let now = clock::now();
-        if is_wanted? && self.heard().turns_deaf(began, now, &self.timing) {
+        if pre_vote_granted? && self.heard().begin_self_vote(began, now, &self.timing) {
             let silence = self.heard().silence(began);
             tracing::info!(
                 ?silence,
-                "no leader is heard here and elsewhere: asks for votes"
+                "no contact with a leader and pre-vote succeeded; starting an election"
             );
             let asked = self.consensus.trigger().elect(false).await;
             // Later messages are checked against the new term.
@@ -137,16 +137,16 @@ impl Timekeeper {
         Some(())
     }
 
-    async fn is_wanted(&mut self, status: &Status, began: std::time::Instant) -> Option<bool> {
+    async fn pre_vote_granted(&mut self, status: &Status, began: std::time::Instant) -> Option<bool> {
         let (network, request, timing) = (self.network.clone(), self.request(), self.timing);
         let others = status.members.iter().filter(|member| member.id != self.id);
         let ask = |member: Member, pause: Duration| {
             let (network, request) = (network.clone(), request.clone());
             async move {
                 tokio::time::sleep(pause).await;
-                let ask = Ask::PreVote(request);
+                let ask = RequestBody::PreVote(request);
                 let answer = network.ask(&member, CallKind::Vote, ask, timing.election_max);
-                let would = matches!(answer.await, Ok(Answer::Vote(vote)) if vote.vote_granted);
+                let would = matches!(answer.await, Ok(Response::Vote(vote)) if vote.vote_granted);
                 (
                     member,
                     would,
@@ -165,7 +165,7 @@ impl Timekeeper {
                 changed = self.status.changed() => return changed.ok().map(|()| false),
                 Some(answer) = asked.next() => answer,
             };
-            if !self.heard().may_go_on(began) {
+            if !self.heard().may_continue(began) {
                 return Some(false);
             }
             match would {
@@ -190,8 +190,8 @@ impl Timekeeper {
         VoteRequest::new(Vote::from_leader_id(candidate, false), last)
     }
 
-    fn heard(&self) -> MutexGuard<'_, Heard> {
-        self.heard.lock().expect("nothing panics while holding it")
+    fn heard(&self) -> MutexGuard<'_, LeaderContact> {
+        self.heard.lock().expect("lock poisoned")
     }
 }
 

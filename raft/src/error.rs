@@ -8,7 +8,7 @@ use crate::member::{Member, MemberId};
 /// An error starting a member.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    #[error("cannot use {path}")]
+    #[error("cannot access {path}")]
     Io {
         path: PathBuf,
         #[source]
@@ -16,7 +16,7 @@ pub enum StartError {
     },
     #[error("{dir} is in use by another process")]
     InUse { dir: PathBuf },
-    #[error("{path} was written in a format this version does not read: {found}")]
+    #[error("{path} has a format that this version does not support: {found}")]
     Format { path: PathBuf, found: String },
     #[error("{dir} belongs to member {found}, not to member {asked}")]
     WrongMember {
@@ -27,7 +27,7 @@ pub enum StartError {
     /// The disk lost data that this member had acknowledged.
     #[error(
         "{file} is damaged at offset {offset}: {what}. This member may have lost entries that it \
-         had acknowledged, so it must not take part as it is. If the cluster has other members, \
+         had acknowledged, so it must not participate in this state. If the cluster has other members, \
          remove this one, clear its directory and let it join under a new id; if it was the only \
          one, restore a backup"
     )]
@@ -47,9 +47,9 @@ pub enum StartError {
 pub enum InitializeError {
     #[error("this member already belongs to a cluster")]
     AlreadyInitialized,
-    #[error("the first member must be this one: its id is {0}")]
+    #[error("the first member must be the local member, whose id is {0}")]
     NotThisMember(MemberId),
-    #[error("the cluster of one did not become writable in time")]
+    #[error("timed out waiting for the single-member cluster to become writable")]
     TimedOut,
     #[error("stopped: {0}")]
     Stopped(String),
@@ -62,17 +62,17 @@ pub enum ProposeError {
     #[error("not the leader")]
     NotLeader { leader: Option<Member> },
     /// Not applied: this leader has no quorum at the moment.
-    #[error("no quorum of members answers")]
+    #[error("no quorum: a majority of members is unreachable")]
     NoQuorum,
     /// Not applied: the queue was too long to accept the proposal in time.
-    #[error("too many proposals are waiting")]
+    #[error("too many pending proposals")]
     Busy,
     /// The entry may have been applied, may be applied later, or may be lost. Read the state to
     /// find out.
     #[error("the outcome is unknown")]
     Unknown,
     /// Not applied.
-    #[error("a proposal of {size} bytes is over the limit of {limit}")]
+    #[error("proposal of {size} bytes exceeds the limit of {limit}")]
     TooLarge { size: usize, limit: usize },
     /// Not applied: this member stopped.
     #[error("stopped")]
@@ -84,9 +84,9 @@ pub enum ProposeError {
 pub enum ReadError {
     #[error("not the leader")]
     NotLeader { leader: Option<Member> },
-    #[error("no quorum of members answers")]
+    #[error("no quorum: a majority of members is unreachable")]
     NoQuorum,
-    #[error("the machine did not reach the entry in time")]
+    #[error("timed out waiting for the state machine to apply the entry")]
     TimedOut,
     #[error("stopped")]
     Stopped,
@@ -95,7 +95,7 @@ pub enum ReadError {
 /// An error waiting for a condition.
 #[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum WaitError {
-    #[error("not reached in time")]
+    #[error("timed out waiting for the entry to be applied")]
     TimedOut,
     #[error("stopped")]
     Stopped,
@@ -106,9 +106,9 @@ pub enum WaitError {
 pub enum MembershipError {
     #[error("not the leader")]
     NotLeader { leader: Option<Member> },
-    #[error("no quorum of members answers")]
+    #[error("no quorum: a majority of members is unreachable")]
     NoQuorum,
-    #[error("member {0} is not known")]
+    #[error("unknown member {0}")]
     UnknownMember(MemberId),
     #[error("member {0} exists with another name: ids are never reused")]
     IdInUse(MemberId),
@@ -116,11 +116,11 @@ pub enum MembershipError {
     LastVoter,
     /// The change would leave the cluster without a quorum, because the `silent` members are
     /// unresponsive.
-    #[error("the change would leave no quorum: members {silent:?} do not answer")]
+    #[error("the change would leave no quorum: members {silent:?} are unreachable")]
     WouldLoseQuorum { silent: Vec<MemberId> },
     #[error("member {0} did not catch up in time")]
     NotCaughtUp(MemberId),
-    #[error("leadership could not be handed over in time")]
+    #[error("leadership transfer timed out")]
     TransferFailed,
     /// The change may have taken effect, or may still do so. Check the membership.
     #[error("the outcome is unknown")]

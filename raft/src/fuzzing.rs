@@ -5,7 +5,7 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::codec::{self, Answer, Request};
+use crate::codec::{self, Response, Request};
 use crate::log::payload;
 
 pub use crate::log::fuzzing::log_segment;
@@ -16,7 +16,7 @@ pub fn request(bytes: &[u8]) -> Option<()> {
 }
 
 pub fn answer(bytes: &[u8]) -> Option<()> {
-    again::<Answer>(bytes)
+    again::<Response>(bytes)
 }
 
 /// Round-trips a snapshot's metadata.

@@ -11,7 +11,7 @@ use crate::types::LogId;
 const MEMORY: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
-pub(crate) struct Heard {
+pub(crate) struct LeaderContact {
     began: Instant,
     /// When a leader's message last arrived, whether or not it was accepted.
     spoken: Option<Instant>,
@@ -42,7 +42,7 @@ pub(crate) struct Heard {
     pub(crate) lost: Option<LogId>,
 }
 
-impl Heard {
+impl LeaderContact {
     /// Creates a tracker that tolerates gaps of at most `borne`.
     pub(crate) fn new(now: Instant, borne: Duration) -> Self {
         Self {
@@ -65,7 +65,7 @@ impl Heard {
 
     /// Records a message from a leader and returns whether it may be acknowledged. Must be called
     /// before acknowledging, because that starts the leader's lease.
-    pub(crate) fn speaks(&mut self, leader: MemberId, now: Instant) -> bool {
+    pub(crate) fn on_leader_message(&mut self, leader: MemberId, now: Instant) -> bool {
         if let Some(spoken) = self.spoken
             && self.leader.is_some_and(|(known, _)| known == leader)
         {
@@ -79,7 +79,7 @@ impl Heard {
     /// Prepares this member to vote for itself. Returns `false` if a leader's message has arrived
     /// after `since`, or a lease may still rely on this member. Until the vote is cast it
     /// acknowledges nothing, because that would start a lease which the vote violates.
-    pub(crate) fn turns_deaf(&mut self, since: Instant, now: Instant, timing: &Timing) -> bool {
+    pub(crate) fn begin_self_vote(&mut self, since: Instant, now: Instant, timing: &Timing) -> bool {
         self.is_deaf =
             self.is_silent_since(since) && self.is_over(now, timing) && self.lost.is_none();
         if self.is_deaf {
@@ -134,7 +134,7 @@ impl Heard {
     /// Returns when this member starts an election if no leader's message arrives first. `turn` is
     /// the number of members that go before it, which staggers the candidates. A sole voter waits
     /// only for the previous leader's lease.
-    pub(crate) fn stands_at(&self, timing: &Timing, turn: u32, is_alone: bool) -> Option<Instant> {
+    pub(crate) fn election_deadline(&self, timing: &Timing, turn: u32, is_alone: bool) -> Option<Instant> {
         if self.lost.is_some() {
             return None;
         }
@@ -183,13 +183,13 @@ impl Heard {
     }
 
     /// Ends the campaign and postpones the next one until `until`.
-    pub(crate) fn stood(&mut self, until: Instant) {
+    pub(crate) fn end_campaign(&mut self, until: Instant) {
         self.stands = false;
         self.hold(until);
     }
 
     /// Returns whether a campaign that started at `since` should continue.
-    pub(crate) fn may_go_on(&self, since: Instant) -> bool {
+    pub(crate) fn may_continue(&self, since: Instant) -> bool {
         self.is_silent_since(since) && self.held_until <= since && self.lost.is_none()
     }
 }
@@ -203,16 +203,16 @@ mod tests {
     /// Returns the election timeout after leader messages that arrived with these gaps.
     fn patience(silences_ms: impl IntoIterator<Item = u64>) -> Duration {
         let mut now = Instant::now();
-        let mut heard = Heard::new(now, TIMING.election_max);
+        let mut heard = LeaderContact::new(now, TIMING.election_max);
         for silence in silences_ms {
             now += Duration::from_millis(silence);
             hear(&mut heard, 1, now);
         }
-        heard.stands_at(&TIMING, 0, false).unwrap() - now
+        heard.election_deadline(&TIMING, 0, false).unwrap() - now
     }
 
-    fn hear(heard: &mut Heard, leader: MemberId, now: Instant) {
-        heard.speaks(leader, now);
+    fn hear(heard: &mut LeaderContact, leader: MemberId, now: Instant) {
+        heard.on_leader_message(leader, now);
         heard.follows(leader, now);
     }
 
@@ -240,7 +240,7 @@ mod tests {
         // of leader 2.
         let patience = |who, after| {
             let mut now = Instant::now();
-            let mut heard = Heard::new(now, TIMING.election_max);
+            let mut heard = LeaderContact::new(now, TIMING.election_max);
             for leader in [1, 2] {
                 for beat in 0..50 {
                     now += TIMING.heartbeat;
@@ -250,7 +250,7 @@ mod tests {
                     }
                 }
             }
-            heard.stands_at(&TIMING, 0, false).unwrap() - now
+            heard.election_deadline(&TIMING, 0, false).unwrap() - now
         };
         assert!(patience(3, 6) < TIMING.lease * 2);
         assert_eq!(patience(1, 6), TIMING.election_max);
@@ -261,68 +261,68 @@ mod tests {
     #[test]
     fn who_knows_more_than_one_that_stands_does_not_wait() {
         let now = Instant::now();
-        let mut heard = Heard::new(now, TIMING.election_max);
+        let mut heard = LeaderContact::new(now, TIMING.election_max);
         heard.calls();
         let soon = now + TIMING.lease + TIMING.lease / 32;
-        assert_eq!(heard.stands_at(&TIMING, 2, false), Some(soon));
+        assert_eq!(heard.election_deadline(&TIMING, 2, false), Some(soon));
         hear(&mut heard, 1, now);
         let late = now + TIMING.election_max;
-        assert_eq!(heard.stands_at(&TIMING, 0, false), Some(late));
+        assert_eq!(heard.election_deadline(&TIMING, 0, false), Some(late));
         // A sole voter still waits, because the old leader may hold a read lease that relies on it.
-        assert_eq!(heard.stands_at(&TIMING, 0, true), Some(soon));
+        assert_eq!(heard.election_deadline(&TIMING, 0, true), Some(soon));
         // A leader's message arrived just before the other member's request.
         heard.calls();
-        assert_eq!(heard.stands_at(&TIMING, 0, false), Some(soon));
+        assert_eq!(heard.election_deadline(&TIMING, 0, false), Some(soon));
     }
 
     #[test]
     fn who_votes_for_itself_acknowledges_nothing_meanwhile() {
         let now = Instant::now();
         let later = now + TIMING.lease;
-        let mut heard = Heard::new(now, TIMING.election_max);
+        let mut heard = LeaderContact::new(now, TIMING.election_max);
         hear(&mut heard, 1, now);
         let soon = later - TIMING.heartbeat;
         assert!(
-            !heard.turns_deaf(soon, soon, &TIMING),
+            !heard.begin_self_vote(soon, soon, &TIMING),
             "a lease rests on it"
         );
         assert!(!heard.may_be_new(soon, &TIMING));
-        assert!(heard.turns_deaf(later, later, &TIMING));
+        assert!(heard.begin_self_vote(later, later, &TIMING));
         assert!(heard.may_be_new(later, &TIMING));
         assert!(!heard.may_be_new(later + TIMING.election_max * 2, &TIMING));
-        assert!(!heard.speaks(1, later + TIMING.heartbeat));
+        assert!(!heard.on_leader_message(1, later + TIMING.heartbeat));
         heard.is_deaf = false;
         let much_later = later + TIMING.lease * 2;
         assert!(
-            !heard.turns_deaf(later, much_later, &TIMING),
+            !heard.begin_self_vote(later, much_later, &TIMING),
             "a leader has spoken since"
         );
-        assert!(heard.speaks(1, much_later));
+        assert!(heard.on_leader_message(1, much_later));
     }
 
     #[test]
     fn of_two_that_stand_at_once_one_goes_on() {
         let now = Instant::now();
         let until = now + TIMING.lease;
-        let mut heard = Heard::new(now, TIMING.election_max);
+        let mut heard = LeaderContact::new(now, TIMING.election_max);
         heard.stands = true;
         heard.yields(false, until);
-        assert!(heard.may_go_on(now));
+        assert!(heard.may_continue(now));
         heard.yields(true, until);
-        assert!(!heard.may_go_on(now));
-        assert!(heard.may_go_on(until));
+        assert!(!heard.may_continue(now));
+        assert!(heard.may_continue(until));
     }
 
     #[test]
     fn nobody_stands_while_a_lease_may_rest_on_it() {
         let now = Instant::now();
-        let mut heard = Heard::new(now - Duration::from_secs(9), TIMING.election_max);
+        let mut heard = LeaderContact::new(now - Duration::from_secs(9), TIMING.election_max);
         hear(&mut heard, 1, now);
-        let stands = heard.stands_at(&TIMING, 0, false).unwrap();
+        let stands = heard.election_deadline(&TIMING, 0, false).unwrap();
         assert!(!heard.is_over(now + TIMING.read_lease(), &TIMING));
         assert!(heard.is_over(stands, &TIMING));
-        assert!(heard.stands_at(&TIMING, 1, false).unwrap() > stands);
+        assert!(heard.election_deadline(&TIMING, 1, false).unwrap() > stands);
         heard.lost = Some(crate::types::log_id(1, 1, 1));
-        assert_eq!(heard.stands_at(&TIMING, 0, false), None);
+        assert_eq!(heard.election_deadline(&TIMING, 0, false), None);
     }
 }

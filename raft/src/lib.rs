@@ -9,13 +9,13 @@
 //! In reading order:
 //! - [`Machine`], [`Transport`], [`Config`], [`Status`] and the errors: the public interface;
 //! - `raft`: the handle; `runner`: its threads; `propose`, `read`, `members`: its operations;
-//! - `heard` and `timekeeper`: leader failure detection and the election timer;
+//! - `leader_contact` and `election_timer`: leader failure detection and the election timer;
 //! - `serve` and `network`: the server and client sides of a call between members; `appends`: the
 //!   replication stream; `codec`: the wire format;
 //! - `driver`: the state machine's thread; `snapshot`: snapshot files;
 //! - `disk`: the file system interface, and a simulated disk for power-cut tests;
 //! - `log`: the log on disk, and recovery from torn writes and corruption;
-//! - `rescue`: restarting from one member after a permanent loss of quorum;
+//! - `recovery`: restarting from one member after a permanent loss of quorum;
 //! - [`Seal`]: encryption at rest for the log and snapshots; `sealed_file`: encrypted snapshots;
 //! - `types`: openraft's type configuration;
 //! - `threads` and `clock`: threads and time, which `tests/sim` replaces.

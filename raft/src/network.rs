@@ -20,7 +20,7 @@ use openraft::raft::{
 use tokio::sync::watch;
 
 use crate::appends;
-use crate::codec::{self, Answer, Ask, Request, SnapshotPiece};
+use crate::codec::{self, Response, RequestBody, Request, SnapshotChunk};
 use crate::config::Timing;
 use crate::member::{Member, MemberId};
 use crate::snapshot::SnapshotFile;
@@ -30,7 +30,7 @@ use crate::transport::{CallKind, Transport};
 use crate::types::{Contact, Entry, Payload, TypeConfig, Vote};
 
 /// Size of a snapshot chunk.
-const PIECE_BYTES: usize = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 
 /// Creates links to other members.
 #[derive(Clone)]
@@ -63,7 +63,7 @@ pub(crate) enum CallError {
     Codec(#[from] codec::CodecError),
     #[error("refused: {0}")]
     Refused(codec::Refusal),
-    #[error("the answer does not fit the question")]
+    #[error("the response does not match the request")]
     Mismatch,
     #[error("cannot read the snapshot")]
     Snapshot(#[source] std::io::Error),
@@ -100,9 +100,9 @@ impl Network {
         &self,
         to: &Member,
         kind: CallKind,
-        ask: Ask,
+        ask: RequestBody,
         deadline: Duration,
-    ) -> Result<Answer, CallError> {
+    ) -> Result<Response, CallError> {
         let request = codec::encode(&Request {
             to: to.id,
             from: self.from,
@@ -115,7 +115,7 @@ impl Network {
         };
         let answer = call.await?;
         match codec::decode(&answer)? {
-            Answer::Refused(refusal) => Err(CallError::Refused(refusal)),
+            Response::Refused(refusal) => Err(CallError::Refused(refusal)),
             answer => Ok(answer),
         }
     }
@@ -146,7 +146,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 }
 
 impl Link {
-    async fn ask(&self, kind: CallKind, ask: Ask, deadline: Duration) -> Result<Answer, CallError> {
+    async fn ask(&self, kind: CallKind, ask: RequestBody, deadline: Duration) -> Result<Response, CallError> {
         self.network.ask(&self.to, kind, ask, deadline).await
     }
 
@@ -170,23 +170,23 @@ impl Link {
             }
         };
         let answer = self
-            .ask(self.appends, Ask::Append(request), deadline)
+            .ask(self.appends, RequestBody::Append(request), deadline)
             .await
             .map_err(unreachable)?;
         match answer {
-            Answer::Append(response) => Ok(response),
+            Response::Append(response) => Ok(response),
             _ => Err(unreachable(CallError::Mismatch)),
         }
     }
 
     async fn vote_call(
         &self,
-        ask: Ask,
+        ask: RequestBody,
         option: &RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let answer = self.ask(CallKind::Vote, ask, option.hard_ttl()).await;
         match answer.map_err(unreachable)? {
-            Answer::Vote(response) => Ok(response),
+            Response::Vote(response) => Ok(response),
             _ => Err(unreachable(CallError::Mismatch)),
         }
     }
@@ -202,12 +202,12 @@ impl Link {
         let mut offset = 0;
         loop {
             let file = snapshot.clone();
-            let bytes = threads::blocking(move || file.piece(offset, PIECE_BYTES))
+            let bytes = threads::blocking(move || file.piece(offset, CHUNK_BYTES))
                 .await
                 .flatten()
                 .map_err(CallError::Snapshot)?;
             let last = offset + bytes.len() as u64 == total;
-            let piece = SnapshotPiece {
+            let piece = SnapshotChunk {
                 vote,
                 transfer,
                 offset,
@@ -218,11 +218,11 @@ impl Link {
             let installed_bytes = if last { total } else { 0 };
             let deadline = self.network.timing.snapshot_deadline(installed_bytes);
             match self
-                .ask(CallKind::Snapshot, Ask::Snapshot(piece), deadline)
+                .ask(CallKind::Snapshot, RequestBody::Snapshot(piece), deadline)
                 .await?
             {
-                Answer::SnapshotPiece { next } if next > offset && !last => offset = next,
-                Answer::SnapshotDone(response) if last => return Ok(response),
+                Response::SnapshotPiece { next } if next > offset && !last => offset = next,
+                Response::SnapshotDone(response) if last => return Ok(response),
                 _ => return Err(CallError::Mismatch),
             }
         }
@@ -256,7 +256,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.vote_call(Ask::Vote(request), &option).await
+        self.vote_call(RequestBody::Vote(request), &option).await
     }
 
     async fn pre_vote(
@@ -264,7 +264,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.vote_call(Ask::PreVote(request), &option).await
+        self.vote_call(RequestBody::PreVote(request), &option).await
     }
 
     async fn full_snapshot(
@@ -292,11 +292,11 @@ impl RaftNetworkV2<TypeConfig> for Link {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         let answer = self
-            .ask(CallKind::Other, Ask::Transfer(request), option.hard_ttl())
+            .ask(CallKind::Other, RequestBody::Transfer(request), option.hard_ttl())
             .await
             .map_err(unreachable)?;
         match answer {
-            Answer::Transfer { accepted, reason } => {
+            Response::Transfer { accepted, reason } => {
                 if !accepted {
                     tracing::warn!(to = self.to.id, reason, "a leader transfer was refused");
                 }

@@ -52,15 +52,15 @@ impl Raft {
         transport: Arc<dyn Transport>,
     ) -> Result<Self, StartError> {
         let config = config.on_disk();
-        let (stop, stop_asked) = watch::channel(Stop::No);
+        let (stop, stop_requested) = watch::channel(Stop::No);
         let (stopped_now, stopped) = watch::channel(false);
         let (started, outcome) = oneshot::channel();
         let dir = config.dir.clone();
-        runner::start(config, machine, transport, started, stop_asked, stopped_now)
+        runner::start(config, machine, transport, started, stop_requested, stopped_now)
             .map_err(at(&dir))?;
         let parts = outcome
             .await
-            .map_err(|_| StartError::Stopped("the consensus thread ended".into()))??;
+            .map_err(|_| StartError::Stopped("the consensus thread exited".into()))??;
         Ok(Self {
             inner: Arc::new(Inner {
                 parts,
@@ -264,7 +264,7 @@ impl Raft {
         // Flag the request, because the driver cannot distinguish it from openraft's periodic ones,
         // which it may postpone.
         let asked = consensus.external_state_machine_request(|driver| {
-            driver.ask_for_snapshot();
+            driver.request_snapshot();
             Box::pin(async {})
         });
         let triggered = async {
@@ -283,7 +283,7 @@ impl Raft {
         if self.status().is_leader()
             && let Err(error) = self.transfer_leader(None).await
         {
-            tracing::info!(%error, "stops as the leader");
+            tracing::info!(%error, "leadership transfer failed; shutting down as the leader");
         }
         self.shutdown().await;
     }
@@ -291,12 +291,12 @@ impl Raft {
     /// Stops this member immediately, which looks like a crash to the others. Does not wait for it
     /// to stop.
     pub fn abort(&self) {
-        self.inner.ask_to_stop(Stop::AtOnce);
+        self.inner.request_stop(Stop::AtOnce);
     }
 
     /// Stops this member, and waits until its threads have exited and its directory is unlocked.
     pub async fn shutdown(&self) {
-        self.inner.ask_to_stop(Stop::Gracefully);
+        self.inner.request_stop(Stop::Gracefully);
         let mut stopped = self.inner.stopped.clone();
         // An error also means that the thread has exited.
         let _ = stopped.wait_for(|stopped| *stopped).await;
@@ -320,7 +320,7 @@ impl fmt::Debug for Raft {
 }
 
 impl Inner {
-    fn ask_to_stop(&self, how: Stop) {
+    fn request_stop(&self, how: Stop) {
         self.stop.send_if_modified(|stop| {
             let first = *stop == Stop::No;
             if first {
@@ -333,6 +333,6 @@ impl Inner {
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        self.ask_to_stop(Stop::AtOnce);
+        self.request_stop(Stop::AtOnce);
     }
 }

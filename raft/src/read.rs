@@ -7,7 +7,7 @@ use openraft::LinearizerOption;
 use openraft::errors::{ForwardToLeader, LinearizableReadError, RaftError};
 use tokio::sync::watch;
 
-use crate::codec::{Answer, Ask, Refusal};
+use crate::codec::{Response, RequestBody, Refusal};
 use crate::config::Timing;
 use crate::error::{ReadError, WaitError};
 use crate::member::{Member, MemberId};
@@ -100,10 +100,10 @@ impl Reader {
         let deadline = self.timing.bulk_deadline();
         let answer = self
             .network
-            .ask(leader, CallKind::Other, Ask::ReadIndex, deadline)
+            .ask(leader, CallKind::Other, RequestBody::ReadIndex, deadline)
             .await;
         match answer {
-            Ok(Answer::ReadIndex(index)) => Ok(index),
+            Ok(Response::ReadIndex(index)) => Ok(index),
             Err(CallError::Refused(Refusal::NotLeader { leader })) => {
                 Err(ReadError::NotLeader { leader })
             }

@@ -75,7 +75,7 @@ pub fn plant(
     if dir.exists().map_err(at(&dir))? {
         return Err(StartError::Format {
             path: dir.as_path().to_owned(),
-            found: "a directory, where there must be none".into(),
+            found: "the directory already exists".into(),
         });
     }
     let dir = StoreDir::open(&dir, first.id, sealing.is_some())?;
@@ -164,6 +164,6 @@ fn block_on<T>(
 
 fn end(thread: LogThread) {
     if thread.thread.join().is_err() {
-        tracing::error!("the thread of the log panicked");
+        tracing::error!("the log thread panicked");
     }
 }

@@ -15,9 +15,9 @@ use crate::clock;
 use crate::config::Config;
 use crate::disk::DiskPath;
 use crate::driver;
-use crate::election_timer::Timekeeper;
+use crate::election_timer::ElectionTimer;
 use crate::error::StartError;
-use crate::leader_contact::Heard;
+use crate::leader_contact::LeaderContact;
 use crate::log::{Log, LogStats};
 use crate::machine::Machine;
 use crate::members::Members;
@@ -33,7 +33,7 @@ use crate::transport::Transport;
 use crate::types::{Consensus, TypeConfig};
 
 /// How long shutdown waits for file I/O in progress.
-const FILE_WORK_PATIENCE: Duration = Duration::from_secs(5);
+const FILE_WORK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Whether and how a member should stop.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -98,7 +98,7 @@ fn run(
 ) {
     let runtime = Builder::new_current_thread()
         .enable_all()
-        .on_thread_start(threads::begin_beside)
+        .on_thread_start(threads::reset_priority)
         .build();
     let runtime = match runtime {
         Ok(runtime) => runtime,
@@ -109,11 +109,11 @@ fn run(
     };
     let threads = runtime.block_on(live(config, machine, transport, started, stop));
     // Dropping the runtime's tasks closes the channels that keep the other threads alive.
-    runtime.shutdown_timeout(FILE_WORK_PATIENCE);
+    runtime.shutdown_timeout(FILE_WORK_TIMEOUT);
     let Some(threads) = threads else { return };
     for thread in [threads.log, threads.machine] {
         if thread.join().is_err() {
-            tracing::error!("a thread of this member panicked");
+            tracing::error!("a Raft thread panicked");
         }
     }
     // Unlock the directory only after all writers have exited.
@@ -144,7 +144,7 @@ async fn live(
     if how.is_ok_and(|how| *how == Stop::Gracefully)
         && let Err(error) = consensus.shutdown().await
     {
-        tracing::warn!(%error, "consensus did not end in good order");
+        tracing::warn!(%error, "Raft did not shut down cleanly");
     }
     Some(threads)
 }
@@ -189,12 +189,12 @@ async fn build(
     TypeConfig::spawn(members.clone().finish_abandoned_changes(status.clone()));
     let (proposer, task) = Proposer::new(consensus.clone(), config.timing, status.clone(), paused);
     TypeConfig::spawn(task.run());
-    let heard = Arc::new(Mutex::new(Heard::new(
+    let heard = Arc::new(Mutex::new(LeaderContact::new(
         clock::now(),
         config.timing.election_max,
     )));
     let called = Arc::new(Notify::new());
-    let timekeeper = Timekeeper {
+    let timekeeper = ElectionTimer {
         id: config.id,
         consensus: consensus.clone(),
         network: network.clone(),
@@ -251,7 +251,7 @@ async fn publish_status(consensus: Consensus, status: watch::Sender<Status>) {
     }
     let mut last = Status::from_metrics(&metrics.borrow_watched());
     if metrics.borrow_watched().running_state.is_ok() {
-        last.failed = Some("it panicked, and its log says where".to_owned());
+        last.failed = Some("Raft panicked; see the log for details".to_owned());
     }
     status.send_replace(last);
 }

@@ -16,7 +16,7 @@ pub struct Seal(Arc<RandomizedNonceKey>);
 
 /// Decryption failed: the key or the associated data is wrong, or the ciphertext was modified.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("it cannot be opened: it was changed or moved, or sealed with another key")]
+#[error("decryption failed: the data was modified, moved or encrypted with a different key")]
 pub struct Unopened;
 
 impl Seal {
@@ -25,7 +25,7 @@ impl Seal {
     pub const EXTRA_BYTES: usize = TAG_BYTES + NONCE_BYTES;
 
     pub fn new(key: &[u8; Self::KEY_BYTES]) -> Self {
-        let key = RandomizedNonceKey::new(&AES_256_GCM_SIV, key).expect("the key has this length");
+        let key = RandomizedNonceKey::new(&AES_256_GCM_SIV, key).expect("the key has the required length");
         Self(Arc::new(key))
     }
 
@@ -35,7 +35,7 @@ impl Seal {
         let (nonce, tag) = self
             .0
             .seal_in_place_separate_tag(Aad::from(place), &mut bytes[from..])
-            .expect("what is in memory is far shorter than the limit");
+            .expect("in-memory data is below the AEAD size limit");
         bytes.extend_from_slice(tag.as_ref());
         bytes.extend_from_slice(nonce.as_ref());
     }
@@ -93,12 +93,12 @@ pub(crate) struct Opened {
 
 /// The reason why stored bytes were rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Closed {
+pub(crate) enum OpenError {
     #[error(transparent)]
     Unopened(#[from] Unopened),
-    #[error("it is sealed, and no key was given")]
+    #[error("the data is encrypted, but no key was provided")]
     NoKey,
-    #[error("it is not sealed, as everything else is")]
+    #[error("the data is not encrypted, but the rest of the store is")]
     NotSealed,
 }
 
@@ -108,14 +108,14 @@ pub(crate) fn open(
     is_sealed: bool,
     place: &[u8],
     bytes: &[u8],
-) -> Result<Opened, Closed> {
+) -> Result<Opened, OpenError> {
     let opened = |bytes, is_current| Opened { bytes, is_current };
     match (sealing, is_sealed) {
         (None, false) => Ok(opened(bytes.to_vec(), true)),
-        (None, true) => Err(Closed::NoKey),
+        (None, true) => Err(OpenError::NoKey),
         (Some(sealing), false) => match sealing.former {
             Former::Plain => Ok(opened(bytes.to_vec(), false)),
-            Former::Nothing | Former::Seal(_) => Err(Closed::NotSealed),
+            Former::Nothing | Former::Seal(_) => Err(OpenError::NotSealed),
         },
         (Some(sealing), true) => match (sealing.seal.open(place, bytes), &sealing.former) {
             (Ok(bytes), _) => Ok(opened(bytes, true)),
@@ -172,6 +172,6 @@ mod tests {
         assert_eq!(try_all(Former::Plain), [Some(true), None, Some(false)]);
         let former = Former::Seal(older.clone());
         assert_eq!(try_all(former), [Some(true), Some(false), None]);
-        assert_eq!(open(None, true, b"x", &new).unwrap_err(), Closed::NoKey);
+        assert_eq!(open(None, true, b"x", &new).unwrap_err(), OpenError::NoKey);
     }
 }

@@ -57,7 +57,7 @@ impl SealedFile {
             &header[..8] == MAGIC
         };
         if is_sealed && header[8..16] != (u64::from(VERSION)).to_le_bytes() {
-            return Err(invalid("it was sealed by another version"));
+            return Err(invalid("unsupported encryption format version"));
         }
         let mut opened = Self {
             file,
@@ -106,7 +106,7 @@ impl SealedFile {
             let block = self.block(at / BLOCK_BYTES as u64)?.bytes;
             let skipped = (at % BLOCK_BYTES as u64) as usize;
             let found = block.get(skipped..).filter(|found| !found.is_empty());
-            let found = found.ok_or_else(|| invalid("a block of it is too short"))?;
+            let found = found.ok_or_else(|| invalid("truncated block"))?;
             let taken = found.len().min(wanted - bytes.len());
             bytes.extend_from_slice(&found[..taken]);
         }

@@ -13,10 +13,10 @@ use openraft::{Instant as _, ServerState};
 use tokio::sync::Notify;
 
 use crate::clock;
-use crate::codec::{self, Answer, Ask, CodecError, Refusal, Request, SnapshotPiece};
+use crate::codec::{self, Response, RequestBody, CodecError, Refusal, Request, SnapshotChunk};
 use crate::config::Timing;
 use crate::error::ReadError;
-use crate::leader_contact::Heard;
+use crate::leader_contact::LeaderContact;
 use crate::member::MemberId;
 use crate::read::Reader;
 use crate::snapshot::{Received, SnapshotStore};
@@ -33,7 +33,7 @@ pub(crate) struct Server {
     /// openraft forgets that across a restart.
     pub(crate) votes_from: Instant,
     pub(crate) incoming: Arc<Mutex<Option<Incoming>>>,
-    pub(crate) heard: Arc<Mutex<Heard>>,
+    pub(crate) heard: Arc<Mutex<LeaderContact>>,
     /// Wakes the election timer when this member should campaign immediately.
     pub(crate) called: Arc<Notify>,
     pub(crate) timing: Timing,
@@ -52,42 +52,42 @@ impl Server {
     /// Handles one request. Malformed requests get a refusal.
     pub(crate) async fn serve(&self, request: Bytes) -> Bytes {
         let answer = match codec::decode::<Request>(&request) {
-            Ok(request) if request.to != self.id => Answer::Refused(Refusal::WrongMember(self.id)),
-            Ok(request) => self.answer(request).await.unwrap_or_else(Answer::Refused),
-            Err(CodecError::Version(version)) => Answer::Refused(Refusal::Version(version)),
-            Err(CodecError::Malformed(_)) => Answer::Refused(Refusal::Malformed),
+            Ok(request) if request.to != self.id => Response::Refused(Refusal::WrongMember(self.id)),
+            Ok(request) => self.answer(request).await.unwrap_or_else(Response::Refused),
+            Err(CodecError::Version(version)) => Response::Refused(Refusal::Version(version)),
+            Err(CodecError::Malformed(_)) => Response::Refused(Refusal::Malformed),
         };
         codec::encode(&answer).unwrap_or_default()
     }
 
-    async fn answer(&self, request: Request) -> Result<Answer, Refusal> {
+    async fn answer(&self, request: Request) -> Result<Response, Refusal> {
         let consensus = &self.consensus;
         match request.ask {
-            Ask::Append(append) => {
+            RequestBody::Append(append) => {
                 let (is_heartbeat, last) = (append.entries.is_empty(), append.entries.last());
                 let last = last.map(|entry| entry.log_id).or(append.prev_log_id);
-                if !self.heard().speaks(request.from, clock::now()) {
+                if !self.heard().on_leader_message(request.from, clock::now()) {
                     return Err(Refusal::NotNow);
                 }
                 let response = consensus.append_entries(append).await.map_err(refusal)?;
                 self.hear(request.from, &response, is_heartbeat, last);
-                Ok(Answer::Append(response))
+                Ok(Response::Append(response))
             }
-            Ask::Vote(vote) => Ok(Answer::Vote(self.vote(request.from, vote).await?)),
-            Ask::PreVote(vote) => Ok(Answer::Vote(self.would_vote(request.from, vote).await?)),
-            Ask::Transfer(transfer) => {
+            RequestBody::Vote(vote) => Ok(Response::Vote(self.vote(request.from, vote).await?)),
+            RequestBody::PreVote(vote) => Ok(Response::Vote(self.would_vote(request.from, vote).await?)),
+            RequestBody::Transfer(transfer) => {
                 let response = consensus
                     .handle_transfer_leader(transfer)
                     .await
                     .map_err(stopped)?;
-                Ok(Answer::Transfer {
+                Ok(Response::Transfer {
                     accepted: response.is_ok(),
                     reason: response.err().map_or_else(String::new, |e| e.to_string()),
                 })
             }
-            Ask::Snapshot(piece) => self.take_piece(request.from, piece).await,
-            Ask::ReadIndex => match self.reader.confirm().await {
-                Ok(index) => Ok(Answer::ReadIndex(index)),
+            RequestBody::Snapshot(piece) => self.receive_chunk(request.from, piece).await,
+            RequestBody::ReadIndex => match self.reader.confirm().await {
+                Ok(index) => Ok(Response::ReadIndex(index)),
                 Err(ReadError::NotLeader { leader }) => Err(Refusal::NotLeader { leader }),
                 Err(ReadError::NoQuorum | ReadError::TimedOut) => Err(Refusal::NoQuorum),
                 Err(ReadError::Stopped) => Err(Refusal::Stopped),
@@ -110,14 +110,14 @@ impl Server {
         heard.follows(from, now);
         if !response.is_conflict() {
             if heard.lost.take_if(|lost| last >= Some(*lost)).is_some() {
-                tracing::info!("this member has again what its disk had lost");
+                tracing::info!("this member has recovered the entries that its disk had lost");
             }
         } else if is_heartbeat && last > heard.lost {
             // A heartbeat names the last entry that this member acknowledged, so a conflict means
             // data loss.
             tracing::warn!(
-                "the disk of this member went back to an older state: it lacks entries that it had \
-                 acknowledged, and gets them again from the leader"
+                "this member's disk was rolled back to an older state: acknowledged entries are missing \
+                 and will be replicated from the leader again"
             );
             heard.lost = last;
         }
@@ -185,7 +185,7 @@ impl Server {
 
     /// Returns whether this member is the leader and either has a recent quorum acknowledgement or
     /// was only just elected.
-    fn leads(&self, heard: &Heard, now: Instant) -> bool {
+    fn leads(&self, heard: &LeaderContact, now: Instant) -> bool {
         let metrics = self.consensus.metrics();
         let metrics = metrics.borrow_watched();
         let answered = metrics.last_quorum_acked.as_ref();
@@ -196,16 +196,16 @@ impl Server {
             }
     }
 
-    pub(crate) fn heard(&self) -> MutexGuard<'_, Heard> {
-        self.heard.lock().expect("nothing panics while holding it")
+    pub(crate) fn heard(&self) -> MutexGuard<'_, LeaderContact> {
+        self.heard.lock().expect("lock poisoned")
     }
 
     /// Stores a snapshot chunk, and installs the snapshot after the last one.
-    async fn take_piece(&self, from: MemberId, piece: SnapshotPiece) -> Result<Answer, Refusal> {
+    async fn receive_chunk(&self, from: MemberId, piece: SnapshotChunk) -> Result<Response, Refusal> {
         let vote = piece.vote;
         let (incoming, snapshots) = (self.incoming.clone(), self.snapshots.clone());
         let complete = blocking(move || {
-            let mut incoming = incoming.lock().expect("no panic while receiving");
+            let mut incoming = incoming.lock().expect("lock poisoned");
             let next = receive(&mut incoming, &snapshots, from, &piece)?;
             match incoming.take_if(|_| next >= piece.total) {
                 Some(complete) => snapshots.received(complete.file).map(Ok),
@@ -215,10 +215,10 @@ impl Server {
         .await?;
         let (meta, snapshot) = match complete {
             Ok(complete) => complete,
-            Err(next) => return Ok(Answer::SnapshotPiece { next }),
+            Err(next) => return Ok(Response::SnapshotPiece { next }),
         };
         // A snapshot renews the leader's lease, as entries do.
-        if !self.heard().speaks(from, clock::now()) {
+        if !self.heard().on_leader_message(from, clock::now()) {
             return Err(Refusal::NotNow);
         }
         let response = self
@@ -226,13 +226,13 @@ impl Server {
             .install_full_snapshot(vote, openraft::Snapshot { meta, snapshot })
             .await
             .map_err(stopped)?;
-        Ok(Answer::SnapshotDone(response))
+        Ok(Response::SnapshotDone(response))
     }
 }
 
 /// Returns the response of a member that has stopped.
 pub(crate) fn refuse_as_stopped() -> Bytes {
-    codec::encode(&Answer::Refused(Refusal::Stopped)).unwrap_or_default()
+    codec::encode(&Response::Refused(Refusal::Stopped)).unwrap_or_default()
 }
 
 /// Writes a chunk and returns the offset of the next one. Blocks on the disk.
@@ -240,7 +240,7 @@ fn receive(
     incoming: &mut Option<Incoming>,
     snapshots: &SnapshotStore,
     from: MemberId,
-    piece: &SnapshotPiece,
+    piece: &SnapshotChunk,
 ) -> io::Result<u64> {
     if piece.offset == 0 {
         *incoming = Some(Incoming {
@@ -255,7 +255,7 @@ fn receive(
     });
     let Some(incoming) = expected else {
         return Err(io::Error::other(
-            "this piece of a snapshot does not follow the last one",
+            "snapshot chunk is out of order",
         ));
     };
     incoming.file.append(&piece.bytes)?;

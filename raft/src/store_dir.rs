@@ -15,7 +15,7 @@ const FORMAT: &str = "1";
 const SEALED_FORMAT: &str = "2";
 
 /// How long to wait for the lock while a previous process is still stopping.
-const LOCK_PATIENCE: Duration = Duration::from_secs(5);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A locked directory in a supported format. Unlocked when dropped.
 #[derive(Debug)]
@@ -68,7 +68,7 @@ pub(crate) fn at(path: impl AsRef<Path>) -> impl FnOnce(io::Error) -> StartError
 fn lock(root: &DiskPath) -> Result<Arc<dyn DiskFile>, StartError> {
     let path = root.join("LOCK");
     let file = path.open(Open::Any).map_err(at(&path))?;
-    let give_up = Instant::now() + LOCK_PATIENCE;
+    let give_up = Instant::now() + LOCK_TIMEOUT;
     while !file.try_lock().map_err(at(&path))? {
         if Instant::now() >= give_up {
             return Err(StartError::InUse {
@@ -123,7 +123,7 @@ fn begin(root: &DiskPath, id: MemberId, is_sealed: bool) -> Result<(), StartErro
         if root.join(part).exists().map_err(at(root))? {
             return Err(StartError::Format {
                 path: path.as_path().to_owned(),
-                found: "nothing, though there are files beside it".into(),
+                found: "the file is missing, but the directory contains Raft data".into(),
             });
         }
     }

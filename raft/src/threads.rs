@@ -44,7 +44,7 @@ impl Worker {
                 .build();
             match runtime {
                 Ok(runtime) => runtime.block_on(work()),
-                Err(error) => tracing::error!(%error, thread = name, "it has no runtime"),
+                Err(error) => tracing::error!(%error, thread = name, "cannot create the thread's async runtime"),
             }
         })?;
         Ok(Self::Thread(thread))
@@ -74,14 +74,14 @@ pub(crate) fn spawn(
 
 /// Resets the priority of a thread that encodes snapshots or does file I/O. It inherits the raised
 /// priority of its parent, and would otherwise compete with heartbeats for the CPU.
-pub(crate) fn begin_beside() {
+pub(crate) fn reset_priority() {
     set_nice(ORDINARY);
 }
 
 fn set_nice(nice: i32) {
     // On Linux, priorities are per thread, and `None` means the calling thread.
     if let Err(error) = rustix::process::setpriority_process(None, nice) {
-        tracing::debug!(%error, nice, "runs at the priority that it has");
+        tracing::debug!(%error, nice, "cannot set the thread priority");
     }
 }
 

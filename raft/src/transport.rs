@@ -25,7 +25,7 @@ pub enum CallKind {
 /// A call that got no response. The request may or may not have been received.
 #[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum TransportError {
-    #[error("no answer before the deadline")]
+    #[error("no response before the deadline")]
     TimedOut,
     #[error("unreachable: {0}")]
     Unreachable(String),

@@ -22,7 +22,7 @@ openraft::declare_raft_types!(
 
 #[allow(
     deprecated,
-    reason = "spares a direct dependency on the crate that it has moved to"
+    reason = "avoids a direct dependency on the crate that it moved to"
 )]
 pub(crate) type Tokio = openraft::impls::TokioRuntime;
 

@@ -9,9 +9,9 @@ use swarmr_state::Cluster;
 /// An error issuing a certificate.
 #[derive(Debug, thiserror::Error)]
 pub enum AuthorityError {
-    #[error("the cluster's authority cannot be used: {0}")]
+    #[error("cannot load the cluster CA: {0}")]
     Authority(String),
-    #[error("the certificate request cannot be signed: {0}")]
+    #[error("cannot sign the certificate request: {0}")]
     Request(String),
 }
 
@@ -28,7 +28,7 @@ pub struct Issued {
 
 /// The access that a join token grants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Ticket {
+pub(crate) struct TokenGrant {
     pub(crate) role: Role,
     /// The token whose use is counted on admission; `None` for Docker's two permanent tokens.
     pub(crate) token: Option<TokenId>,
@@ -91,7 +91,7 @@ pub const fn role_of(role: CertificateRole) -> Role {
 }
 
 /// Validates a join token. Returns the access that it grants, or the reason for refusing it.
-pub(crate) fn judge_token(cluster: &Cluster, text: &str, now: Timestamp) -> Result<Ticket, String> {
+pub(crate) fn validate_token(cluster: &Cluster, text: &str, now: Timestamp) -> Result<TokenGrant, String> {
     let token = Token::parse(text).map_err(|error| error.to_string())?;
     let ours = |text: &str| Token::parse(text).ok();
     let manager = ours(&cluster.join_tokens.manager);
@@ -106,24 +106,24 @@ pub(crate) fn judge_token(cluster: &Cluster, text: &str, now: Timestamp) -> Resu
         if same { Some(made) } else { found }
     });
     let same_cluster = manager.is_some_and(|ours| ours.digest() == token.digest());
-    let lasting = |role| Ok(Ticket { role, token: None });
+    let lasting = |role| Ok(TokenGrant { role, token: None });
     match (same_cluster, is_manager, is_worker, made) {
         (false, ..) => Err("the join token belongs to another cluster: \
-             get this one's with swarmr join-token worker (or manager) on a manager"
+             get this cluster's token with swarmr join-token worker (or manager) on a manager"
             .to_owned()),
         (true, true, ..) => lasting(Role::Manager),
         (true, false, true, _) => lasting(Role::Worker),
         (true, false, false, Some(made)) => match made.problem(now) {
-            None => Ok(Ticket {
+            None => Ok(TokenGrant {
                 role: made.role,
                 token: Some(made.id),
             }),
             Some(problem) => Err(format!(
-                "the join token is not valid any more: {problem}; make another with swarmr token create on a manager"
+                "the join token is no longer valid: {problem}; create a new one with swarmr token create on a manager"
             )),
         },
         (true, false, false, None) => Err(
-            "the join token is not valid (any more): it may have been rotated; \
+            "the join token is not valid: it may have been rotated; \
              get the current one with swarmr join-token worker (or manager) on a manager"
                 .to_owned(),
         ),

@@ -18,16 +18,16 @@ use swarmr_state::encoding::codec;
 use crate::leader::{Event, LeaderHandle};
 use crate::peers::{ask, start_of};
 use crate::returning::is_impostor;
-use crate::session::part;
+use crate::session::send_final;
 use crate::store::Store;
 
 /// Deadline for one probe. Together with `PAUSE`, it is shorter than the agent's timeout for its
 /// leader.
-const ANSWERS_WITHIN: Duration = Duration::from_millis(500);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Number of unanswered probes after which the caller is accepted as the node.
 const ATTEMPTS: u32 = 5;
 const PAUSE: Duration = Duration::from_millis(200);
-const TELL_WITHIN: Duration = Duration::from_secs(2);
+const NOTIFY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The peer that is opening a session.
 pub(crate) struct Caller<'a> {
@@ -39,7 +39,7 @@ pub(crate) struct Caller<'a> {
 
 /// Rejects and notifies a caller that is not the node named in its certificate. Returns `true` if
 /// it was rejected or has disconnected.
-pub(crate) async fn is_turned_away(
+pub(crate) async fn reject_if_clone(
     store: &Store,
     leader: &LeaderHandle,
     node: &Node,
@@ -58,13 +58,14 @@ pub(crate) async fn is_turned_away(
         tracing::error!(
             node = %id,
             from = %peer.addr,
-            "somebody has a certificate of this node for another key. If a backup was restored in that machine's place, \
-             run swarmr leave --force on it; if the root's key may be stolen, run swarmr ca --rotate --emergency"
+            "a peer presented a certificate for this node with a different key. If that host was replaced by a \
+                 restored backup, run swarmr leave --force on it; if the root CA key may be compromised, \
+                 run swarmr ca --rotate --emergency"
         );
-        caller.connection.close("this is not the key of that node");
+        caller.connection.close("the key does not match the node's registered key");
         return true;
     }
-    if !is_twin && !is_another(store, node, description.start, caller.sender).await {
+    if !is_twin && !is_clone(store, node, description.start, caller.sender).await {
         return caller.connection.lost().is_some();
     }
     // A daemon that restarted in the meantime is not a clone.
@@ -73,30 +74,30 @@ pub(crate) async fn is_turned_away(
     }
     let twin = format!("{} at {}", description.hostname, peer.addr.ip());
     if !is_twin {
-        tracing::error!(node = %id, addr = %node.addr, twin, "another machine runs with a copy of this node's disk");
-        let told = ControlRequest::HasTwin { twin: twin.clone() };
-        let tell = || ask(store.pool(), id, &node.addr, &told, TELL_WITHIN);
+        tracing::error!(node = %id, addr = %node.addr, twin, "cloned node: another host runs with a copy of this node's disk");
+        let notification = ControlRequest::HasTwin { twin: twin.clone() };
+        let notify = || ask(store.pool(), id, &node.addr, &notification, NOTIFY_TIMEOUT);
         // The first attempt may fail on a stale connection to the previous daemon. The notification
         // is only informational.
-        if tell().await.is_err() {
-            let _ = tell().await;
+        if notify().await.is_err() {
+            let _ = notify().await;
         }
     }
     let _ = leader.inbox.send(Event::Twin { node: id, twin }).await;
     let of = node.addr.clone();
-    part(caller.connection, caller.sender, ToAgent::Twin { of }).await;
+    send_final(caller.connection, caller.sender, ToAgent::Twin { of }).await;
     true
 }
 
 /// Returns whether the node is alive at its address with another start ID, which makes the caller a
 /// clone.
-async fn is_another(store: &Store, node: &Node, start: u64, sender: &mut FramedSender) -> bool {
+async fn is_clone(store: &Store, node: &Node, start: u64, sender: &mut FramedSender) -> bool {
     let known = node.description.start;
     if start == 0 || known == 0 || start == known {
         return false;
     }
     for _ in 0..ATTEMPTS {
-        let found = start_of(store.pool().door(), node.id, &node.addr, ANSWERS_WITHIN).await;
+        let found = start_of(store.pool().door(), node.id, &node.addr, PROBE_TIMEOUT).await;
         if found == Some(start) || found.is_none() && node.is_down() {
             return false;
         }

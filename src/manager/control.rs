@@ -10,19 +10,19 @@ use swarmr_state::objects::standalone::NAME_BYTES_MAX;
 
 use crate::authority;
 use crate::returning::hexadecimal;
-use crate::store::{HereError, Proposal, Store};
+use crate::store::{LocalProposeError, Proposal, Store};
 
 /// Time limit for moving tasks one at a time off a host that is shutting down. Users will not wait
 /// much longer for a reboot.
-const LEAVE_IN_TURN: Nanos = Nanos::from_secs(30);
+const SHUTDOWN_DRAIN_LIMIT: Nanos = Nanos::from_secs(30);
 
 /// Handles one request from `from`, which has already been authorized.
 pub(crate) async fn answer(
     store: &Store,
     from: NodeId,
-    question: ControlRequest,
+    request: ControlRequest,
 ) -> ControlResponse {
-    match question {
+    match request {
         ControlRequest::Propose(op) => {
             let (op, origin) = (*op, None);
             propose(store, Proposal { op, origin }).await
@@ -65,7 +65,7 @@ pub(crate) async fn answer(
         | ControlRequest::Start
         | ControlRequest::FindMe { .. }
         | ControlRequest::HasTwin { .. } => {
-            ControlResponse::Refused("the node answers this, not its manager".to_owned())
+            ControlResponse::Refused("this request is handled by the node, not by its manager".to_owned())
         }
     }
 }
@@ -77,9 +77,9 @@ async fn propose(store: &Store, proposal: Proposal) -> ControlResponse {
             store.raft().announce(index);
             ControlResponse::Proposed { reply, index }
         }
-        Err(HereError::NotLeader | HereError::NoQuorum) => not_leader(store),
-        Err(HereError::Refused(why) | HereError::TooLarge(why)) => ControlResponse::Refused(why),
-        Err(HereError::Unknown(why)) => ControlResponse::Unknown(why),
+        Err(LocalProposeError::NotLeader | LocalProposeError::NoQuorum) => not_leader(store),
+        Err(LocalProposeError::Refused(why) | LocalProposeError::TooLarge(why)) => ControlResponse::Refused(why),
+        Err(LocalProposeError::Unknown(why)) => ControlResponse::Unknown(why),
     }
 }
 
@@ -122,7 +122,7 @@ async fn renew(store: &Store, from: NodeId, csr_pem: &str) -> ControlResponse {
     };
     let key = requested_key(csr_pem).map(|key| hexadecimal(&key));
     if !key.is_ok_and(|key| node.is_known_by(&key)) {
-        return ControlResponse::Refused(format!("this is not the key of node {from}"));
+        return ControlResponse::Refused(format!("the key does not match the registered key of node {from}"));
     }
     let role = (node.spec.role, Some(state.index()));
     match authority::issue(cluster, csr_pem, from, role, None) {
@@ -183,7 +183,7 @@ async fn shut_down(store: &Store, from: NodeId) -> ControlResponse {
     if !is_known {
         let op = Op::NodeShutsDown {
             node: from,
-            limit: LEAVE_IN_TURN,
+            limit: SHUTDOWN_DRAIN_LIMIT,
         };
         match store.propose(op, None).await {
             Ok(Reply::Rejected(why)) => return ControlResponse::Refused(why.to_string()),

@@ -16,7 +16,7 @@ use crate::state_machine::StateMachine;
 pub enum RecoveryError {
     #[error("{}", swarmr_net::in_words(.0))]
     Disk(#[from] StartError),
-    #[error("the state cannot be used: {0}")]
+    #[error("cannot load the cluster state: {0}")]
     State(String),
 }
 

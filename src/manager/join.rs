@@ -16,32 +16,32 @@ use swarmr_state::objects::node::NodeDescription;
 use swarmr_state::{Origin, Reply};
 use tokio::time::Instant;
 
-use crate::authority::{self, Ticket};
+use crate::authority::{self, TokenGrant};
 use crate::peers::ask;
 use crate::store::Store;
 
 /// How long a newly issued certificate can be used for admission.
-const GRANT_LIVES: Duration = Duration::from_secs(120);
+const GRANT_TTL: Duration = Duration::from_secs(120);
 /// Maximum number of pending admissions. Further joins are refused until some complete or expire.
 const GRANTS_MAX: usize = 1_000;
 /// Deadline for a joining node to respond when the manager dials it back.
-const DIAL_BACK: Duration = Duration::from_secs(3);
+const DIAL_BACK_TIMEOUT: Duration = Duration::from_secs(3);
 /// Lifetime of a node's first certificate. A client that presents a token gets one even if it never
 /// completes the join, so it must not outlive the token by much. Members renew it in time.
-const FIRST_LIFE: Duration = Duration::from_secs(600);
+const FIRST_CERTIFICATE_LIFETIME: Duration = Duration::from_secs(600);
 const REQUEST_BYTES_MAX: usize = 64 << 10;
 
 /// Certificates that this manager has issued to nodes that are not admitted yet. A removed node's
 /// certificate is not among them, so it cannot be used to rejoin.
 #[derive(Debug, Default)]
 pub(crate) struct Grants {
-    waiting: Mutex<BTreeMap<NodeId, (Ticket, Instant)>>,
+    waiting: Mutex<BTreeMap<NodeId, (TokenGrant, Instant)>>,
 }
 
 impl Grants {
-    fn add(&self, node: NodeId, ticket: Ticket) -> bool {
+    fn add(&self, node: NodeId, ticket: TokenGrant) -> bool {
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
-        waiting.retain(|_, (_, since)| since.elapsed() < GRANT_LIVES);
+        waiting.retain(|_, (_, since)| since.elapsed() < GRANT_TTL);
         if waiting.len() >= GRANTS_MAX {
             return false;
         }
@@ -49,11 +49,11 @@ impl Grants {
         true
     }
 
-    fn ticket(&self, node: NodeId) -> Option<Ticket> {
+    fn ticket(&self, node: NodeId) -> Option<TokenGrant> {
         let waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         waiting
             .get(&node)
-            .filter(|(_, since)| since.elapsed() < GRANT_LIVES)
+            .filter(|(_, since)| since.elapsed() < GRANT_TTL)
             .map(|(ticket, _)| *ticket)
     }
 
@@ -86,7 +86,7 @@ pub(crate) async fn serve_join(
                     )
                     .await
                 }
-                Err(error) => JoinReply::Denied(format!("the request cannot be read: {error}")),
+                Err(error) => JoinReply::Denied(format!("cannot decode the request: {error}")),
             };
             Bytes::from(codec::encode(&reply).unwrap_or_default())
         }
@@ -107,16 +107,16 @@ async fn grant(
         Err(error) => return JoinReply::Unavailable(error.to_string()),
     };
     let Some(cluster) = state.cluster() else {
-        return JoinReply::Unavailable("this manager has no cluster yet".to_owned());
+        return JoinReply::Unavailable("this manager has not loaded the cluster state yet".to_owned());
     };
-    let ticket = match authority::judge_token(cluster, &request.token, store.now()) {
+    let ticket = match authority::validate_token(cluster, &request.token, store.now()) {
         Ok(ticket) => ticket,
         Err(why) => {
-            tracing::warn!(from = %peer.addr, why, "a node was not let in");
+            tracing::warn!(from = %peer.addr, why, "join request denied");
             return JoinReply::Denied(why);
         }
     };
-    let life = Some(FIRST_LIFE);
+    let life = Some(FIRST_CERTIFICATE_LIFETIME);
     let role = (ticket.role, None);
     match authority::issue(cluster, &request.csr_pem, node, role, life) {
         Ok(issued) if grants.add(node, ticket) => JoinReply::Granted(Box::new(Grant {
@@ -143,7 +143,7 @@ pub(crate) async fn serve_admit(connection: Connection, store: Store, grants: Ar
         async move {
             let reply = match codec::decode::<AdmitRequest>(&request) {
                 Ok(request) => admit(&store, &grants, &peer, request).await,
-                Err(error) => AdmitReply::Refused(format!("the request cannot be read: {error}")),
+                Err(error) => AdmitReply::Refused(format!("cannot decode the request: {error}")),
             };
             Bytes::from(codec::encode(&reply).unwrap_or_default())
         }
@@ -158,7 +158,7 @@ async fn admit(store: &Store, grants: &Grants, peer: &Peer, request: AdmitReques
         .and_then(|identity| identity.node_id.parse::<NodeId>().ok());
     let Some((node, ticket)) = node.and_then(|node| Some((node, grants.ticket(node)?))) else {
         return AdmitReply::Refused(
-            "this certificate was not granted here lately: join again".to_owned(),
+            "this manager has no pending join for this certificate: join again".to_owned(),
         );
     };
     match ask(
@@ -166,17 +166,17 @@ async fn admit(store: &Store, grants: &Grants, peer: &Peer, request: AdmitReques
         node,
         &request.addr,
         &ControlRequest::Ping,
-        DIAL_BACK,
+        DIAL_BACK_TIMEOUT,
     )
     .await
     {
         Ok(ControlResponse::Done) => {}
-        Ok(other) => return AdmitReply::Refused(format!("the node answered {other:?}")),
+        Ok(other) => return AdmitReply::Refused(format!("unexpected response from the node: {other:?}")),
         Err(error) => {
             store.pool().remove(&node.to_string());
             return AdmitReply::Unreachable(format!(
-                "this manager cannot reach the joining node at {} (UDP): {error}. Open that UDP port on it, or give \
-                 --advertise-addr with an address that other nodes can reach",
+                "this manager cannot reach the joining node at {} (UDP): {error}. Open that UDP port on it, or set \
+                 --advertise-addr to an address that other nodes can reach",
                 request.addr
             ));
         }

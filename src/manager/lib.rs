@@ -4,13 +4,13 @@
 //! | Task                | Lifetime     | Purpose                                                 |
 //! |---------------------|--------------|---------------------------------------------------------|
 //! | `follow_leadership` | `Manager`    | starts and stops a `leader` as terms begin and end      |
-//! | `missing::follow`   | `Manager`    | tracks which nodes are unresponsive, and since when     |
+//! | `unresponsive`      | `Manager`    | tracks which nodes are unresponsive, and since when     |
 //! | `leader::Leader`    | one term     | plans, proposes and assigns; nothing else schedules     |
 //! | `leader::members`   | one term     | reconciles the Raft group with the nodes' roles         |
 //! | `leader::autopilot` | one term     | changes roles when managers are chosen automatically    |
 //! | `leader::reporter`  | one term     | proposes the agents' status reports in batches          |
 //! | `leader::scaling`   | one term     | changes the replica counts of autoscaled services       |
-//! | `leader::room`      | one term     | transfers leadership when the disk is nearly full       |
+//! | `disk_pressure`     | one term     | transfers leadership when the disk is nearly full       |
 //! | `session`           | a connection | serves an agent's session                               |
 //! | `join`, `control`   | a connection | serves joins, and other managers' proposals and reads   |
 
@@ -199,7 +199,7 @@ impl Manager {
 
     pub async fn serve_raft(&self, connection: Connection) {
         if returning::is_impostor(&self.state(), connection.peer()) {
-            return connection.close("this is not the key of that node");
+            return connection.close("the key does not match the node's registered key");
         }
         // Managers dial each other at their recorded addresses, so this confirms our identity.
         self.config.introduced.send_replace(true);
@@ -238,7 +238,7 @@ impl Manager {
                 authority::issue(cluster, csr_pem, me, (node.spec.role, as_of), None)
                     .map_err(|error| error.to_string())
             }
-            _ => Err("this manager does not know the cluster's authority".to_owned()),
+            _ => Err("this manager has not loaded the cluster CA".to_owned()),
         }
     }
 
@@ -272,7 +272,7 @@ impl Manager {
             .await
             .is_err()
         {
-            tracing::warn!("tasks of the manager did not end in time");
+            tracing::warn!("timed out waiting for the manager's background tasks to stop");
         }
     }
 }

@@ -16,11 +16,11 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 /// How long a response is cached. Nodes sample every 5 s.
-const GOOD_FOR: Duration = Duration::from_secs(3);
+const CACHE_TTL: Duration = Duration::from_secs(3);
 /// Deadline for a node's response. Nodes that miss it are reported as missing.
 const DEADLINE: Duration = Duration::from_secs(2);
 /// Number of nodes that are queried concurrently.
-const AT_ONCE: usize = 64;
+const MAX_CONCURRENT: usize = 64;
 
 /// The transport for resource usage requests.
 #[async_trait]
@@ -36,11 +36,11 @@ pub struct LoadReader {
     states: watch::Receiver<Arc<State>>,
     /// Each node's last response. A caller holds the node's lock while querying it, so that
     /// concurrent callers share the response.
-    answers: Mutex<BTreeMap<NodeId, Arc<LastAnswer>>>,
+    answers: Mutex<BTreeMap<NodeId, Arc<CachedUsage>>>,
 }
 
-type Answer = Result<Arc<NodeLoad>, String>;
-type LastAnswer = tokio::sync::Mutex<Option<(Instant, Answer)>>;
+type UsageResult = Result<Arc<NodeLoad>, String>;
+type CachedUsage = tokio::sync::Mutex<Option<(Instant, UsageResult)>>;
 
 impl LoadReader {
     pub fn new(source: Arc<dyn LoadSource>, states: watch::Receiver<Arc<State>>) -> Self {
@@ -54,11 +54,11 @@ impl LoadReader {
     /// Returns the resource usage of those of `nodes` that respond within 2 s, and of their tasks.
     pub async fn of(&self, nodes: &[NodeId]) -> Loads {
         let state = self.states.borrow().clone();
-        let asked = futures::stream::iter(nodes.iter().copied()).map(|node| {
+        let result = futures::stream::iter(nodes.iter().copied()).map(|node| {
             let state = &state;
             async move { (node, self.load_of(state, node).await) }
         });
-        let answers: Vec<(NodeId, Answer)> = asked.buffer_unordered(AT_ONCE).collect().await;
+        let answers: Vec<(NodeId, UsageResult)> = result.buffer_unordered(MAX_CONCURRENT).collect().await;
         let mut loads = Loads::default();
         for (node, answer) in answers {
             match answer {
@@ -83,7 +83,7 @@ impl LoadReader {
         tasks.map(|it| (it.task, figures(&it.usage))).collect()
     }
 
-    async fn load_of(&self, state: &State, id: NodeId) -> Answer {
+    async fn load_of(&self, state: &State, id: NodeId) -> UsageResult {
         let node = state.node(id).ok_or("the cluster has no such node")?;
         if !node.responds() {
             return Err("the node is down".to_owned());
@@ -91,12 +91,12 @@ impl LoadReader {
         let last = self.last_answers().entry(id).or_default().clone();
         let mut last = last.lock().await;
         if let Some((at, answer)) = &*last
-            && at.elapsed() < GOOD_FOR
+            && at.elapsed() < CACHE_TTL
         {
             return answer.clone();
         }
-        let asked = timeout(DEADLINE, self.source.load(id, &node.addr)).await;
-        let answer = asked.unwrap_or_else(|_| Err(format!("no answer within {DEADLINE:?}")));
+        let result = timeout(DEADLINE, self.source.load(id, &node.addr)).await;
+        let answer = result.unwrap_or_else(|_| Err(format!("no response within {DEADLINE:?}")));
         let answer = answer.map(|mut load| {
             // Ignore tasks that belong to other nodes or have exited.
             let is_its = |task: &Arc<Task>| task.node == Some(id) && !task.has_ended();
@@ -108,7 +108,7 @@ impl LoadReader {
         answer
     }
 
-    fn last_answers(&self) -> std::sync::MutexGuard<'_, BTreeMap<NodeId, Arc<LastAnswer>>> {
+    fn last_answers(&self) -> std::sync::MutexGuard<'_, BTreeMap<NodeId, Arc<CachedUsage>>> {
         // Poisoning is harmless, because no update leaves the map inconsistent.
         self.answers.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -152,14 +152,14 @@ mod tests {
             self.0.fetch_add(1, Ordering::Relaxed);
             tokio::task::yield_now().await;
             // Usage for a task that the node does not run.
-            let strange = TaskLoad {
+            let unexpected = TaskLoad {
                 task: TaskId::from_bits(9),
                 usage: Usage::default(),
             };
             match node {
                 SILENT => Err("it is cut off".to_owned()),
                 _ => Ok(NodeLoad {
-                    tasks: vec![strange],
+                    tasks: vec![unexpected],
                     ..NodeLoad::default()
                 }),
             }
@@ -207,7 +207,7 @@ mod tests {
             assert_eq!(missing, wanted);
         }
         // One request per reachable node, unless this host stalled and the cache expired.
-        let asked = nodes.0.load(Ordering::Relaxed);
-        assert!((2..10).contains(&asked), "{asked}");
+        let result = nodes.0.load(Ordering::Relaxed);
+        assert!((2..10).contains(&result), "{result}");
     }
 }

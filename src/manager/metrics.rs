@@ -12,7 +12,7 @@ use crate::store::Store;
 
 /// Counters and histograms since this manager started.
 #[derive(Debug, Default)]
-pub(crate) struct Tally {
+pub(crate) struct Counters {
     proposals: Histogram,
     proposals_failed: AtomicU64,
     planning: Histogram,
@@ -30,7 +30,7 @@ pub(crate) enum Stage {
     Assign,
 }
 
-impl Tally {
+impl Counters {
     pub(crate) fn proposed(&self, took: Duration, outcome: &Result<Applied, ProposeError>) {
         match outcome {
             Ok(_) => self.proposals.note(took),
@@ -60,12 +60,12 @@ impl Tally {
 impl Store {
     /// Returns the metrics of this manager and its log.
     pub fn figures(&self) -> ManagerMetrics {
-        let (status, log, tally) = (self.status(), self.raft().log_stats(), self.tally());
+        let (status, log, counters) = (self.status(), self.raft().log_stats(), self.counters());
         ManagerMetrics {
             committed: status.committed.unwrap_or(0),
             snapshot: status.snapshot.unwrap_or(0),
-            proposals: tally.proposals.read(),
-            proposals_failed: tally.proposals_failed.load(Relaxed),
+            proposals: counters.proposals.read(),
+            proposals_failed: counters.proposals_failed.load(Relaxed),
             flushes: Distribution {
                 within: log.flushes_within.to_vec(),
                 count: log.flushes,
@@ -73,13 +73,13 @@ impl Store {
             },
             log_bytes: log.bytes,
             stages: [
-                ("plan", tally.planning.read()),
-                ("propose", tally.proposing.read()),
-                ("assign", tally.assigning.read()),
+                ("plan", counters.planning.read()),
+                ("propose", counters.proposing.read()),
+                ("assign", counters.assigning.read()),
             ]
             .into(),
-            changes_taken: tally.changes_taken.load(Relaxed),
-            changes_skipped: tally.changes_skipped.load(Relaxed),
+            changes_taken: counters.changes_taken.load(Relaxed),
+            changes_skipped: counters.changes_skipped.load(Relaxed),
         }
     }
 }

@@ -22,7 +22,7 @@ pub enum PeerCallError {
         why: String,
     },
     /// The request was sent, so it may have taken effect.
-    #[error("no answer from node {node} at {addr}: {why}")]
+    #[error("no response from node {node} at {addr}: {why}")]
     Silent {
         node: NodeId,
         addr: String,
@@ -53,19 +53,19 @@ pub async fn connect(
 /// response or the release is too old. Dials a new connection, because a pooled one may lead to the
 /// previous daemon, and the pool's backoff would delay one that has just started.
 pub async fn start_of(
-    door: &Endpoint,
+    endpoint: &Endpoint,
     node: NodeId,
     addr: &str,
     deadline: Duration,
 ) -> Option<u64> {
     let question = Bytes::from(codec::encode(&ControlRequest::Start).ok()?);
     let id = node.to_string();
-    let asked = async {
-        let connection = door.connect(addr, &id, CONTROL, deadline).await.ok()?;
+    let response = async {
+        let connection = endpoint.connect(addr, &id, CONTROL, deadline).await.ok()?;
         let answer = call(&connection, question, deadline, ANSWER_BYTES_MAX).await;
         codec::decode(&answer.ok()?).ok()
     };
-    match timeout(deadline, asked).await {
+    match timeout(deadline, response).await {
         Ok(Some(ControlResponse::Start(start))) => Some(start),
         _ => None,
     }
@@ -109,5 +109,5 @@ pub async fn ask(
                 silent(why)
             }
         })?;
-    codec::decode(&answer).map_err(|error| silent(format!("its answer cannot be read: {error}")))
+    codec::decode(&answer).map_err(|error| silent(format!("cannot decode the response: {error}")))
 }

@@ -22,8 +22,8 @@ pub(crate) async fn serve(connection: Connection, store: Store) {
         let store = store.clone();
         async move {
             let reply = match codec::decode::<ReturnRequest>(&request) {
-                Ok(request) => welcome_back(&store, &request).await,
-                Err(error) => ReturnReply::Refused(format!("the request cannot be read: {error}")),
+                Ok(request) => reissue_certificate(&store, &request).await,
+                Err(error) => ReturnReply::Refused(format!("cannot decode the request: {error}")),
             };
             Bytes::from(codec::encode(&reply).unwrap_or_default())
         }
@@ -31,17 +31,17 @@ pub(crate) async fn serve(connection: Connection, store: Store) {
     .await;
 }
 
-async fn welcome_back(store: &Store, request: &ReturnRequest) -> ReturnReply {
+async fn reissue_certificate(store: &Store, request: &ReturnRequest) -> ReturnReply {
     let state = match store.read().await {
         Ok(state) => state,
         Err(error) => return ReturnReply::Unavailable(error.to_string()),
     };
     let Some(cluster) = state.cluster() else {
-        return ReturnReply::Unavailable("this manager has no cluster yet".to_owned());
+        return ReturnReply::Unavailable("this manager has not loaded the cluster state yet".to_owned());
     };
     let Some(node) = state.node(request.node) else {
         return ReturnReply::Refused(
-            "this node is not part of the cluster any more: run swarmr leave --force on it"
+            "this node is no longer part of the cluster: run swarmr leave --force on it"
                 .to_owned(),
         );
     };
@@ -55,7 +55,7 @@ async fn welcome_back(store: &Store, request: &ReturnRequest) -> ReturnReply {
         });
     match issued {
         Ok(issued) => {
-            tracing::info!(node = %node.id, "a node came back with an expired certificate and got another");
+            tracing::info!(node = %node.id, "renewed the expired certificate of a returning node");
             ReturnReply::Welcome {
                 chain_pem: issued.chain_pem,
                 roots_pem: issued.roots_pem,
@@ -63,7 +63,7 @@ async fn welcome_back(store: &Store, request: &ReturnRequest) -> ReturnReply {
             }
         }
         Err(why) => {
-            tracing::warn!(node = %node.id, why, "a node with an expired certificate was not let back in");
+            tracing::warn!(node = %node.id, why, "refused to renew a node's expired certificate");
             ReturnReply::Refused(why)
         }
     }
@@ -74,10 +74,10 @@ fn may_return(node: &Node, key: &str, now: Timestamp) -> Result<(), String> {
     let again =
         "run swarmr leave --force on it and swarmr node rm on a manager, then join it again";
     let Some(known) = &node.description.certificate else {
-        return Err(format!("the managers do not know this node's key: {again}"));
+        return Err(format!("no key is registered for this node: {again}"));
     };
     if known.key != key {
-        return Err(format!("this is not the key of that node: {again}"));
+        return Err(format!("the key does not match the node's registered key: {again}"));
     }
     if node.status.has_left() {
         return Err(format!("this node has left the cluster: {again}"));
@@ -157,11 +157,11 @@ mod tests {
         assert_eq!(may_return(&known, "aa", after(30)), Ok(()));
         let refused = |node: &Node, key, now| may_return(node, key, now).unwrap_err();
         assert!(refused(&known, "aa", after(31)).contains("more than 30 days"));
-        assert!(refused(&known, "bb", after(1)).contains("not the key"));
+        assert!(refused(&known, "bb", after(1)).contains("does not match"));
 
         let mut left = known;
         left.status.message = NodeStatus::LEFT.to_owned();
         assert!(refused(&left, "aa", after(1)).contains("has left"));
-        assert!(refused(&member(None), "aa", after(1)).contains("do not know"));
+        assert!(refused(&member(None), "aa", after(1)).contains("no key is registered"));
     }
 }

@@ -31,11 +31,11 @@ const SILENCE_MAX: Duration = Duration::from_secs(6);
 /// Rate limit for an agent's messages, as the cost of one message and the burst allowance: 1,000 at
 /// once, then 200 per second. Agents batch their messages, and one that sent more would delay the
 /// others.
-const MESSAGE: Duration = Duration::from_millis(5);
-const AHEAD: Duration = Duration::from_secs(5);
+const MESSAGE_COST: Duration = Duration::from_millis(5);
+const BURST_ALLOWANCE: Duration = Duration::from_secs(5);
 
 /// How long to wait for the agent to read a final message.
-const PARTING: Duration = Duration::from_millis(500);
+const FINAL_MESSAGE_TIMEOUT: Duration = Duration::from_millis(500);
 
 static NEXT_SESSION: AtomicU64 = AtomicU64::new(1);
 
@@ -58,7 +58,7 @@ pub(crate) async fn serve(
     let handle = leading.borrow().clone();
     let Some(handle) = handle else {
         let leader = leader_of(&store);
-        part(&connection, &mut sender, ToAgent::Redirect { leader }).await;
+        send_final(&connection, &mut sender, ToAgent::Redirect { leader }).await;
         return;
     };
     // After a linearizable read, a node that is not in the state has really been removed.
@@ -68,10 +68,10 @@ pub(crate) async fn serve(
         .await
         .is_ok_and(|state| knows_all(&state) && state.node(node).is_none())
     {
-        part(&connection, &mut sender, ToAgent::Removed).await;
+        send_final(&connection, &mut sender, ToAgent::Removed).await;
         return;
     }
-    let Some(hello) = first_word(&mut receiver).await else {
+    let Some(hello) = first_message(&mut receiver).await else {
         return;
     };
     if let Some(known) = store.state().node(node) {
@@ -80,7 +80,7 @@ pub(crate) async fn serve(
             sender: &mut sender,
             hello: &hello,
         };
-        if clone_detection::is_turned_away(&store, &handle, known, caller).await {
+        if clone_detection::reject_if_clone(&store, &handle, known, caller).await {
             return;
         }
     }
@@ -93,28 +93,28 @@ pub(crate) async fn serve(
         outbox,
     };
     if handle.inbox.send(opened).await.is_err() {
-        part(&connection, &mut sender, ToAgent::Redirect { leader: None }).await;
+        send_final(&connection, &mut sender, ToAgent::Redirect { leader: None }).await;
         return;
     }
-    let said = Event::Said {
+    let event = Event::Message {
         node,
         session,
         message: Box::new(hello),
     };
     // A closed inbox is also detected below.
-    let _ = handle.inbox.send(said).await;
+    let _ = handle.inbox.send(event).await;
     let own = leader_of(&store).is_some_and(|leader| leader.node == node);
     let beat = if own { HEARTBEAT_OWN } else { HEARTBEAT };
     let asked = watch::Sender::new(None);
     let ended = tokio::select! {
-        ended = hear(receiver, &handle, node, session, &asked) => ended,
-        ended = tell(&mut sender, inbox, (asked.subscribe(), &store), beat) => ended,
-        () = handle.inbox.closed() => "leadership moved",
+        ended = receive_loop(receiver, &handle, node, session, &asked) => ended,
+        ended = send_loop(&mut sender, inbox, (asked.subscribe(), &store), beat) => ended,
+        () = handle.inbox.closed() => "leadership changed",
     };
-    tracing::debug!(%node, session, ended, "a session ended");
+    tracing::debug!(%node, session, ended, "agent session closed");
     if handle.inbox.is_closed() {
         let leader = leader_of(&store);
-        part(&connection, &mut sender, ToAgent::Redirect { leader }).await;
+        send_final(&connection, &mut sender, ToAgent::Redirect { leader }).await;
     } else {
         let _ = handle.inbox.send(Event::Closed { node, session }).await;
     }
@@ -128,7 +128,7 @@ fn leader_of(store: &Store) -> Option<ManagerAddr> {
     })
 }
 
-async fn first_word(receiver: &mut FramedReceiver) -> Option<ToManager> {
+async fn first_message(receiver: &mut FramedReceiver) -> Option<ToManager> {
     let frame = timeout(HELLO_DEADLINE, receiver.recv())
         .await
         .ok()?
@@ -137,15 +137,15 @@ async fn first_word(receiver: &mut FramedReceiver) -> Option<ToManager> {
 }
 
 /// Sends a final message.
-pub(crate) async fn part(connection: &Connection, sender: &mut FramedSender, word: ToAgent) {
+pub(crate) async fn send_final(connection: &Connection, sender: &mut FramedSender, word: ToAgent) {
     if let Ok(frame) = codec::encode(&word) {
         let _ = sender.send(Bytes::from(frame)).await;
         // Wait for the agent to read it and close, because closing first could overtake the frame.
-        let _ = timeout(PARTING, connection.closed()).await;
+        let _ = timeout(FINAL_MESSAGE_TIMEOUT, connection.closed()).await;
     }
 }
 
-async fn hear(
+async fn receive_loop(
     mut receiver: FramedReceiver,
     handle: &LeaderHandle,
     node: NodeId,
@@ -159,41 +159,41 @@ async fn hear(
             tokio::time::sleep(wait).await;
         }
         let frame = match timeout(SILENCE_MAX, receiver.recv()).await {
-            Err(_) => return "the agent is silent",
-            Ok(Ok(None) | Err(_)) => return "the agent is gone",
+            Err(_) => return "agent heartbeat timed out",
+            Ok(Ok(None) | Err(_)) => return "agent disconnected",
             Ok(Ok(Some(frame))) => frame,
         };
         let Ok(message) = codec::decode::<ToManager>(&frame) else {
-            return "a message could not be read";
+            return "cannot decode a message";
         };
         if let ToManager::AskTime(at) = message {
             asked.send_replace(Some(at));
         }
-        let said = Event::Said {
+        let event = Event::Message {
             node,
             session,
             message: Box::new(message),
         };
-        if handle.inbox.send(said).await.is_err() {
-            return "leadership moved";
+        if handle.inbox.send(event).await.is_err() {
+            return "leadership changed";
         }
     }
 }
 
 /// Returns how long the rate limit delays an agent's next message.
 fn wait(heard_until: &mut Instant, now: Instant) -> Duration {
-    *heard_until = now.max(*heard_until) + MESSAGE;
-    heard_until.duration_since(now).saturating_sub(AHEAD)
+    *heard_until = now.max(*heard_until) + MESSAGE_COST;
+    heard_until.duration_since(now).saturating_sub(BURST_ALLOWANCE)
 }
 
-async fn tell(
+async fn send_loop(
     sender: &mut FramedSender,
     (mut assignment, mut may_run): (watch::Receiver<Option<Bytes>>, watch::Receiver<Option<u64>>),
     (mut asked, store): (watch::Receiver<Option<Timestamp>>, &Store),
     every: Duration,
 ) -> &'static str {
     let Ok(heartbeat) = codec::encode(&ToAgent::Heartbeat).map(Bytes::from) else {
-        return "no heartbeat";
+        return "cannot encode the heartbeat";
     };
     let mut beat = tokio::time::interval_at(Instant::now() + every, every);
     beat.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -201,7 +201,7 @@ async fn tell(
         let frame = tokio::select! {
             changed = assignment.changed() => {
                 if changed.is_err() {
-                    return "the leader let go of the session";
+                    return "closed by the leader";
                 }
                 assignment.borrow_and_update().clone()
             }
@@ -221,7 +221,7 @@ async fn tell(
         if let Some(frame) = frame
             && sender.send(frame).await.is_err()
         {
-            return "the agent is gone";
+            return "agent disconnected";
         }
     }
 }
@@ -239,8 +239,8 @@ mod tests {
         };
         let at_once = waits(now, 1_000);
         assert!(at_once.iter().all(Duration::is_zero));
-        assert_eq!(waits(now, 100).last(), Some(&(100 * MESSAGE)));
-        let later = now + 2 * AHEAD;
+        assert_eq!(waits(now, 100).last(), Some(&(100 * MESSAGE_COST)));
+        let later = now + 2 * BURST_ALLOWANCE;
         assert_eq!(waits(later, 1), [Duration::ZERO]);
     }
 }

@@ -37,7 +37,7 @@ impl Machine for StateMachine {
         let command = codec::decode::<Command>(data).map_err(|error| {
             let why = in_words(&error);
             refuse(format!(
-                "entry {index} of the log cannot be read: {why}: upgrade swarmr on this node"
+                "cannot decode Raft log entry {index}: {why}: upgrade swarmr on this node"
             ))
         })?;
         let reply = self.state.apply(index, command);
@@ -65,6 +65,6 @@ impl Machine for StateMachine {
 /// Logs a fatal error, after which this manager no longer participates.
 fn refuse(why: impl ToString) -> io::Error {
     let why = why.to_string();
-    tracing::error!(why, "this manager stops");
+    tracing::error!(why, "fatal error; stopping this manager");
     io::Error::other(why)
 }

@@ -52,7 +52,7 @@ impl Transport for QuicTransport {
         deadline: Duration,
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         if !*self.introduced.borrow() {
-            let why = "no other manager has found this one yet".to_owned();
+            let why = "no other manager has confirmed this manager's address yet".to_owned();
             return ready(Err(TransportError::Unreachable(why))).boxed();
         }
         let (pool, to) = (self.pool.clone(), to.clone());
@@ -67,7 +67,7 @@ impl Transport for QuicTransport {
         });
         let stops = |_| {
             Err(TransportError::Unreachable(
-                "this node is stopping".to_owned(),
+                "this node is shutting down".to_owned(),
             ))
         };
         called
@@ -85,7 +85,7 @@ pub(crate) async fn serve(connection: Connection, mut raft: watch::Receiver<Opti
     }
     tokio::select! {
         () = answer(connection.clone(), raft) => {}
-        _ = stopped.wait_for(Option::is_none) => connection.close("this node's Raft has stopped"),
+        _ = stopped.wait_for(Option::is_none) => connection.close("Raft has stopped on this node"),
     }
 }
 

@@ -42,7 +42,7 @@ impl Missing {
         self.0 != before
     }
 
-    /// Returns when a request made at `asked` should stop waiting for a leader, or `None` while a
+    /// Returns when a request made at `requested_at` should stop waiting for a leader, or `None` while a
     /// majority of `managers` is present.
     ///
     /// Elections take a fraction of a second, but several may fail on a busy host. With a majority,
@@ -52,7 +52,7 @@ impl Missing {
     /// because the loss is already known.
     pub(crate) fn refuse_at(
         &self,
-        asked: Instant,
+        requested_at: Instant,
         managers: impl FnOnce() -> Vec<NodeId>,
     ) -> Option<Instant> {
         if self.0.is_empty() {
@@ -65,7 +65,7 @@ impl Missing {
         let majority = managers.len() / 2 + 1;
         let spare = managers.len().checked_sub(majority)?;
         let lost = *missing.get(spare)?;
-        Some((lost.min(asked) + WITHOUT_MAJORITY).max(lost.max(asked) + ATTEMPT))
+        Some((lost.min(requested_at) + WITHOUT_MAJORITY).max(lost.max(requested_at) + ATTEMPT))
     }
 }
 
@@ -127,23 +127,23 @@ mod tests {
 
     #[test]
     fn without_a_majority_they_are_refused_in_time_and_later_ones_sooner() {
-        let asked = Instant::now();
+        let requested_at = Instant::now();
         let second = Duration::from_secs(1);
-        let refused = |second_gone, third_gone, asked| {
+        let refused = |second_gone, third_gone, requested_at| {
             let refused = missing(&[(2, second_gone), (3, third_gone)]);
-            refused.refuse_at(asked, managers(3)).unwrap() - asked
+            refused.refuse_at(requested_at, managers(3)).unwrap() - requested_at
         };
         // Losing only the first manager does not lose the majority.
-        assert_eq!(refused(asked, asked + second, asked), WITHOUT_MAJORITY);
+        assert_eq!(refused(requested_at, requested_at + second, requested_at), WITHOUT_MAJORITY);
         assert_eq!(
-            refused(asked, asked + second, asked + 2 * second),
+            refused(requested_at, requested_at + second, requested_at + 2 * second),
             WITHOUT_MAJORITY - second
         );
-        assert_eq!(refused(asked, asked, asked + 60 * second), ATTEMPT);
+        assert_eq!(refused(requested_at, requested_at, requested_at + 60 * second), ATTEMPT);
         // The request has already waited a long time when another manager goes missing, perhaps
         // only briefly.
         assert_eq!(
-            refused(asked, asked + 3 * second, asked),
+            refused(requested_at, requested_at + 3 * second, requested_at),
             3 * second + ATTEMPT
         );
         assert!(WITHOUT_MAJORITY < Duration::from_secs(2));

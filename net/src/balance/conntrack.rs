@@ -24,11 +24,11 @@ const DEADLINE: Duration = Duration::from_secs(5);
 /// The conntrack table could not be read or changed.
 #[derive(Debug, Error)]
 pub enum ConntrackError {
-    #[error("cannot talk to the kernel's connection table")]
+    #[error("cannot access the conntrack table")]
     Socket(#[source] io::Error),
-    #[error("the kernel refused")]
+    #[error("the kernel rejected the conntrack request")]
     Refused(#[source] io::Error),
-    #[error("the reader of the connection table ended early")]
+    #[error("the conntrack reader exited unexpectedly")]
     Ended,
 }
 
@@ -55,7 +55,7 @@ impl Flows {
     ///
     /// Works in the network namespace of the calling thread.
     pub async fn forget(self) -> Result<usize, ConntrackError> {
-        aside(move || {
+        run_blocking(move || {
             let socket = open()?;
             forget(&socket, &find(&socket, |flow| self.covers(flow))?)
         })
@@ -101,8 +101,8 @@ impl Balanced {
         ranges: Vec<Range>,
         ports: BTreeSet<(Protocol, u16)>,
     ) -> Result<Self, ConntrackError> {
-        aside(move || {
-            let flows = find(&open()?, |flow| lead(&ranges, &ports, flow).is_some())?;
+        run_blocking(move || {
+            let flows = find(&open()?, |flow| backend_of(&ranges, &ports, flow).is_some())?;
             Ok(Self::new(flows, &ranges, &ports))
         })
         .await
@@ -110,7 +110,7 @@ impl Balanced {
 
     fn new(flows: Vec<Flow>, ranges: &[Range], ports: &BTreeSet<(Protocol, u16)>) -> Self {
         let flows = flows.into_iter().filter_map(|flow| {
-            let backend = lead(ranges, ports, &flow)?;
+            let backend = backend_of(ranges, ports, &flow)?;
             Some((flow, backend))
         });
         Self {
@@ -133,7 +133,7 @@ impl Balanced {
     ) -> Result<Unanswered, ConntrackError> {
         let (stale, unanswered) = self.judge(serving, held);
         if !stale.is_empty() {
-            aside(move || forget(&open()?, &stale)).await?;
+            run_blocking(move || forget(&open()?, &stale)).await?;
         }
         Ok(unanswered)
     }
@@ -171,7 +171,7 @@ impl Unanswered {
     ///
     /// Works in the network namespace of the calling thread.
     pub async fn forget(self) -> Result<usize, ConntrackError> {
-        aside(move || {
+        run_blocking(move || {
             let socket = open()?;
             let mut forgotten = 0;
             for flow in &self.flows {
@@ -193,10 +193,10 @@ pub async fn callers(
     containers: BTreeSet<IpAddr>,
 ) -> Result<BTreeMap<IpAddr, u64>, ConntrackError> {
     let protocols = [Protocol::Tcp, Protocol::Udp, Protocol::Sctp].map(Protocol::number);
-    aside(move || {
+    run_blocking(move || {
         let counts = containers.into_iter().map(|container| (container, 0));
         let mut counts: BTreeMap<IpAddr, u64> = counts.collect();
-        converse(&open()?, &dump(), |flow| {
+        exchange(&open()?, &dump(), |flow| {
             let count = counts.get_mut(&flow.answers);
             if let Some(count) = count.filter(|_| protocols.contains(&flow.protocol)) {
                 *count += 1;
@@ -209,7 +209,7 @@ pub async fn callers(
 
 /// Runs `work` on a blocking thread, because dumping a large table takes longer than an async task
 /// may block.
-async fn aside<T: Send + 'static>(
+async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ConntrackError> + Send + 'static,
 ) -> Result<T, ConntrackError> {
     let work = tokio::task::spawn_blocking(work);
@@ -221,7 +221,7 @@ fn is_balanced(flow: &Flow) -> bool {
 }
 
 /// Returns the backend that a flow was balanced to.
-fn lead(ranges: &[Range], ports: &BTreeSet<(Protocol, u16)>, flow: &Flow) -> Option<Ipv4Addr> {
+fn backend_of(ranges: &[Range], ports: &BTreeSet<(Protocol, u16)>, flow: &Flow) -> Option<Ipv4Addr> {
     let asked = || {
         let mut ports = ports.iter();
         origin(ranges, flow.asked).is_some()
@@ -246,7 +246,7 @@ fn open() -> Result<Socket, ConntrackError> {
 
 fn find(socket: &Socket, covers: impl Fn(&Flow) -> bool) -> Result<Vec<Flow>, ConntrackError> {
     let mut found = Vec::new();
-    converse(socket, &dump(), |flow| {
+    exchange(socket, &dump(), |flow| {
         if covers(&flow) {
             found.push(flow);
         }
@@ -257,21 +257,21 @@ fn find(socket: &Socket, covers: impl Fn(&Flow) -> bool) -> Result<Vec<Flow>, Co
 fn forget(socket: &Socket, flows: &[Flow]) -> Result<usize, ConntrackError> {
     let mut forgotten = 0;
     for flow in flows {
-        forgotten += usize::from(is_there(converse(socket, &delete(flow), |_| {}))?);
+        forgotten += usize::from(existed(exchange(socket, &delete(flow), |_| {}))?);
     }
     Ok(forgotten)
 }
 
 fn is_unanswered(socket: &Socket, flow: &Flow) -> Result<bool, ConntrackError> {
     let mut unanswered = false;
-    is_there(converse(socket, &get(flow), |now| {
+    existed(exchange(socket, &get(flow), |now| {
         unanswered = now == *flow;
     }))?;
     Ok(unanswered)
 }
 
 /// Returns whether the requested entry still existed, mapping `ENOENT` to `false`.
-fn is_there(said: Result<(), ConntrackError>) -> Result<bool, ConntrackError> {
+fn existed(said: Result<(), ConntrackError>) -> Result<bool, ConntrackError> {
     match said {
         Ok(()) => Ok(true),
         Err(ConntrackError::Refused(error)) if error.raw_os_error() == Some(ENOENT) => Ok(false),
@@ -280,7 +280,7 @@ fn is_there(said: Result<(), ConntrackError>) -> Result<bool, ConntrackError> {
 }
 
 /// Sends one request and passes every flow in the response to `take`.
-fn converse(
+fn exchange(
     socket: &Socket,
     request: &[u8],
     mut take: impl FnMut(Flow),

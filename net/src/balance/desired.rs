@@ -133,7 +133,7 @@ impl DesiredBalancing {
         let published = self.published.iter();
         let holds = published.map(|port| {
             let to = SocketAddrV4::new(port.service, port.target_port);
-            let to = subnets.have(port.service).then_some(to);
+            let to = subnets.observed(port.service).then_some(to);
             let proxy = port.proxy;
             let wakes = self.waking.contains(&port.service);
             (port.binding(), DesiredRelay { to, proxy, wakes })
@@ -143,7 +143,7 @@ impl DesiredBalancing {
 
     /// Returns the scale-to-zero state for the installed networks.
     pub(crate) fn sleep(&self, overlay: &DesiredOverlay) -> DesiredActivation {
-        let mut want = DesiredActivation::default();
+        let mut desired = DesiredActivation::default();
         let vips = self.vips.iter();
         for vip in vips.filter(|vip| self.waking.contains(&vip.address)) {
             let mut networks = overlay.networks.iter();
@@ -151,12 +151,12 @@ impl DesiredBalancing {
                 continue;
             };
             let doors = network.both(vip.address);
-            want.doors.extend(doors.map(|door| (door, vip.address)));
+            desired.doors.extend(doors.map(|door| (door, vip.address)));
             if vip.backends.is_empty() {
-                want.asleep.insert(vip.address);
+                desired.asleep.insert(vip.address);
             }
         }
-        want
+        desired
     }
 
     /// Returns whether connections to `port` must wait for a task.

@@ -6,13 +6,13 @@
 
 use super::marks::{self, FROM_PEER, OWN_SERVICE};
 use super::members::add_dispatch;
-use super::segment::Side;
-use super::sleep::DOOR;
+use super::segment::FamilyInputs;
+use super::activator::ACTIVATION_PORT;
 use super::tunnel_guard::{forward_head, input_head};
 use super::{Address, Chain, Family, Ruleset};
 use crate::dns::LISTEN_PORT;
 
-pub(super) fn add_filters<A: Address>(side: &Side<'_, A>, ruleset: &mut Ruleset) {
+pub(super) fn add_filters<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
     add_input(ruleset);
     add_overlay_input(side, ruleset);
     add_host_input(side.host_access, ruleset);
@@ -50,7 +50,7 @@ fn add_input(ruleset: &mut Ruleset) {
 /// Gateways and VIPs are addresses of this host, so the kernel would accept
 /// packets for them from any interface. They answer only their own network and
 /// the host itself.
-fn add_overlay_input<A: Address>(side: &Side<'_, A>, ruleset: &mut Ruleset) {
+fn add_overlay_input<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
     let family = ruleset.family;
     let (ip, icmp, accept) = (family.word(), icmp(family), accept_own_service());
     let overlay = [
@@ -68,7 +68,7 @@ fn add_overlay_input<A: Address>(side: &Side<'_, A>, ruleset: &mut Ruleset) {
             Family::V6 => accept_neighbour_discovery(),
         },
         format!("{icmp} type echo-request {accept}"),
-        format!("ct status dnat tcp dport {DOOR} iifname . {ip} daddr @asleep {accept}"),
+        format!("ct status dnat tcp dport {ACTIVATION_PORT} iifname . {ip} daddr @asleep {accept}"),
     ];
     ruleset.add_chains([
         ("overlay_input", Chain::plain(overlay)),
@@ -106,7 +106,7 @@ fn add_host_input(host_access: bool, ruleset: &mut Ruleset) {
 /// Containers receive connections from their own network, and those that the
 /// balancer or the engine has translated. The engine's filter cannot be relied on
 /// for this: we open it for translated connections, and a reload removes it.
-fn add_forward<A: Address>(side: &Side<'_, A>, ruleset: &mut Ruleset) {
+fn add_forward<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
     let mut rules = forward_head(side);
     rules.extend([
         "iifname . oifname @within accept".to_owned(),

@@ -82,7 +82,7 @@ fn owner_of(inode: u64) -> Option<Holder> {
         owns.then(|| Holder {
             pid,
             name: fs::read_to_string(entry.path().join("comm"))
-                .map_or_else(|_| "a process".to_owned(), |name| name.trim().to_owned()),
+                .map_or_else(|_| "unknown".to_owned(), |name| name.trim().to_owned()),
         })
     })
 }

@@ -71,28 +71,28 @@ impl Listing {
             wanted.entry(set).or_default().insert(text);
         }
         let mut found = Vec::new();
-        for (kind, have, want) in [
+        for (kind, observed, desired) in [
             ("chains, sets and maps", self.blocks, blocks),
             ("rules", self.rules, rules),
         ] {
-            if have != want {
-                found.push(format!("restore the {kind}: {have} instead of {want}"));
+            if observed != desired {
+                found.push(format!("restore the {kind}: found {observed}, expected {desired}"));
             }
         }
         let none = BTreeSet::new();
         for (name, collection) in &frame.collections {
-            let have = self.elements.get(name).unwrap_or(&none);
-            let want = wanted.get(name).unwrap_or(&none);
-            let (lacking, strange) = match collection.elements.len() {
-                0 => (want.difference(have).count(), have.difference(want).count()),
+            let observed = self.elements.get(name).unwrap_or(&none);
+            let desired = wanted.get(name).unwrap_or(&none);
+            let (lacking, unexpected) = match collection.elements.len() {
+                0 => (desired.difference(observed).count(), observed.difference(desired).count()),
                 count => (
-                    count.saturating_sub(have.len()),
-                    have.len().saturating_sub(count),
+                    count.saturating_sub(observed.len()),
+                    observed.len().saturating_sub(count),
                 ),
             };
-            if (lacking, strange) != (0, 0) {
+            if (lacking, unexpected) != (0, 0) {
                 found.push(format!(
-                    "restore {name}: {lacking} elements are missing, {strange} are not ours"
+                    "restore {name}: {lacking} elements are missing, {unexpected} are unexpected"
                 ));
             }
         }
@@ -143,8 +143,8 @@ mod tests {
         let listing = Listing::read(PRINTED);
         let differences = |lasts: &[u8]| listing.differences(&frame(), &elements(lasts));
         assert_eq!(differences(&[100, 101]), [""; 0]);
-        let missing = |set: &str, lacking: u8, strange: u8| {
-            format!("restore {set}: {lacking} elements are missing, {strange} are not ours")
+        let missing = |set: &str, lacking: u8, unexpected: u8| {
+            format!("restore {set}: {lacking} elements are missing, {unexpected} are unexpected")
         };
         let set = elements(&[100])[0].set().to_string();
         assert_eq!(differences(&[100]), [missing(&set, 0, 1)]);

@@ -5,7 +5,7 @@
 //! is preserved, so servers see their clients. The desired state uses IPv4 addresses, and `segment`
 //! (pure) derives the IPv6 addresses from them.
 //!
-//! `render` (pure) generates the rules, which are independent of services. [`places`] (pure)
+//! `render` (pure) generates the rules, which are independent of services. [`slots`] (pure)
 //! computes which map elements change with a service. [`Tables`] applies a change in one
 //! transaction: rules in `nft` syntax, and elements in a netlink message whose cost does not depend
 //! on the number of services.
@@ -33,17 +33,17 @@ mod marks;
 mod members;
 mod nft;
 mod obstruction;
-mod places;
+mod slots;
 mod proxy;
 mod relay;
 mod render;
 mod ruleset;
 mod segment;
-mod sleep;
+mod activator;
 mod subnets;
 mod tables;
 mod tunnel_guard;
-mod ways;
+mod return_path;
 
 pub use addresses::Addresses;
 pub use binding::PortBinding;
@@ -59,7 +59,7 @@ pub use obstruction::Obstruction;
 pub use proxy::ProxyProtocol;
 pub use relay::DesiredRelay;
 use ruleset::{Chain, Collection, Ruleset, TABLE};
-pub use sleep::DesiredActivation;
+pub use activator::DesiredActivation;
 pub use tables::Tables;
 
 #[deprecated(note = "use `DesiredBalancing`")]

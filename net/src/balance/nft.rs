@@ -9,10 +9,10 @@ use thiserror::Error;
 use super::edits::Edits;
 use super::element::Edit;
 use super::listing::Listing;
-use super::places::Places;
+use super::slots::BackendSlots;
 use super::render::render;
 use super::ruleset::{Change, removal, table};
-use super::segment::Side;
+use super::segment::FamilyInputs;
 use super::{Address, Family, Ruleset, TABLE};
 use crate::command::{self, CommandError};
 use crate::in_words;
@@ -20,14 +20,14 @@ use crate::in_words;
 /// Deadline for one transaction.
 const DEADLINE: Duration = Duration::from_secs(20);
 /// Larger changes go through `nft`, because a netlink batch must fit in a single send.
-const EDITS_AT_ONCE: usize = 1000;
+const MAX_EDITS_PER_BATCH: usize = 1000;
 
 /// The nftables ruleset could not be changed or read.
 #[derive(Debug, Error)]
 pub enum NftError {
-    #[error("the packet filter rules were not changed")]
+    #[error("cannot update the nftables rules")]
     Command(#[from] CommandError),
-    #[error("the kernel did not change the packet filter's elements")]
+    #[error("cannot update the nftables set elements")]
     Elements(#[source] io::Error),
 }
 
@@ -45,7 +45,7 @@ pub struct Outcome {
 pub(super) struct Nft<A> {
     /// The last applied state. `None` before the first write and when the kernel's state is
     /// unknown.
-    put: Option<Put<A>>,
+    put: Option<AppliedState<A>>,
     /// The table is known not to exist, including one left by an earlier process.
     removed: bool,
     edits: Edits,
@@ -55,9 +55,9 @@ pub(super) struct Nft<A> {
 
 /// The state that was applied to the kernel.
 #[derive(Debug)]
-struct Put<A> {
+struct AppliedState<A> {
     frame: Ruleset,
-    places: Places<A>,
+    places: BackendSlots<A>,
     /// The chains as `nft` printed them, once they have been listed.
     seen: Option<String>,
     /// The nftables generation at which the table was last known to be correct.
@@ -78,7 +78,7 @@ impl<A> Default for Nft<A> {
 impl<A: Address> Nft<A> {
     /// Updates the table to match `side` in one transaction, so new connections see either the old
     /// rules or the new ones.
-    pub(super) async fn put(&mut self, side: &Side<'_, A>) -> Result<Outcome, NftError> {
+    pub(super) async fn put(&mut self, side: &FamilyInputs<'_, A>) -> Result<Outcome, NftError> {
         if side.is_empty() {
             return self.rest().await;
         }
@@ -90,7 +90,7 @@ impl<A: Address> Nft<A> {
                     return Ok(outcome);
                 }
                 // Another program changed the table.
-                Err(error) => tracing::warn!(%error, "writing the whole table anew"),
+                Err(error) => tracing::warn!(%error, "incremental nftables update failed; rewriting the table"),
             }
         }
         self.put = Some(self.write(side).await?);
@@ -102,7 +102,7 @@ impl<A: Address> Nft<A> {
 
     /// Accounts for swarmr's own change to another table. If that was the only change, this table
     /// is still known to be correct.
-    pub(super) fn heed(&mut self, edit: Option<(u32, u32)>) {
+    pub(super) fn note_own_change(&mut self, edit: Option<(u32, u32)>) {
         if let (Some(put), Some((before, after))) = (&mut self.put, edit)
             && put.generation == Some(before)
             && after == before.wrapping_add(1)
@@ -123,9 +123,9 @@ impl<A: Address> Nft<A> {
     /// Applies the difference between `put` and `side`.
     async fn change(
         &mut self,
-        mut put: Put<A>,
-        side: &Side<'_, A>,
-    ) -> Result<(Put<A>, Outcome), NftError> {
+        mut put: AppliedState<A>,
+        side: &FamilyInputs<'_, A>,
+    ) -> Result<(AppliedState<A>, Outcome), NftError> {
         let change = put.places.follow(side);
         let mut outcome = Outcome {
             left: change.left,
@@ -134,7 +134,7 @@ impl<A: Address> Nft<A> {
         let frame = render(side, put.places.classes());
         match frame.change_from(&put.frame) {
             Change::None if change.edits.is_empty() => {}
-            Change::None if change.edits.len() <= EDITS_AT_ONCE => {
+            Change::None if change.edits.len() <= MAX_EDITS_PER_BATCH => {
                 let applied = self.edits.apply(&change.edits).await;
                 let (before, after) = applied.map_err(NftError::Elements)?;
                 self.commits = self.commits.wrapping_add(1);
@@ -150,12 +150,12 @@ impl<A: Address> Nft<A> {
             }
             Change::None => {
                 put.generation = None;
-                self.commit(&spelled(&change.edits)).await?;
+                self.commit(&render_edits(&change.edits)).await?;
             }
             Change::Script(script) => {
                 put.generation = None;
                 put.seen = None;
-                self.commit(&(script + &spelled(&change.edits))).await?;
+                self.commit(&(script + &render_edits(&change.edits))).await?;
             }
         }
         put.frame = frame;
@@ -163,12 +163,12 @@ impl<A: Address> Nft<A> {
     }
 
     /// Writes the whole table.
-    async fn write(&mut self, side: &Side<'_, A>) -> Result<Put<A>, NftError> {
-        let mut places = Places::default();
+    async fn write(&mut self, side: &FamilyInputs<'_, A>) -> Result<AppliedState<A>, NftError> {
+        let mut places = BackendSlots::default();
         places.follow(side);
         let frame = render(side, places.classes());
         self.commit(&replacement(&frame, &places)).await?;
-        Ok(Put {
+        Ok(AppliedState {
             frame,
             places,
             seen: None,
@@ -189,14 +189,14 @@ impl<A: Address> Nft<A> {
             Ok(text) => text,
             Err(error) => {
                 let why = in_words(&error);
-                return vec![format!("write the table {TABLE} anew: {why}")];
+                return vec![format!("recreate the table {TABLE}: {why}")];
             }
         };
         let listing = Listing::read(&text);
         let mut found = listing.differences(&put.frame, &put.places.elements());
         let is_other = |seen: &String| *seen != listing.chains;
         if found.is_empty() && put.seen.as_ref().is_some_and(is_other) {
-            found.push("restore the rules: they read otherwise than when they were put".to_owned());
+            found.push("restore the rules: they were modified after they were applied".to_owned());
         }
         if found.is_empty() {
             put.seen = Some(listing.chains);
@@ -275,13 +275,13 @@ fn is_absent(family: Family) -> bool {
     family == Family::V6 && !Path::new("/proc/sys/net/ipv6").exists()
 }
 
-fn replacement<A: Address>(frame: &Ruleset, places: &Places<A>) -> String {
+fn replacement<A: Address>(frame: &Ruleset, places: &BackendSlots<A>) -> String {
     let edits: Vec<Edit<A>> = places.elements().into_iter().map(Edit::Add).collect();
-    frame.replacement() + &spelled(&edits)
+    frame.replacement() + &render_edits(&edits)
 }
 
 /// Renders edits in `nft` syntax, grouped by set, with deletions before additions.
-fn spelled<A: Address>(edits: &[Edit<A>]) -> String {
+fn render_edits<A: Address>(edits: &[Edit<A>]) -> String {
     use std::collections::BTreeMap;
     let mut gone: BTreeMap<_, Vec<String>> = BTreeMap::new();
     let mut come: BTreeMap<_, Vec<String>> = BTreeMap::new();
@@ -346,7 +346,7 @@ mod tests {
             Edit::Add(backend(12)),
         ];
         assert_eq!(
-            spelled(&edits),
+            render_edits(&edits),
             "delete element ip swarmr services_2 { 10.0.1.100 }\n\
              delete element ip swarmr backends { 10.0.1.100 . 0 }\n\
              add element ip swarmr services_1 { 10.0.1.100 comment \"web\" }\n\

@@ -12,15 +12,14 @@ use crate::command;
 use crate::dns::LISTEN_PORT;
 
 /// The container engine's own table. The engine is configured when a bridge is created.
-const ENGINES: &str = "docker-bridges";
+const ENGINE_TABLE: &str = "docker-bridges";
 /// The tables behind iptables, which are opened with iptables rules.
 const IPTABLES: [&str; 2] = ["ip filter", "ip6 filter"];
 
 /// A chain with a drop policy and no rule for swarmr's bridges.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error(
-    "the host's firewall drops what containers {what} (chain {chain} of table {table}): \
-     let them through with {command}"
+    "the host's firewall drops {what} (chain {chain} of table {table}): allow it with {command}"
 )]
 pub struct Obstruction {
     pub table: String,
@@ -38,7 +37,7 @@ enum Hook {
 
 /// A chain with a drop policy.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct Closed {
+struct DropChain {
     table: String,
     chain: String,
     hook: Hook,
@@ -54,11 +53,11 @@ pub(super) async fn find(bridges: impl Iterator<Item = &str>) -> Vec<Obstruction
     for closed in closed(&list("chains").await) {
         let rules = list(&format!("table {}", closed.table)).await;
         let is_open = |bridge: &&str| match closed.hook {
-            Hook::Input => knows(&rules, bridge) && !opens_only_port_53(&rules, bridge),
-            Hook::Forward => knows(&rules, bridge),
+            Hook::Input => matches_bridge(&rules, bridge) && !opens_only_port_53(&rules, bridge),
+            Hook::Forward => matches_bridge(&rules, bridge),
         };
         if !bridges.iter().all(is_open) {
-            found.push(told(closed, bridge));
+            found.push(describe(closed, bridge));
         }
     }
     found
@@ -73,7 +72,7 @@ async fn list(what: &str) -> String {
 
 /// Returns the chains with a drop policy in a listing of all chains, except those of the engine,
 /// iptables and swarmr.
-fn closed(listing: &str) -> BTreeSet<Closed> {
+fn closed(listing: &str) -> BTreeSet<DropChain> {
     let mut found = BTreeSet::new();
     let (mut table, mut chain) = ("", "");
     for line in listing.lines().map(str::trim) {
@@ -91,8 +90,8 @@ fn closed(listing: &str) -> BTreeSet<Closed> {
         };
         let name = table.split(' ').next_back().unwrap_or_default();
         let is_bridge_filter = table.starts_with("bridge ");
-        if ![TABLE, ENGINES].contains(&name) && !IPTABLES.contains(&table) && !is_bridge_filter {
-            found.insert(Closed {
+        if ![TABLE, ENGINE_TABLE].contains(&name) && !IPTABLES.contains(&table) && !is_bridge_filter {
+            found.insert(DropChain {
                 table: table.to_owned(),
                 chain: chain.to_owned(),
                 hook,
@@ -103,7 +102,7 @@ fn closed(listing: &str) -> BTreeSet<Closed> {
 }
 
 /// Returns whether the rules match a bridge, by its name or by a wildcard prefix.
-fn knows(rules: &str, bridge: &str) -> bool {
+fn matches_bridge(rules: &str, bridge: &str) -> bool {
     // Every second part is a quoted string.
     let mut names = rules.split('"').skip(1).step_by(2);
     names.any(|name| match name.strip_suffix('*') {
@@ -116,7 +115,7 @@ fn knows(rules: &str, bridge: &str) -> bool {
 /// redirected to, which is the one that an input chain sees.
 fn opens_only_port_53(rules: &str, bridge: &str) -> bool {
     let any_has = |test: &dyn Fn(&str, &str) -> bool| {
-        let mut own = rules.lines().filter(|rule| knows(rule, bridge));
+        let mut own = rules.lines().filter(|rule| matches_bridge(rule, bridge));
         own.any(|rule| rule.split([' ', ',']).any(|word| test(rule, word)))
     };
     let (port, mark) = (LISTEN_PORT.to_string(), format!("{OWN_SERVICE:#010x}"));
@@ -124,8 +123,8 @@ fn opens_only_port_53(rules: &str, bridge: &str) -> bool {
         && !any_has(&|_, word| word == port || word == mark)
 }
 
-fn told(closed: Closed, bridge: &str) -> Obstruction {
-    let Closed { table, chain, hook } = closed;
+fn describe(closed: DropChain, bridge: &str) -> Obstruction {
+    let DropChain { table, chain, hook } = closed;
     let all = match bridge.split_once('-') {
         Some((start, _)) => format!("{start}-*"),
         None => bridge.to_owned(),
@@ -137,11 +136,11 @@ fn told(closed: Closed, bridge: &str) -> Obstruction {
             // Without the mark, the rule would open every port of the host.
             let marked = format!("meta mark and {OWN_SERVICE:#x} == {OWN_SERVICE:#x}");
             let command = format!("{} {marked} accept", matching("iifname"));
-            ("ask the resolver", command)
+            ("DNS traffic from containers", command)
         }
         Hook::Forward => {
             let both = [rule("iifname"), rule("oifname")];
-            ("send and get", both.join(" && "))
+            ("traffic to and from containers", both.join(" && "))
         }
     };
     Obstruction {
@@ -171,7 +170,7 @@ mod tests {
         let closed = closed(CHAINS);
         let told: Vec<String> = closed
             .into_iter()
-            .map(|it| told(it, "swr-1").to_string())
+            .map(|it| describe(it, "swr-1").to_string())
             .collect();
         let rule = |chain: &str, way: &str| {
             format!("nft insert rule inet own {chain} {way} '\"swr-*\"' accept")
@@ -180,14 +179,14 @@ mod tests {
             told,
             [
                 format!(
-                    "the host's firewall drops what containers ask the resolver (chain in of \
-                     table inet own): let them through with {}",
+                    "the host's firewall drops DNS traffic from containers (chain in of \
+                     table inet own): allow it with {}",
                     "nft insert rule inet own in iifname '\"swr-*\"' \
                      meta mark and 0x1000 == 0x1000 accept"
                 ),
                 format!(
-                    "the host's firewall drops what containers send and get (chain through of \
-                     table inet own): let them through with {} && {}",
+                    "the host's firewall drops traffic to and from containers (chain through of \
+                     table inet own): allow it with {} && {}",
                     rule("through", "iifname"),
                     rule("through", "oifname")
                 ),
@@ -219,7 +218,7 @@ mod tests {
             ("iifname \"swr-2\" accept", false),
             ("iifname \"eth0\" accept comment \"not for swr-1\"", false),
         ] {
-            assert_eq!(knows(rule, "swr-1"), known, "{rule}");
+            assert_eq!(matches_bridge(rule, "swr-1"), known, "{rule}");
         }
     }
 }

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
 
 use super::ProxyProtocol;
-use super::sleep::Sleepers;
+use super::activator::Activator;
 
 /// Maximum number of concurrent relayed connections, across all ports.
 const RELAYED_AT_ONCE: usize = 16_384;
@@ -42,14 +42,14 @@ pub struct DesiredRelay {
 #[derive(Debug, Clone)]
 pub(super) struct Relays {
     places: Arc<Semaphore>,
-    pub(super) sleepers: Sleepers,
+    pub(super) activator: Activator,
 }
 
 impl Default for Relays {
     fn default() -> Self {
         Self {
             places: Arc::new(Semaphore::new(RELAYED_AT_ONCE)),
-            sleepers: Sleepers::default(),
+            activator: Activator::default(),
         }
     }
 }
@@ -63,11 +63,11 @@ impl Relays {
     }
 }
 
-/// Accepts connections indefinitely and relays each as `want` specifies. Relayed connections
+/// Accepts connections indefinitely and relays each as `desired` specifies. Relayed connections
 /// outlive the listener, because releasing a port must not interrupt them.
 pub(super) async fn serve(
     listener: TcpListener,
-    want: impl Fn(&TcpStream) -> DesiredRelay,
+    desired: impl Fn(&TcpStream) -> DesiredRelay,
     relays: Relays,
 ) {
     let connections = TaskTracker::new();
@@ -75,7 +75,7 @@ pub(super) async fn serve(
         let client = match listener.accept().await {
             Ok((client, _)) => client,
             Err(error) => {
-                tracing::debug!(%error, "cannot accept");
+                tracing::debug!(%error, "cannot accept a connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             }
@@ -85,24 +85,24 @@ pub(super) async fn serve(
         let Ok(permit) = relays.places.clone().acquire_owned().await else {
             return;
         };
-        let want = want(&client);
-        let sleepers = relays.sleepers.clone();
+        let desired = desired(&client);
+        let activator = relays.activator.clone();
         connections.spawn(async move {
-            pass_on(client, want, &sleepers).await;
+            pass_on(client, desired, &activator).await;
             drop(permit);
         });
     }
 }
 
-async fn pass_on(mut client: TcpStream, want: DesiredRelay, sleepers: &Sleepers) {
-    let Ok(mut backend) = connect(want, &client, sleepers).await else {
+async fn pass_on(mut client: TcpStream, desired: DesiredRelay, activator: &Activator) {
+    let Ok(mut backend) = connect(desired, &client, activator).await else {
         return reset(&client);
     };
     let keepalive = TcpKeepalive::new().with_time(KEEPALIVE);
     for end in [&client, &backend] {
         // Without keepalives, a peer that vanishes would hold its permit forever.
         if let Err(error) = SockRef::from(end).set_tcp_keepalive(&keepalive) {
-            tracing::debug!(%error, "no keep-alives");
+            tracing::debug!(%error, "cannot enable TCP keepalive");
         }
     }
     if copy_bidirectional(&mut client, &mut backend).await.is_err() {
@@ -114,16 +114,16 @@ async fn pass_on(mut client: TcpStream, want: DesiredRelay, sleepers: &Sleepers)
 
 /// Connects to a backend and sends the PROXY header for `client`, if one is configured.
 async fn connect(
-    want: DesiredRelay,
+    desired: DesiredRelay,
     client: &TcpStream,
-    sleepers: &Sleepers,
+    activator: &Activator,
 ) -> io::Result<TcpStream> {
-    let to = want.to.ok_or(io::ErrorKind::ConnectionRefused)?;
-    let mut backend = match want.wakes {
-        true => sleepers.connect(to).await?,
+    let to = desired.to.ok_or(io::ErrorKind::ConnectionRefused)?;
+    let mut backend = match desired.wakes {
+        true => activator.connect(to).await?,
         false => dial(to).await?,
     };
-    if let Some(proxy) = want.proxy {
+    if let Some(proxy) = desired.proxy {
         let header = proxy.header(client.peer_addr()?, client.local_addr()?);
         backend.write_all(&header).await?;
     }

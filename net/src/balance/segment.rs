@@ -36,7 +36,7 @@ pub(super) struct Hop<A> {
 
 /// All inputs to the table of one address family.
 #[derive(Debug)]
-pub(super) struct Side<'a, A: Address> {
+pub(super) struct FamilyInputs<'a, A: Address> {
     pub(super) segments: Vec<Segment<A>>,
     /// VIPs that the bridges answer for.
     pub(super) shown: Vec<A>,
@@ -55,14 +55,14 @@ pub(super) struct Side<'a, A: Address> {
     pub(super) host_access: bool,
 }
 
-impl<A: Address> Side<'_, A> {
+impl<A: Address> FamilyInputs<'_, A> {
     /// Returns whether there are no overlays and nothing to balance.
     pub(super) fn is_empty(&self) -> bool {
         self.segments.is_empty() && self.vips.is_empty() && self.published.is_empty()
     }
 }
 
-impl<'a> Side<'a, Ipv4Addr> {
+impl<'a> FamilyInputs<'a, Ipv4Addr> {
     /// Returns the IPv4 side, which includes all overlays.
     pub(super) fn v4(overlay: &'a DesiredOverlay, balance: &'a DesiredBalancing) -> Self {
         let networks = &overlay.networks;
@@ -96,7 +96,7 @@ impl<'a> Side<'a, Ipv4Addr> {
     }
 }
 
-impl<'a> Side<'a, Ipv6Addr> {
+impl<'a> FamilyInputs<'a, Ipv6Addr> {
     /// Returns the IPv6 side, with derived addresses for the overlays that have IPv6. A published
     /// port is included only if some container accepts IPv6 connections on it.
     pub(super) fn v6(overlay: &'a DesiredOverlay, balance: &'a DesiredBalancing) -> Self {
@@ -107,7 +107,7 @@ impl<'a> Side<'a, Ipv6Addr> {
             segment(network, ends, subnet.to_string(), |it| network.twin(it))
         });
         let segments: Vec<_> = segments.collect();
-        let twins = Twins::of(networks());
+        let ipv6_mapping = Ipv6Mapping::of(networks());
         let any = !segments.is_empty();
         let vips = balance.vips.iter().filter(|_| any);
         let published = balance.published.iter();
@@ -117,13 +117,13 @@ impl<'a> Side<'a, Ipv6Addr> {
             shown: networks()
                 .flat_map(|network| network.vips.iter().filter_map(|vip| network.twin(*vip)))
                 .collect(),
-            vips: vips.filter_map(|vip| twins.vip(vip)).collect(),
-            published: published.filter_map(|port| twins.port(port)).collect(),
+            vips: vips.filter_map(|vip| ipv6_mapping.vip(vip)).collect(),
+            published: published.filter_map(|port| ipv6_mapping.port(port)).collect(),
             relayed: match any {
                 true => relayed(balance, Family::V6),
                 false => Vec::new(),
             },
-            asleep: asleep(balance).filter_map(|it| twins.get(it)).collect(),
+            asleep: asleep(balance).filter_map(|it| ipv6_mapping.get(it)).collect(),
             tunnels: &[],
             tunnel_ports: tunnel_ports(overlay, balance),
             node_addresses: &[],
@@ -184,9 +184,9 @@ fn segment<A>(
 }
 
 /// The networks that have IPv6, sorted by IPv4 subnet, for deriving IPv6 addresses.
-struct Twins<'a>(Vec<&'a DesiredNetwork>);
+struct Ipv6Mapping<'a>(Vec<&'a DesiredNetwork>);
 
-impl<'a> Twins<'a> {
+impl<'a> Ipv6Mapping<'a> {
     fn of(networks: impl Iterator<Item = &'a DesiredNetwork>) -> Self {
         let mut sorted: Vec<_> = networks.collect();
         sorted.sort_unstable_by_key(|network| network.subnet);
@@ -200,8 +200,8 @@ impl<'a> Twins<'a> {
     }
 
     fn all(&self, addresses: &[Ipv4Addr]) -> Vec<Ipv6Addr> {
-        let twins = addresses.iter().map(|address| self.get(*address));
-        twins.flatten().collect()
+        let ipv6_mapping = addresses.iter().map(|address| self.get(*address));
+        ipv6_mapping.flatten().collect()
     }
 
     fn vip(&self, vip: &DesiredVip) -> Option<DesiredVip<Ipv6Addr>> {
@@ -272,9 +272,9 @@ mod tests {
     fn only_what_is_on_a_network_with_ipv6_has_a_twin() {
         let mut overlay = overlay();
         let balance = balance();
-        assert!(Side::v6(&overlay, &balance).is_empty());
+        assert!(FamilyInputs::v6(&overlay, &balance).is_empty());
         overlay.networks[0].subnet6 = Some("fd00:1::/64".parse().unwrap());
-        let side = Side::v6(&overlay, &balance);
+        let side = FamilyInputs::v6(&overlay, &balance);
         let text = |all: &[Ipv6Addr]| all.iter().map(ToString::to_string).collect::<Vec<_>>();
         let [segment] = &side.segments[..] else {
             panic!("{:?}", side.segments);
@@ -297,7 +297,7 @@ mod tests {
     #[test]
     fn ipv4_takes_everything_as_it_is() {
         let (overlay, balance) = (overlay(), balance());
-        let side = Side::v4(&overlay, &balance);
+        let side = FamilyInputs::v4(&overlay, &balance);
         assert_eq!(side.segments.len(), 2);
         assert_eq!(side.vips, balance.vips);
         assert_eq!(side.published, balance.published);

@@ -16,7 +16,7 @@ impl<A: Copy + Ord> Subnets<A> {
     }
 
     /// Returns whether `address` is in one of the subnets.
-    pub(super) fn have(&self, address: A) -> bool {
+    pub(super) fn observed(&self, address: A) -> bool {
         self.find(address).is_some()
     }
 
@@ -57,8 +57,8 @@ mod tests {
     fn an_address_is_found_between_its_neighbours() {
         let ip = |third, last| Ipv4Addr::new(10, 0, third, last);
         let subnets = Subnets::from_iter([(ip(1, 0), ip(1, 255)), (ip(4, 0), ip(7, 255))]);
-        assert!(subnets.have(ip(1, 0)) && subnets.have(ip(7, 255)));
-        assert!(!subnets.have(ip(0, 255)) && !subnets.have(ip(2, 0)) && !subnets.have(ip(8, 0)));
+        assert!(subnets.observed(ip(1, 0)) && subnets.observed(ip(7, 255)));
+        assert!(!subnets.observed(ip(0, 255)) && !subnets.observed(ip(2, 0)) && !subnets.observed(ip(8, 0)));
         assert!(subnets.join(ip(4, 1), ip(7, 1)) && !subnets.join(ip(4, 1), ip(1, 1)));
     }
 }

@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use super::nft::{Nft, NftError, Outcome};
-use super::segment::Side;
+use super::segment::FamilyInputs;
 use super::{DesiredBalancing, Family};
 use crate::overlay::DesiredOverlay;
 
@@ -23,10 +23,10 @@ impl Tables {
         balance: &DesiredBalancing,
     ) -> Result<Outcome, NftError> {
         // Neither table must mistake the other's change for that of another program.
-        let one = self.v4.put(&Side::v4(overlay, balance)).await?;
-        self.v6.heed(one.edit);
-        let other = self.v6.put(&Side::v6(overlay, balance)).await?;
-        self.v4.heed(other.edit);
+        let one = self.v4.put(&FamilyInputs::v4(overlay, balance)).await?;
+        self.v6.note_own_change(one.edit);
+        let other = self.v6.put(&FamilyInputs::v6(overlay, balance)).await?;
+        self.v4.note_own_change(other.edit);
         Ok(Outcome {
             left: one.left || other.left,
             edit: None,

@@ -9,7 +9,7 @@ use std::net::Ipv4Addr;
 
 use super::marks::{self, FROM_PEER};
 use super::render::quoted;
-use super::segment::Side;
+use super::segment::FamilyInputs;
 use super::{Address, Chain, Collection, Family, Ruleset};
 use crate::overlay::DesiredNetwork;
 use crate::tunnel;
@@ -20,7 +20,7 @@ const DEFAULT_BRIDGE: &str = "docker0";
 const VNI: &str = "@th,96,24";
 
 /// The sets that the rules of both families use.
-pub(super) fn add_tunnel_ports<A: Address>(side: &Side<'_, A>, ruleset: &mut Ruleset) {
+pub(super) fn add_tunnel_ports<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
     let mut ports = Collection::new("type inet_service");
     for port in &side.tunnel_ports {
         ports.insert(port);
@@ -36,14 +36,14 @@ pub(super) fn add_tunnel_ports<A: Address>(side: &Side<'_, A>, ruleset: &mut Rul
 }
 
 /// The rules of the IPv4 table, which carries all tunnels.
-pub(super) fn add_tunnels<A: Address>(side: &Side<'_, A>, ruleset: &mut Ruleset) {
+pub(super) fn add_tunnels<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
     add_addresses(side, ruleset);
     add_inbound(side.tunnels, ruleset);
     add_outbound(side.tunnels, ruleset);
     add_forwarded(side.tunnels, ruleset);
 }
 
-fn add_addresses<A: Address>(side: &Side<'_, A>, ruleset: &mut Ruleset) {
+fn add_addresses<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
     let networks = || side.tunnels.iter();
     let encrypted = networks().filter(|it| it.underlay.as_deref() == Some(tunnel::DEVICE));
     let mut nodes = address_set(networks().flat_map(sources));
@@ -162,7 +162,7 @@ pub(super) fn input_head(family: Family) -> Vec<String> {
 
 /// The same for the forward chain. Over IPv4 every packet is checked, because the
 /// VNI may change within one flow.
-pub(super) fn forward_head<A: Address>(side: &Side<'_, A>) -> Vec<String> {
+pub(super) fn forward_head<A: Address>(side: &FamilyInputs<'_, A>) -> Vec<String> {
     let established = "ct state established,related accept".to_owned();
     match A::FAMILY {
         Family::V4 if side.tunnels.is_empty() => vec![established],

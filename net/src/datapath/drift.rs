@@ -7,7 +7,7 @@ use std::time::SystemTime;
 use super::Carried;
 
 /// Number of automatic repairs that are remembered.
-const REMEMBERED: usize = 64;
+const HISTORY_LENGTH: usize = 64;
 
 /// The component that has drifted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -85,17 +85,17 @@ pub struct Comparison {
 
 /// The history of automatic repairs.
 #[derive(Debug, Default)]
-pub(super) struct Memory {
+pub(super) struct RepairHistory {
     latest: VecDeque<Repair>,
     counts: BTreeMap<Part, u64>,
 }
 
-impl Memory {
+impl RepairHistory {
     pub(super) fn add(&mut self, drift: Vec<Drift>) {
         for drift in drift {
-            tracing::warn!(part = %drift.part, "not as it was left, mending: {}", drift.what);
+            tracing::warn!(part = %drift.part, "drift detected, repairing: {}", drift.what);
             *self.counts.entry(drift.part).or_default() += 1;
-            if self.latest.len() == REMEMBERED {
+            if self.latest.len() == HISTORY_LENGTH {
                 self.latest.pop_front();
             }
             let at = SystemTime::now();
@@ -120,14 +120,14 @@ mod tests {
 
     #[test]
     fn the_newest_are_remembered() {
-        let mut memory = Memory::default();
+        let mut memory = RepairHistory::default();
         let numbered = |number: usize| Drift::new(Part::Rules, number.to_string());
-        memory.add((0..REMEMBERED + 2).map(numbered).collect());
+        memory.add((0..HISTORY_LENGTH + 2).map(numbered).collect());
         let latest = memory.latest();
-        assert_eq!(latest.len(), REMEMBERED);
+        assert_eq!(latest.len(), HISTORY_LENGTH);
         assert_eq!(latest[0].drift.what, "2");
-        assert_eq!(latest[REMEMBERED - 1].drift, numbered(REMEMBERED + 1));
-        let all = REMEMBERED as u64 + 2;
+        assert_eq!(latest[HISTORY_LENGTH - 1].drift, numbered(HISTORY_LENGTH + 1));
+        let all = HISTORY_LENGTH as u64 + 2;
         assert_eq!(memory.counts(), BTreeMap::from([(Part::Rules, all)]));
     }
 }

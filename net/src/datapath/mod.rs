@@ -5,9 +5,9 @@
 //! checks for drift and repairs it every 30 s, when network devices appear or disappear, and within
 //! 5 s after another program changes the nftables ruleset.
 
-mod carrier;
+mod tunnel_backend;
 mod drift;
-mod leftovers;
+mod conntrack_cleanup;
 mod problem;
 mod stats;
 mod worker;
@@ -27,14 +27,14 @@ use crate::fence::DesiredFence;
 use crate::overlay::{DesiredOverlay, NetlinkError};
 use crate::tunnel::DesiredTunnel;
 
-pub use carrier::Carried;
+pub use tunnel_backend::Carried;
 pub use drift::{Comparison, Drift, Part, Repair};
 pub use problem::Problem;
 pub use stats::Stats;
 use worker::{Request, Worker};
 
 /// Capacity of the request queue. Further callers wait.
-const WAITING: usize = 64;
+const QUEUE_CAPACITY: usize = 64;
 
 /// The desired state of the data path. Anything not listed is removed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,7 +53,7 @@ pub struct DesiredState {
 /// The data path cannot be started.
 #[derive(Debug, Error)]
 pub enum StartError {
-    #[error("the kernel's network tables cannot be reached")]
+    #[error("cannot access the kernel's network tables")]
     Netlink(#[from] NetlinkError),
 }
 
@@ -93,7 +93,7 @@ impl DataPath {
         let (tell, problems) = watch::channel(Vec::new());
         let (call, called) = watch::channel(BTreeSet::new());
         let worker = Worker::new(services, tell, call)?;
-        let (requests, inbox) = mpsc::channel(WAITING);
+        let (requests, inbox) = mpsc::channel(QUEUE_CAPACITY);
         Ok(Self {
             requests,
             problems,
@@ -102,11 +102,11 @@ impl DataPath {
         })
     }
 
-    /// Applies `want` and returns the problems encountered. Once it returns, new connections follow
-    /// `want`. Connections to containers that are neither serving nor held are deleted right
+    /// Applies `desired` and returns the problems encountered. Once it returns, new connections follow
+    /// `desired`. Connections to containers that are neither serving nor held are deleted right
     /// afterwards (see [`settle`](Self::settle)). Calls are applied one at a time, in order.
-    pub async fn apply(&self, want: DesiredState) -> Result<Vec<Problem>, Closed> {
-        self.ask(|answer| Request::Apply(Box::new(want), answer))
+    pub async fn apply(&self, desired: DesiredState) -> Result<Vec<Problem>, Closed> {
+        self.ask(|answer| Request::Apply(Box::new(desired), answer))
             .await
     }
 
@@ -118,8 +118,8 @@ impl DataPath {
 
     /// Arranges for these containers to be killed when the lease expires without being extended.
     /// The fence is in effect if this returns `Ok(None)`.
-    pub async fn fence(&self, want: DesiredFence) -> Result<Option<Problem>, Closed> {
-        self.ask(|answer| Request::Fence(want, answer)).await
+    pub async fn fence(&self, desired: DesiredFence) -> Result<Option<Problem>, Closed> {
+        self.ask(|answer| Request::Fence(desired, answer)).await
     }
 
     /// Checks for drift immediately and repairs it. Call it after the container engine has

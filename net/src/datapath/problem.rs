@@ -24,7 +24,7 @@ pub enum Problem {
     #[error(transparent)]
     Hold(#[from] HoldProblem),
     /// The port is not published on this host.
-    #[error("port {binding} carries the overlays themselves")]
+    #[error("port {binding} is reserved for overlay network traffic")]
     Reserved { binding: PortBinding },
     #[error(transparent)]
     Names(#[from] ListenProblem),

@@ -21,8 +21,8 @@ pub struct Stats {
     pub tunnel: Option<Traffic>,
 }
 
-pub(super) fn backends(want: &DesiredState) -> u64 {
-    let balance = &want.balance;
+pub(super) fn backends(desired: &DesiredState) -> u64 {
+    let balance = &desired.balance;
     let vips = balance.vips.iter().map(|vip| vip.backends.len());
     let published = balance.published.iter().map(|port| port.backends.len());
     vips.chain(published).sum::<usize>() as u64

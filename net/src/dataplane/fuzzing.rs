@@ -4,14 +4,14 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::message::{Answer, Ask, decode, encode};
+use super::message::{PlaneResponse, PlaneRequest, decode, encode};
 
 pub fn data_plane_ask(bytes: &[u8]) -> Option<()> {
-    again::<Ask>(bytes)
+    again::<PlaneRequest>(bytes)
 }
 
 pub fn data_plane_answer(bytes: &[u8]) -> Option<()> {
-    again::<Answer>(bytes)
+    again::<PlaneResponse>(bytes)
 }
 
 fn again<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Option<()> {

@@ -19,13 +19,13 @@ use rustix::net::{
 
 use socket2::SockRef;
 
-use super::message::{Ask, encode};
+use super::message::{PlaneRequest, encode};
 use crate::balance::{HeldSocket, PortBinding, Protocol};
 
 /// Deadline for transferring one socket.
 const DEADLINE: Duration = Duration::from_secs(5);
 /// Sanity limit on the number of sockets, above what a process may have open.
-const MOST: usize = 200_000;
+const MAX_SOCKETS: usize = 200_000;
 const RECORD: usize = 4;
 /// Replaces the address family in a record if the port is served only on the socket's own address.
 const OWN_ADDRESS: u8 = 1;
@@ -58,9 +58,9 @@ pub(super) fn take(path: &Path) -> io::Result<Vec<(HeldSocket, OwnedFd)>> {
     let mut stream = UnixStream::connect(path)?;
     stream.set_read_timeout(Some(DEADLINE))?;
     stream.set_write_timeout(Some(DEADLINE))?;
-    stream.write_all(&encode(&Ask::HandOver)?)?;
+    stream.write_all(&encode(&PlaneRequest::HandOver)?)?;
     let mut sockets = Vec::new();
-    while sockets.len() < MOST {
+    while sockets.len() < MAX_SOCKETS {
         match take_one(&stream)? {
             (Some(socket), Some(descriptor)) => sockets.push((socket, descriptor)),
             (None, _) => return Ok(sockets),
@@ -167,11 +167,11 @@ mod tests {
             })
             .collect();
         give(&giving, &sockets).unwrap();
-        for (wanted, _) in &sockets {
+        for (desired_state, _) in &sockets {
             let (socket, descriptor) = take_one(&taking).unwrap();
-            assert_eq!(socket, Some(*wanted));
+            assert_eq!(socket, Some(*desired_state));
             let listener = TcpListener::from(descriptor.unwrap());
-            assert_eq!(listener.local_addr().unwrap().port(), wanted.binding.port);
+            assert_eq!(listener.local_addr().unwrap().port(), desired_state.binding.port);
         }
         let (end, descriptor) = take_one(&taking).unwrap();
         assert!(end.is_none() && descriptor.is_none());

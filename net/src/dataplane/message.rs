@@ -19,11 +19,11 @@ use crate::tunnel::{DesiredTunnel, Traffic};
 /// replaced.
 pub(super) const GENERATION: u32 = 5;
 /// Maximum size of a message in bytes, enough for the DNS table of a large cluster.
-const LARGEST: u32 = 64 << 20;
+const MAX_MESSAGE_BYTES: u32 = 64 << 20;
 
 /// A request from the daemon. Each carries the complete desired state of its subject.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) enum Ask {
+pub(super) enum PlaneRequest {
     /// The first request on each connection.
     Hello,
     /// Holds these ports too, and relays the connections that reach them.
@@ -56,13 +56,13 @@ pub(super) enum Ask {
 
 /// Metrics of the data plane process. A component that is not running is `None`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct PlaneFigures {
+pub(crate) struct PlaneStats {
     pub(crate) answered: Option<Answered>,
     pub(crate) tunnel: Option<Traffic>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) enum Answer {
+pub(super) enum PlaneResponse {
     Hello {
         generation: u32,
     },
@@ -79,7 +79,7 @@ pub(super) enum Answer {
         problem: Option<String>,
     },
     Done,
-    Counted(PlaneFigures),
+    Counted(PlaneStats),
     /// The VIPs of the services that have a waiting connection.
     Called(BTreeSet<Ipv4Addr>),
     /// The request failed.
@@ -128,11 +128,11 @@ pub(super) async fn receive<T: DeserializeOwned>(
 }
 
 fn check(length: u32) -> io::Result<()> {
-    match length <= LARGEST {
+    match length <= MAX_MESSAGE_BYTES {
         true => Ok(()),
         false => Err(io::Error::new(
             io::ErrorKind::InvalidData,
-            format!("a message of {length} bytes: at most {LARGEST} are allowed"),
+            format!("message of {length} bytes exceeds the limit of {MAX_MESSAGE_BYTES}"),
         )),
     }
 }
@@ -158,16 +158,16 @@ mod tests {
             (at(None), relay),
             (at("::1".parse().ok()), DesiredRelay::default()),
         ]);
-        let frame = encode(&Ask::Hold(ports.clone())).unwrap();
-        let Ask::Hold(got) = receive(&mut &frame[..]).await.unwrap() else {
+        let frame = encode(&PlaneRequest::Hold(ports.clone())).unwrap();
+        let PlaneRequest::Hold(got) = receive(&mut &frame[..]).await.unwrap() else {
             panic!("another message");
         };
         assert_eq!(got, ports);
-        let cut = receive::<Ask>(&mut &frame[..frame.len() - 1]).await;
+        let cut = receive::<PlaneRequest>(&mut &frame[..frame.len() - 1]).await;
         assert_eq!(cut.unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
     }
 
-    fn name_with_clients() -> Ask {
+    fn name_with_clients() -> PlaneRequest {
         let address = Ipv4Addr::new(10, 0, 1, 11);
         let server = |last: u8| vec![SocketAddr::from(([192, 0, 2, last], 53))];
         let served = Served {
@@ -195,7 +195,7 @@ mod tests {
             has_external_network: true,
             intercept: Some(4242),
         };
-        Ask::Name {
+        PlaneRequest::Name {
             upstreams: server(2),
             table: Table {
                 networks: vec![network],
@@ -210,31 +210,31 @@ mod tests {
     #[test]
     fn what_processes_of_two_releases_say_to_each_other_stays_as_it_is() {
         let mut group = golden::Group::open("dataplane", golden::Form::Exact);
-        let ask = |bytes: &[u8]| encode(&decode::<Ask>(&bytes[4..])?);
-        for (name, said) in [
-            ("hello", Ask::Hello),
-            ("hand-over", Ask::HandOver),
-            ("no-tunnel", Ask::Tunnel(None)),
-            ("retire", Ask::Retire),
+        let ask = |bytes: &[u8]| encode(&decode::<PlaneRequest>(&bytes[4..])?);
+        for (name, response) in [
+            ("hello", PlaneRequest::Hello),
+            ("hand-over", PlaneRequest::HandOver),
+            ("no-tunnel", PlaneRequest::Tunnel(None)),
+            ("retire", PlaneRequest::Retire),
             ("name-with-clients", name_with_clients()),
         ] {
-            group.hold(name, encode(&said).unwrap(), ask);
+            group.hold(name, encode(&response).unwrap(), ask);
         }
-        let answer = |bytes: &[u8]| encode(&decode::<Answer>(&bytes[4..])?);
-        for (name, said) in [
-            ("answer-hello", Answer::Hello { generation: 3 }),
-            ("answer-done", Answer::Done),
+        let answer = |bytes: &[u8]| encode(&decode::<PlaneResponse>(&bytes[4..])?);
+        for (name, response) in [
+            ("answer-hello", PlaneResponse::Hello { generation: 3 }),
+            ("answer-done", PlaneResponse::Done),
         ] {
-            group.hold(name, encode(&said).unwrap(), answer);
+            group.hold(name, encode(&response).unwrap(), answer);
         }
         group.finish();
     }
 
     #[tokio::test]
     async fn what_is_too_long_or_no_message_is_refused() {
-        let long = receive::<Ask>(&mut &u32::MAX.to_be_bytes()[..]).await;
+        let long = receive::<PlaneRequest>(&mut &u32::MAX.to_be_bytes()[..]).await;
         assert_eq!(long.unwrap_err().kind(), io::ErrorKind::InvalidData);
-        let strange = receive::<Ask>(&mut &[0, 0, 0, 1, 0xc1][..]).await;
+        let strange = receive::<PlaneRequest>(&mut &[0, 0, 0, 1, 0xc1][..]).await;
         assert_eq!(strange.unwrap_err().kind(), io::ErrorKind::InvalidData);
     }
 }

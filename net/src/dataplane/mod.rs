@@ -15,8 +15,8 @@ mod port_53;
 mod remote;
 mod server;
 mod services;
-mod talk;
-mod wanted;
+mod client;
+mod desired;
 
 pub use plane::Plane;
 pub use remote::{Launch, Remote, RemoteError};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::OwnedFd;
 
-use super::message::PlaneFigures;
+use super::message::PlaneStats;
 use super::port_53;
 use crate::balance::{
     DesiredActivation, DesiredRelay, HeldSocket, HoldProblem, Holds, PortBinding,
@@ -25,26 +25,26 @@ pub struct Plane {
 }
 
 impl Plane {
-    /// Binds the ports in `wanted` that are not held yet and updates their relay settings. Does not
+    /// Binds the ports in `desired_state` that are not held yet and updates their relay settings. Does not
     /// release ports that are no longer wanted.
     pub(super) fn hold(
         &mut self,
-        wanted: &BTreeMap<PortBinding, DesiredRelay>,
+        desired_state: &BTreeMap<PortBinding, DesiredRelay>,
     ) -> Vec<HoldProblem> {
-        self.holds.take(wanted)
+        self.holds.take(desired_state)
     }
 
     pub(super) fn held(&self) -> BTreeSet<PortBinding> {
         self.holds.held()
     }
 
-    pub(super) fn release(&mut self, wanted: &BTreeSet<PortBinding>) {
-        self.holds.release(wanted);
+    pub(super) fn release(&mut self, desired_state: &BTreeSet<PortBinding>) {
+        self.holds.release(desired_state);
     }
 
     /// Updates the scale-to-zero state.
-    pub(super) fn sleep(&mut self, want: &DesiredActivation) {
-        self.holds.sleep(want);
+    pub(super) fn sleep(&mut self, desired: &DesiredActivation) {
+        self.holds.sleep(desired);
     }
 
     /// Returns the services that have a waiting connection.
@@ -74,31 +74,31 @@ impl Plane {
 
     /// Applies the desired tunnel configuration. Sessions with remaining peers continue unless the
     /// tunnel has to be recreated.
-    pub(super) async fn tunnel(&mut self, want: Option<&DesiredTunnel>) -> Result<(), TunnelError> {
-        let Some(want) = want else {
+    pub(super) async fn tunnel(&mut self, desired: Option<&DesiredTunnel>) -> Result<(), TunnelError> {
+        let Some(desired) = desired else {
             self.tunnel = None;
             return Ok(());
         };
         if let Some(tunnel) = &mut self.tunnel
-            && tunnel.can_become(want)
+            && tunnel.can_become(desired)
         {
-            match tunnel.change(want).await {
+            match tunnel.change(desired).await {
                 Ok(()) => return Ok(()),
-                Err(error) => tracing::warn!(%error, "the tunnel is made anew"),
+                Err(error) => tracing::warn!(%error, "cannot update the tunnel; recreating it"),
             }
         }
         // Drop the old tunnel first, because the new one needs its device and port.
         self.tunnel = None;
-        self.tunnel = Some(Tunnel::start(want).await?);
+        self.tunnel = Some(Tunnel::start(desired).await?);
         Ok(())
     }
 
     /// Fences exactly these containers.
-    pub(super) fn fence(&mut self, want: DesiredFence) {
+    pub(super) fn fence(&mut self, desired: DesiredFence) {
         match &self.fence {
-            _ if want.containers.is_empty() => self.fence = None,
-            Some(fence) => fence.change(want),
-            None => self.fence = Some(Fence::start(want)),
+            _ if desired.containers.is_empty() => self.fence = None,
+            Some(fence) => fence.change(desired),
+            None => self.fence = Some(Fence::start(desired)),
         }
     }
 
@@ -106,8 +106,8 @@ impl Plane {
         self.fence.is_some()
     }
 
-    pub(super) fn figures(&self) -> PlaneFigures {
-        PlaneFigures {
+    pub(super) fn figures(&self) -> PlaneStats {
+        PlaneStats {
             answered: self.names.as_ref().map(DnsServer::answered),
             tunnel: self.tunnel.as_ref().map(Tunnel::traffic),
         }

@@ -10,9 +10,9 @@ use std::process::{Command, Stdio};
 use nix::sched::{CloneFlags, unshare};
 use tokio::time::timeout;
 
-use super::message::{Ask, GENERATION};
+use super::message::{PlaneRequest, GENERATION};
 use super::server::socket_in;
-use super::talk::tell;
+use super::client::send_one;
 use super::tests::{PATIENCE, listens, names, remote, resolve_at, start};
 use crate::dns::{DNS_PORT, LISTEN_PORT, Table};
 
@@ -37,9 +37,9 @@ fn isolate() -> bool {
 async fn send_names(folder: &Path, generation: u32, table: &Table) {
     listens(generation, folder).await;
     let (upstreams, table) = (Vec::new(), table.clone());
-    tell(
+    send_one(
         &socket_in(folder, generation),
-        &Ask::Name { upstreams, table },
+        &PlaneRequest::Name { upstreams, table },
     )
     .await;
 }
@@ -82,7 +82,7 @@ async fn port_53_is_served_during_a_downgrade() {
     listens(OLD_GENERATION, folder).await;
     assert_eq!(resolve_at(GATEWAY, DNS_PORT).await, WEB);
 
-    tell(&socket_in(folder, GENERATION), &Ask::Retire).await;
+    send_one(&socket_in(folder, GENERATION), &PlaneRequest::Retire).await;
     assert_eq!(resolve_at(GATEWAY, LISTEN_PORT).await, WEB);
     timeout(PATIENCE, predecessor).await.unwrap().unwrap();
 }
@@ -125,7 +125,7 @@ async fn interception_rules_are_kept_only_for_a_successor_that_uses_them() {
         let generation = GENERATION + step;
         let (successor, _stop) = start(generation, folder);
         send_names(folder, generation, table).await;
-        tell(&socket_in(folder, generation - 1), &Ask::Retire).await;
+        send_one(&socket_in(folder, generation - 1), &PlaneRequest::Retire).await;
         timeout(PATIENCE, process).await.unwrap().unwrap();
         assert_eq!(has_rules(), is_kept);
         process = successor;

@@ -13,22 +13,22 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{Mutex, Semaphore};
 use tokio_util::sync::CancellationToken;
 
-use super::message::{Answer, Ask, GENERATION, receive, send};
+use super::message::{PlaneResponse, PlaneRequest, GENERATION, receive, send};
 use super::{Plane, handover, port_53};
 use crate::balance::HeldSocket;
 use crate::in_words;
 
 /// Maximum number of concurrent connections from daemons and successors.
-const AT_ONCE: usize = 16;
+const MAX_CONNECTIONS: usize = 16;
 /// How long to wait after a failed accept.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Maximum time that a retired process keeps relaying its existing connections.
-const LAST_WORDS: Duration = Duration::from_secs(24 * 3600);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// The data plane process cannot start serving.
 #[derive(Debug, Error)]
 pub enum ServeError {
-    #[error("cannot listen at {}", path.display())]
+    #[error("cannot listen on {}", path.display())]
     Listen {
         path: PathBuf,
         #[source]
@@ -90,7 +90,7 @@ async fn take_over(path: PathBuf) -> Vec<(HeldSocket, OwnedFd)> {
     match taken.unwrap_or_else(|error| Err(io::Error::other(error))) {
         Ok(sockets) => sockets,
         Err(error) => {
-            tracing::info!(%error, socket = shown, "nothing to take over");
+            tracing::info!(%error, socket = shown, "no sockets taken over from a previous data plane");
             Vec::new()
         }
     }
@@ -125,7 +125,7 @@ enum Next {
 
 impl Server {
     async fn accept(self: Arc<Self>, listener: UnixListener) {
-        let places = Arc::new(Semaphore::new(AT_ONCE));
+        let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
         loop {
             let accepted = tokio::select! {
                 () = self.end.cancelled() => return,
@@ -140,26 +140,26 @@ impl Server {
             };
             let server = self.clone();
             tokio::spawn(async move {
-                server.attend(stream).await;
+                server.serve_connection(stream).await;
                 drop(place);
             });
         }
     }
 
     /// Serves one connection until it closes.
-    async fn attend(&self, mut stream: UnixStream) {
+    async fn serve_connection(&self, mut stream: UnixStream) {
         loop {
             let ask = tokio::select! {
                 () = self.end.cancelled() => return,
-                ask = receive::<Ask>(&mut stream) => ask,
+                ask = receive::<PlaneRequest>(&mut stream) => ask,
             };
             let next = match ask {
-                Ok(Ask::HandOver) => return self.hand_over(stream).await,
+                Ok(PlaneRequest::HandOver) => return self.hand_over(stream).await,
                 Ok(ask) => self.answer(ask, &mut stream).await,
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return,
                 Err(error) => {
-                    tracing::warn!(%error, "a message cannot be read");
-                    let answer = Answer::Failed(error.to_string());
+                    tracing::warn!(%error, "cannot read a message");
+                    let answer = PlaneResponse::Failed(error.to_string());
                     // The sender may have disconnected.
                     let _ = send(&mut stream, &answer).await;
                     return;
@@ -172,59 +172,59 @@ impl Server {
         }
     }
 
-    async fn answer(&self, ask: Ask, stream: &mut UnixStream) -> io::Result<Next> {
+    async fn answer(&self, ask: PlaneRequest, stream: &mut UnixStream) -> io::Result<Next> {
         let answer = match ask {
-            Ask::Hello => Answer::Hello {
+            PlaneRequest::Hello => PlaneResponse::Hello {
                 generation: self.generation,
             },
-            Ask::Hold(ports) => {
+            PlaneRequest::Hold(ports) => {
                 let mut plane = self.plane.lock().await;
                 let problems = plane.hold(&ports);
-                Answer::Held {
+                PlaneResponse::Held {
                     held: plane.held(),
                     problems,
                 }
             }
-            Ask::Release(ports) => {
+            PlaneRequest::Release(ports) => {
                 self.plane.lock().await.release(&ports);
-                Answer::Done
+                PlaneResponse::Done
             }
-            Ask::Name { upstreams, table } => {
+            PlaneRequest::Name { upstreams, table } => {
                 match self.plane.lock().await.name(&upstreams, &table).await {
-                    Ok(problems) => Answer::Named { problems },
-                    Err(error) => Answer::Failed(error.to_string()),
+                    Ok(problems) => PlaneResponse::Named { problems },
+                    Err(error) => PlaneResponse::Failed(error.to_string()),
                 }
             }
-            Ask::Tunnel(want) => {
-                let tunneled = self.plane.lock().await.tunnel(want.as_deref()).await;
-                Answer::Tunneled {
+            PlaneRequest::Tunnel(desired) => {
+                let tunneled = self.plane.lock().await.tunnel(desired.as_deref()).await;
+                PlaneResponse::Tunneled {
                     problem: tunneled.err().map(|error| in_words(&error)),
                 }
             }
-            Ask::Fence(want) => {
-                self.plane.lock().await.fence(want);
-                Answer::Done
+            PlaneRequest::Fence(desired) => {
+                self.plane.lock().await.fence(desired);
+                PlaneResponse::Done
             }
-            Ask::Sleep(want) => {
-                self.plane.lock().await.sleep(&want);
-                Answer::Done
+            PlaneRequest::Sleep(desired) => {
+                self.plane.lock().await.sleep(&desired);
+                PlaneResponse::Done
             }
-            Ask::Callers => Answer::Called(self.plane.lock().await.called()),
-            Ask::Count => Answer::Counted(self.plane.lock().await.figures()),
-            Ask::End if self.plane.lock().await.is_guarding() => Answer::Done,
-            Ask::Retire => {
-                send(stream, &Answer::Done).await?;
+            PlaneRequest::Callers => PlaneResponse::Called(self.plane.lock().await.called()),
+            PlaneRequest::Count => PlaneResponse::Counted(self.plane.lock().await.figures()),
+            PlaneRequest::End if self.plane.lock().await.is_guarding() => PlaneResponse::Done,
+            PlaneRequest::Retire => {
+                send(stream, &PlaneResponse::Done).await?;
                 self.retire().await;
                 return Ok(Next::Close);
             }
-            Ask::End => {
+            PlaneRequest::End => {
                 self.forget_socket();
                 self.plane.lock().await.close_names().await;
-                send(stream, &Answer::Done).await?;
+                send(stream, &PlaneResponse::Done).await?;
                 self.end.cancel();
                 return Ok(Next::Close);
             }
-            Ask::HandOver => Answer::Failed("not here".to_owned()),
+            PlaneRequest::HandOver => PlaneResponse::Failed("unexpected handover request".to_owned()),
         };
         send(stream, &answer).await?;
         Ok(Next::Listen)
@@ -243,8 +243,8 @@ impl Server {
             Err(error) => Ok(Err(error)),
         };
         match given.unwrap_or_else(|error| Err(io::Error::other(error))) {
-            Ok(()) => tracing::info!("the sockets were handed to a successor"),
-            Err(error) => tracing::warn!(%error, "a successor did not get the sockets"),
+            Ok(()) => tracing::info!("handed the sockets over to the new data plane"),
+            Err(error) => tracing::warn!(%error, "cannot hand the sockets over to the new data plane"),
         }
     }
 
@@ -256,11 +256,11 @@ impl Server {
             .map(|folder| others_in(folder, self.generation));
         let binds_port_53 = port_53::is_bound_by_any(&successors.unwrap_or_default());
         let mut plane = self.plane.lock().await;
-        if tokio::time::timeout(LAST_WORDS, plane.retire(binds_port_53))
+        if tokio::time::timeout(DRAIN_TIMEOUT, plane.retire(binds_port_53))
             .await
             .is_err()
         {
-            tracing::warn!("connections that were still open are cut");
+            tracing::warn!("closing connections that are still open");
         }
         self.end.cancel();
     }

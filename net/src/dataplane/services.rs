@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 
-use super::message::PlaneFigures;
+use super::message::PlaneStats;
 use super::{Plane, Remote, RemoteError};
 use crate::balance::{DesiredActivation, DesiredRelay, HoldProblem, PortBinding};
 use crate::dns::{ListenProblem, Table};
@@ -22,42 +22,42 @@ pub(crate) enum Services {
 }
 
 impl Services {
-    /// Holds the ports in `wanted` in addition to the current ones, and returns all held ports.
+    /// Holds the ports in `desired_state` in addition to the current ones, and returns all held ports.
     pub(crate) async fn hold(
         &mut self,
-        wanted: &BTreeMap<PortBinding, DesiredRelay>,
+        desired_state: &BTreeMap<PortBinding, DesiredRelay>,
     ) -> Result<(BTreeSet<PortBinding>, Vec<HoldProblem>), RemoteError> {
         match self {
             Self::Here { plane, .. } => {
-                let problems = plane.hold(wanted);
+                let problems = plane.hold(desired_state);
                 Ok((plane.held(), problems))
             }
-            Self::There(remote) => remote.hold(wanted).await,
+            Self::There(remote) => remote.hold(desired_state).await,
         }
     }
 
     /// Releases all ports except these.
     pub(crate) async fn release(
         &mut self,
-        wanted: &BTreeSet<PortBinding>,
+        desired_state: &BTreeSet<PortBinding>,
     ) -> Result<(), RemoteError> {
         match self {
             Self::Here { plane, .. } => {
-                plane.release(wanted);
+                plane.release(desired_state);
                 Ok(())
             }
-            Self::There(remote) => remote.release(wanted).await,
+            Self::There(remote) => remote.release(desired_state).await,
         }
     }
 
     /// Updates the scale-to-zero state.
-    pub(crate) async fn sleep(&mut self, want: &DesiredActivation) -> Result<(), RemoteError> {
+    pub(crate) async fn sleep(&mut self, desired: &DesiredActivation) -> Result<(), RemoteError> {
         match self {
             Self::Here { plane, .. } => {
-                plane.sleep(want);
+                plane.sleep(desired);
                 Ok(())
             }
-            Self::There(remote) => remote.sleep(want).await,
+            Self::There(remote) => remote.sleep(desired).await,
         }
     }
 
@@ -81,28 +81,28 @@ impl Services {
     }
 
     /// Applies the desired tunnel configuration.
-    pub(crate) async fn tunnel(&mut self, want: Option<&DesiredTunnel>) -> Result<(), RemoteError> {
+    pub(crate) async fn tunnel(&mut self, desired: Option<&DesiredTunnel>) -> Result<(), RemoteError> {
         match self {
             Self::Here { plane, .. } => plane
-                .tunnel(want)
+                .tunnel(desired)
                 .await
                 .map_err(|error| RemoteError::Tunnel(in_words(&error))),
-            Self::There(remote) => remote.tunnel(want).await,
+            Self::There(remote) => remote.tunnel(desired).await,
         }
     }
 
     /// Arranges for these containers to be killed when the lease expires.
-    pub(crate) async fn fence(&mut self, want: DesiredFence) -> Result<(), RemoteError> {
+    pub(crate) async fn fence(&mut self, desired: DesiredFence) -> Result<(), RemoteError> {
         match self {
             Self::Here { plane, .. } => {
-                plane.fence(want);
+                plane.fence(desired);
                 Ok(())
             }
-            Self::There(remote) => remote.fence(want).await,
+            Self::There(remote) => remote.fence(desired).await,
         }
     }
 
-    pub(crate) async fn figures(&mut self) -> Result<PlaneFigures, RemoteError> {
+    pub(crate) async fn figures(&mut self) -> Result<PlaneStats, RemoteError> {
         match self {
             Self::Here { plane, .. } => Ok(plane.figures()),
             Self::There(remote) => remote.figures().await,
@@ -121,9 +121,9 @@ impl Services {
     }
 
     /// Makes the next [`tunnel`](Self::tunnel) check that the tunnel still exists.
-    pub(crate) fn doubt_tunnel(&mut self) {
+    pub(crate) fn invalidate_tunnel(&mut self) {
         if let Self::There(remote) = self {
-            remote.doubt_tunnel();
+            remote.invalidate_tunnel();
         }
     }
 
@@ -136,10 +136,10 @@ impl Services {
     }
 
     /// Returns whether the process responds, or none is needed.
-    pub(crate) async fn are_there(&mut self) -> bool {
+    pub(crate) async fn is_responsive(&mut self) -> bool {
         match self {
             Self::Here { .. } => true,
-            Self::There(remote) => remote.is_there().await,
+            Self::There(remote) => remote.is_responsive().await,
         }
     }
 

@@ -125,11 +125,11 @@ async fn what_was_told_stays_when_the_daemon_goes() {
     let (process, _stop) = start(GENERATION, folder.path());
     listens(GENERATION, folder.path()).await;
     let port = some_port();
-    let (wanted, _server) = holds(&[(Protocol::Tcp, port)]);
-    let ports: BTreeSet<PortBinding> = wanted.keys().copied().collect();
+    let (desired_state, _server) = holds(&[(Protocol::Tcp, port)]);
+    let ports: BTreeSet<PortBinding> = desired_state.keys().copied().collect();
     let gateway = some_gateway();
     let mut daemon = remote(folder.path());
-    let (held, problems) = daemon.hold(&wanted).await.unwrap();
+    let (held, problems) = daemon.hold(&desired_state).await.unwrap();
     assert_eq!((held, problems.len()), (ports.clone(), 0));
     daemon.release(&ports).await.unwrap();
     let table = names(gateway, Ipv4Addr::new(10, 0, 0, 1));
@@ -142,7 +142,7 @@ async fn what_was_told_stays_when_the_daemon_goes() {
     let mut daemon = remote(folder.path());
     daemon.fence(DesiredFence::default()).await.unwrap();
     daemon.release(&BTreeSet::new()).await.unwrap();
-    daemon.hold(&wanted).await.unwrap();
+    daemon.hold(&desired_state).await.unwrap();
     assert_eq!(resolve(gateway).await, Ipv4Addr::new(10, 0, 0, 1));
     drop(daemon);
 
@@ -168,18 +168,18 @@ async fn whoever_calls_a_service_without_a_task_is_heard_of_and_served_later() {
     let (process, stop) = start(GENERATION, folder.path());
     listens(GENERATION, folder.path()).await;
     let port = some_port();
-    let (mut wanted, server) = holds(&[(Protocol::Tcp, port)]);
-    for relay in wanted.values_mut() {
+    let (mut desired_state, server) = holds(&[(Protocol::Tcp, port)]);
+    for relay in desired_state.values_mut() {
         relay.wakes = true;
     }
     let asleep = BTreeSet::from([Ipv4Addr::LOCALHOST]);
     let mut daemon = remote(folder.path());
-    daemon.hold(&wanted).await.unwrap();
-    let want = DesiredActivation {
+    daemon.hold(&desired_state).await.unwrap();
+    let desired = DesiredActivation {
         asleep: asleep.clone(),
         ..DesiredActivation::default()
     };
-    daemon.sleep(&want).await.unwrap();
+    daemon.sleep(&desired).await.unwrap();
     assert_eq!(daemon.called().await.unwrap(), BTreeSet::new());
     let mut client = TcpStream::connect((Ipv4Addr::LOCALHOST, port))
         .await
@@ -211,13 +211,13 @@ async fn a_process_of_another_generation_hands_over() {
     let (process, _stop) = start(older, folder.path());
     listens(older, folder.path()).await;
     let port = some_port();
-    let (wanted, _server) = holds(&[(Protocol::Tcp, port), (Protocol::Udp, port)]);
+    let (desired_state, _server) = holds(&[(Protocol::Tcp, port), (Protocol::Udp, port)]);
     // Configure it as its own daemon would have.
     let path = socket_in(folder.path(), older);
     let mut stream = tokio::net::UnixStream::connect(path).await.unwrap();
-    let ask = super::message::Ask::Hold(wanted.clone());
+    let ask = super::message::PlaneRequest::Hold(desired_state.clone());
     super::message::send(&mut stream, &ask).await.unwrap();
-    super::message::receive::<super::message::Answer>(&mut stream)
+    super::message::receive::<super::message::PlaneResponse>(&mut stream)
         .await
         .unwrap();
     drop(stream);
@@ -228,8 +228,8 @@ async fn a_process_of_another_generation_hands_over() {
     let (successor, stop) = start(GENERATION, folder.path());
     listens(GENERATION, folder.path()).await;
     let mut daemon = remote(folder.path());
-    let (held, problems) = daemon.hold(&wanted).await.unwrap();
-    assert!(held.iter().eq(wanted.keys()) && problems.is_empty());
+    let (held, problems) = daemon.hold(&desired_state).await.unwrap();
+    assert!(held.iter().eq(desired_state.keys()) && problems.is_empty());
     // No DNS table has been sent yet, so the old process may still be serving names.
     assert!(socket_in(folder.path(), older).exists());
     daemon.name(&Table::default()).await.unwrap();
@@ -256,8 +256,8 @@ async fn a_process_of_another_generation_hands_over() {
 async fn a_process_that_does_not_start_is_an_error_with_its_name() {
     let folder = tempfile::tempdir().unwrap();
     let mut daemon = remote(folder.path());
-    let (wanted, _server) = holds(&[(Protocol::Tcp, 1)]);
-    let error = daemon.hold(&wanted).await.unwrap_err();
+    let (desired_state, _server) = holds(&[(Protocol::Tcp, 1)]);
+    let error = daemon.hold(&desired_state).await.unwrap_err();
     assert!(matches!(error, RemoteError::Start { .. }), "{error}");
     assert!(error.to_string().contains("/nonexistent/swarmr"), "{error}");
 }
@@ -272,13 +272,13 @@ async fn a_daemon_that_breaks_off_or_talks_nonsense_harms_nobody() {
         let mut stream = tokio::net::UnixStream::connect(&path).await.unwrap();
         stream.write_all(bytes).await.unwrap();
         stream.shutdown().await.unwrap();
-        let mut said = Vec::new();
-        stream.read_to_end(&mut said).await.unwrap();
+        let mut response = Vec::new();
+        stream.read_to_end(&mut response).await.unwrap();
     }
     let mut daemon = remote(folder.path());
-    let (wanted, _server) = holds(&[(Protocol::Tcp, some_port())]);
-    let (held, _) = daemon.hold(&wanted).await.unwrap();
-    assert!(held.iter().eq(wanted.keys()));
+    let (desired_state, _server) = holds(&[(Protocol::Tcp, some_port())]);
+    let (held, _) = daemon.hold(&desired_state).await.unwrap();
+    assert!(held.iter().eq(desired_state.keys()));
     stop.cancel();
     process.await.unwrap();
 }

@@ -47,7 +47,7 @@ pub(super) async fn serve(
             }
         });
         match turn {
-            Err(error) if !is_passing(error) => return Err(error.into()),
+            Err(error) if !is_transient(error) => return Err(error.into()),
             // The closure may not have run, if another thread emptied the queue.
             _ => drop(again),
         }
@@ -56,7 +56,7 @@ pub(super) async fn serve(
 
 /// Returns whether the error is transient or concerns one undeliverable response, so the socket is
 /// still usable.
-const fn is_passing(error: Errno) -> bool {
+const fn is_transient(error: Errno) -> bool {
     matches!(
         error,
         Errno::EAGAIN
@@ -176,7 +176,7 @@ impl Batch {
                 Err(Errno::EINTR) => 0,
                 // Skip the response that cannot be sent. Its client will retry.
                 Err(error) => {
-                    tracing::debug!(%error, "a resolver's answer was not sent");
+                    tracing::debug!(%error, "cannot send a DNS response");
                     1
                 }
             };

@@ -58,7 +58,7 @@ pub fn question(bytes: &[u8]) -> Option<()> {
     let answering = HANDLER.answer(bytes.to_vec(), CALLER, Protocol::Udp);
     let long = answering.now_or_never().expect("nobody else is asked");
     let mut buffer = [0xff; ANSWER_BYTES];
-    if let Reply::Written(length) = HANDLER.at_once(CALLER, bytes, &mut buffer) {
+    if let Reply::Written(length) = HANDLER.answer_fast(CALLER, bytes, &mut buffer) {
         let short = buffer.get(..length).expect("it is within its room");
         let long = long.as_deref().expect("the long way answers too");
         let [short, long] = [short, long].map(|it| Message::from_vec(it).expect("a message"));

@@ -19,15 +19,15 @@ use super::index::canonical;
 use super::intercept::{EMBEDDED_RESOLVER, RELAY_SOURCE};
 use super::question::Question;
 use super::slots::Slots;
-use super::tally::Tally;
+use super::counters::QueryCounters;
 use super::{Answer, Index, Kind, Served, TTL_S, largest_payload, wire};
 
 /// Queries on the slow path, in total and per container.
-const WAITING: usize = 1024;
-const WAITING_EACH: usize = 256;
+const MAX_PENDING: usize = 1024;
+const MAX_PENDING_PER_CLIENT: usize = 256;
 /// TCP connections, in total and per container.
-const CONNECTIONS: usize = 512;
-const CONNECTIONS_EACH: usize = 64;
+const MAX_CONNECTIONS: usize = 512;
+const MAX_CONNECTIONS_PER_CLIENT: usize = 64;
 
 /// Answers on one gateway address.
 #[derive(Clone)]
@@ -46,7 +46,7 @@ pub(super) struct Shared {
     forwarder: Forwarder,
     /// Incremented with each response, to rotate the addresses of a name.
     turn: AtomicUsize,
-    pub(super) tally: Tally,
+    pub(super) counters: QueryCounters,
     /// UDP queries on the slow path.
     pub(super) waiting: Slots,
     /// TCP connections.
@@ -60,9 +60,9 @@ impl Shared {
             fallback_upstreams: ArcSwap::from_pointee(upstreams.to_vec()),
             forwarder: Forwarder::new(),
             turn: AtomicUsize::new(0),
-            tally: Tally::default(),
-            waiting: Slots::new(WAITING, WAITING_EACH),
-            connections: Slots::new(CONNECTIONS, CONNECTIONS_EACH),
+            counters: QueryCounters::default(),
+            waiting: Slots::new(MAX_PENDING, MAX_PENDING_PER_CLIENT),
+            connections: Slots::new(MAX_CONNECTIONS, MAX_CONNECTIONS_PER_CLIENT),
         })
     }
 }
@@ -90,7 +90,7 @@ impl Handler {
     }
 
     /// The fast path: answers a plain query for a cluster name in place.
-    pub(super) fn at_once(&self, from: SocketAddrV4, message: &[u8], buffer: &mut [u8]) -> Reply {
+    pub(super) fn answer_fast(&self, from: SocketAddrV4, message: &[u8], buffer: &mut [u8]) -> Reply {
         let Some(question) = Question::read(message) else {
             return Reply::None;
         };
@@ -98,7 +98,7 @@ impl Handler {
         let answer = self.lookup(&index, self.caller(from), question.name(), question.kind);
         match wire::write(&question, answer, self.next_turn(), buffer) {
             Some(length) => {
-                self.shared.tally.note(answer);
+                self.shared.counters.note(answer);
                 Reply::Written(length)
             }
             None => Reply::None,
@@ -169,7 +169,7 @@ impl Handler {
         let find = |name: &str, kind| self.lookup(&index, caller, name, kind);
         let mut records = Records::default();
         let answer = find(&canonical(&name.to_ascii()), kind);
-        self.shared.tally.note(answer);
+        self.shared.counters.note(answer);
         match answer {
             Answer::Pointer(target) => match absolute(target) {
                 Some(target) => records.answers.push(record(name, RData::PTR(PTR(target)))),
@@ -282,7 +282,7 @@ fn encode(request: &Request, records: &Records, protocol: Protocol) -> Option<Ve
     match response.destructive_emit(&mut encoder) {
         Ok(_) => Some(bytes),
         Err(error) => {
-            tracing::debug!(%error, "a resolver's answer cannot be written");
+            tracing::debug!(%error, "cannot encode a DNS response");
             None
         }
     }

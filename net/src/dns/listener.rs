@@ -83,7 +83,7 @@ impl Drop for Listener {
 /// Answers at once what can be, and the rest in tasks of their own.
 async fn answer_datagrams(socket: Arc<UdpSocket>, handler: Handler, tracker: TaskTracker) {
     let answer = |from: SocketAddrV4, message: &[u8], buffer: &mut [u8]| {
-        let reply = handler.at_once(from, message, buffer);
+        let reply = handler.answer_fast(from, message, buffer);
         if matches!(reply, Reply::None)
             && let Some(slot) = handler.shared.waiting.take(handler.caller(from))
         {
@@ -94,7 +94,7 @@ async fn answer_datagrams(socket: Arc<UdpSocket>, handler: Handler, tracker: Tas
                     return;
                 };
                 if let Err(error) = socket.try_send_to(&answer, from.into()) {
-                    tracing::debug!(%error, "a resolver's answer was not sent");
+                    tracing::debug!(%error, "cannot send a DNS response");
                 }
             });
         }

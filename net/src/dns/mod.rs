@@ -25,13 +25,13 @@ mod server;
 mod slots;
 mod streams;
 mod table;
-mod tally;
+mod counters;
 mod wire;
 
 pub use index::{Answer, Index, Kind};
 pub use server::{DnsError, DnsServer, ListenProblem};
 pub use table::{ClientConfig, DnsNetwork, Served, StackNames, Table};
-pub use tally::Answered;
+pub use counters::Answered;
 
 /// The port that the resolver binds. NAT rules redirect port 53 to it, so that
 /// port 53 stays free for containers. It is above the default ephemeral range.

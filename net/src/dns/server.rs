@@ -19,12 +19,12 @@ use super::{Answered, DNS_PORT, Index, LISTEN_PORT, Table};
 
 /// The resolver cannot be started.
 #[derive(Debug, Error)]
-#[error("the resolver cannot be started: {0}")]
+#[error("cannot start the DNS resolver: {0}")]
 pub struct DnsError(String);
 
 /// The resolver cannot listen on an address.
 #[derive(Debug, Clone, PartialEq, Eq, Error, Serialize, Deserialize)]
-#[error("the resolver cannot listen at {address}:{LISTEN_PORT}: {reason}")]
+#[error("the DNS resolver cannot listen on {address}:{LISTEN_PORT}: {reason}")]
 pub struct ListenProblem {
     pub address: Ipv4Addr,
     pub reason: String,
@@ -74,7 +74,7 @@ impl DnsServer {
 
     /// Returns the query counters.
     pub fn answered(&self) -> Answered {
-        self.shared.tally.read()
+        self.shared.counters.read()
     }
 
     /// Listens on [`LISTEN_PORT`] at exactly these addresses, UDP and TCP, whether

@@ -7,15 +7,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 /// A pool of slots. Clones share it.
 #[derive(Debug, Clone)]
 pub(super) struct Slots {
-    taken: Arc<Mutex<Taken>>,
+    taken: Arc<Mutex<Usage>>,
     /// The limit across all clients.
     most: usize,
     /// The limit per client.
-    most_each: usize,
+    max_per_client: usize,
 }
 
 #[derive(Debug, Default)]
-struct Taken {
+struct Usage {
     all: usize,
     by_caller: HashMap<Ipv4Addr, usize>,
 }
@@ -28,11 +28,11 @@ pub(super) struct Slot {
 }
 
 impl Slots {
-    pub(super) fn new(most: usize, most_each: usize) -> Self {
+    pub(super) fn new(most: usize, max_per_client: usize) -> Self {
         Self {
             taken: Arc::default(),
             most,
-            most_each,
+            max_per_client,
         }
     }
 
@@ -40,7 +40,7 @@ impl Slots {
     pub(super) fn take(&self, caller: Ipv4Addr) -> Option<Slot> {
         let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
         let of_caller = taken.by_caller.get(&caller).copied().unwrap_or(0);
-        if taken.all >= self.most || of_caller >= self.most_each {
+        if taken.all >= self.most || of_caller >= self.max_per_client {
             return None;
         }
         taken.all += 1;

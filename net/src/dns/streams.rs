@@ -36,7 +36,7 @@ pub(super) async fn serve(
             Ok((stream, SocketAddr::V4(from))) => (stream, from),
             Ok(_) => continue,
             Err(error) => {
-                tracing::debug!(%error, "a connection to the resolver was not accepted");
+                tracing::debug!(%error, "cannot accept a DNS connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             }
@@ -50,8 +50,8 @@ pub(super) async fn serve(
             let _slot = slot;
             tokio::select! {
                 () = closing.cancelled() => {}
-                ended = converse(stream, from, &handler) => if let Err(error) = ended {
-                    tracing::trace!(%error, "a connection to the resolver ended");
+                ended = serve_connection(stream, from, &handler) => if let Err(error) = ended {
+                    tracing::trace!(%error, "DNS connection closed");
                 },
             }
         });
@@ -59,7 +59,7 @@ pub(super) async fn serve(
 }
 
 /// Answers queries in sequence until the connection is idle for too long.
-async fn converse(mut stream: TcpStream, from: SocketAddrV4, handler: &Handler) -> io::Result<()> {
+async fn serve_connection(mut stream: TcpStream, from: SocketAddrV4, handler: &Handler) -> io::Result<()> {
     loop {
         let question = timeout(DEADLINE, read(&mut stream)).await??;
         let Some(answer) = handler.answer(question, from, Protocol::Tcp).await else {

@@ -69,9 +69,9 @@ fn question(name: &str, kind: RecordType, payload: Option<u16>) -> Vec<u8> {
 }
 
 /// Returns the fast path's response, if it handles the query.
-fn at_once(handler: &Handler, from: SocketAddrV4, question: &[u8]) -> Option<Vec<u8>> {
+fn answer_fast(handler: &Handler, from: SocketAddrV4, question: &[u8]) -> Option<Vec<u8>> {
     let mut buffer = [0xff; ANSWER_BYTES];
-    match handler.at_once(from, question, &mut buffer) {
+    match handler.answer_fast(from, question, &mut buffer) {
         Reply::Written(length) => Some(buffer[..length].to_vec()),
         Reply::None => None,
     }
@@ -130,7 +130,7 @@ fn both_ways_give_the_same_answer() {
             for payload in [None, Some(600), Some(1232), Some(9000)] {
                 for from in [CALLER, STRANGER] {
                     let question = question(name, kind, payload);
-                    let Some(short) = at_once(&handler, from, &question) else {
+                    let Some(short) = answer_fast(&handler, from, &question) else {
                         continue;
                     };
                     taken += 1;
@@ -149,7 +149,7 @@ fn both_ways_give_the_same_answer() {
 fn what_does_not_fit_says_so_and_is_whole_over_tcp() {
     let handler = handler();
     let question = question("tasks.many.", RecordType::A, Some(1232));
-    assert!(at_once(&handler, CALLER, &question).is_none());
+    assert!(answer_fast(&handler, CALLER, &question).is_none());
     let read = |protocol| {
         let answer = the_long_way(&handler, CALLER, &question, protocol).unwrap();
         Message::from_vec(&answer).unwrap()
@@ -191,7 +191,7 @@ fn addresses_come_first_in_turn_both_ways() {
     };
     let mut seen: Vec<u8> = (0..5)
         .flat_map(|_| {
-            let short = at_once(&handler, CALLER, &question).unwrap();
+            let short = answer_fast(&handler, CALLER, &question).unwrap();
             let long = the_long_way(&handler, CALLER, &question, Protocol::Udp).unwrap();
             [first(short), first(long)]
         })
@@ -233,7 +233,7 @@ proptest! {
         }
         let handler = handler();
         let long = the_long_way(&handler, CALLER, &question, Protocol::Udp);
-        if let Some(short) = at_once(&handler, CALLER, &question) {
+        if let Some(short) = answer_fast(&handler, CALLER, &question) {
             prop_assert_eq!(meaning(&short), meaning(&long.unwrap()));
         }
     }
@@ -242,7 +242,7 @@ proptest! {
     fn any_bytes_are_survived(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
         let handler = handler();
         let long = the_long_way(&handler, CALLER, &bytes, Protocol::Udp);
-        if let Some(answer) = long.or(at_once(&handler, CALLER, &bytes)) {
+        if let Some(answer) = long.or(answer_fast(&handler, CALLER, &bytes)) {
             prop_assert!(answer[2] & 0x80 != 0, "answers are no questions");
         }
     }

@@ -1,25 +1,25 @@
 //! Anti-entropy: two nodes whose views differ find and repair the differences. Also probes dead
 //! nodes.
 
-use super::bounded_vec::Few;
-use super::message::{Brief, Kernel, Message};
+use super::bounded_vec::BoundedVec;
+use super::message::{NodeSummary, Kernel, Message};
 use super::node::NodeId;
-use super::rings::Seat;
+use super::rings::MemberIndex;
 use super::state::Gossip;
 use super::time::Time;
 
 /// Node summaries per message. This many always fit in a datagram.
-const BRIEFS: usize = 24;
+const SUMMARIES_PER_MESSAGE: usize = 24;
 /// Node summaries per response. The next comparison finds the rest.
-const MOST_BRIEFS: usize = 4 * BRIEFS;
+const MAX_SUMMARIES: usize = 4 * SUMMARIES_PER_MESSAGE;
 /// Expected number of probes that a dead node receives per interval, from all nodes together.
-const KNOCKS: u64 = 8;
+const DEAD_NODE_PROBES: u64 = 8;
 /// One in this many probes of a dead node skips the kernel probe, which a firewall may block.
-const BLIND: u64 = 6;
+const SKIP_KERNEL_PROBE_EVERY: u64 = 6;
 
 impl Gossip {
     /// Records a neighbour's view hash, and schedules a comparison if it differs.
-    pub(super) fn compare_later(&mut self, from: Seat, view: u64) {
+    pub(super) fn compare_later(&mut self, from: MemberIndex, view: u64) {
         let own = self.table.view();
         let due = self.clock.now() + self.timing.settle;
         let Some(link) = self.link(from) else {
@@ -46,14 +46,14 @@ impl Gossip {
         self.links[at].differs = None;
         if view != own && self.budget.allows(now) {
             self.compared = now;
-            let hashes: Few<[u8; 4]> = self.table.buckets().collect();
+            let hashes: BoundedVec<[u8; 4]> = self.table.buckets().collect();
             let to = self.links[at].seat;
-            self.say(to, &Message::Buckets { hashes });
+            self.enqueue(to, &Message::Buckets { hashes });
         }
     }
 
     /// Responds with a summary of each node in a bucket that differs.
-    pub(super) fn compare_buckets(&mut self, from: Seat, theirs: &[[u8; 4]]) {
+    pub(super) fn compare_buckets(&mut self, from: MemberIndex, theirs: &[[u8; 4]]) {
         if let Some(link) = self.link(from) {
             link.differs = None;
         }
@@ -64,22 +64,22 @@ impl Gossip {
         }
         // Start at a random position, so that every node is eventually covered.
         let count = self.table.roster.len() as u64;
-        let start = self.dice.below(count);
-        let seats = (start..count).chain(0..start).map(|seat| seat as Seat);
-        let briefs: Vec<Brief> = seats
+        let start = self.rng.below(count);
+        let seats = (start..count).chain(0..start).map(|seat| seat as MemberIndex);
+        let briefs: Vec<NodeSummary> = seats
             .filter(|seat| differing.contain(self.table.roster.id(*seat)))
             .map(|seat| self.brief(seat))
-            .take(MOST_BRIEFS)
+            .take(MAX_SUMMARIES)
             .collect();
-        for some in briefs.chunks(BRIEFS) {
+        for some in briefs.chunks(SUMMARIES_PER_MESSAGE) {
             let briefs = some.iter().copied().collect();
-            self.say(from, &Message::Summary { briefs });
+            self.enqueue(from, &Message::Summary { briefs });
         }
     }
 
     /// Handles `from`'s summary of a node: adopts it if it is newer, and corrects the sender if it
     /// is older.
-    pub(super) fn compare_brief(&mut self, from: Seat, seat: Seat, theirs: &Brief) {
+    pub(super) fn compare_brief(&mut self, from: MemberIndex, seat: MemberIndex, theirs: &NodeSummary) {
         if Some(seat) == self.me {
             self.compare_myself(theirs.life, theirs.version);
             if theirs.dead {
@@ -87,7 +87,7 @@ impl Gossip {
             }
         } else if theirs.dead {
             // The node may have been dead only to one side of a partition.
-            self.buried(seat, theirs.life, from);
+            self.declared_dead(seat, theirs.life, from);
         } else {
             self.meet(seat, theirs.life, Some(from));
         }
@@ -99,10 +99,10 @@ impl Gossip {
                 start: mine.life.start,
                 since: mine.version,
             };
-            self.say(from, &want);
+            self.enqueue(from, &want);
         } else if mine.dead && !theirs.dead && mine.life >= theirs.life {
             let briefs = [mine].into_iter().collect();
-            self.say(from, &Message::Summary { briefs });
+            self.enqueue(from, &Message::Summary { briefs });
         } else if !mine.dead && mine.life > theirs.life
             || same_start && mine.version > theirs.version && !mine.dead
         {
@@ -110,64 +110,64 @@ impl Gossip {
                 return;
             }
             let since = if same_start { theirs.version } else { 0 };
-            self.say_news(from, seat, since);
+            self.send_delta(from, seat, since);
         }
     }
 
     /// Sends all neighbours a summary of the node. Any that knows a later incarnation responds.
-    pub(super) fn ask_all_about(&mut self, seat: Seat) {
+    pub(super) fn request_all_about(&mut self, seat: MemberIndex) {
         for at in 0..self.links.len() {
             let to = self.links[at].seat;
             let briefs = [self.brief(seat)].into_iter().collect();
-            self.say(to, &Message::Summary { briefs });
+            self.enqueue(to, &Message::Summary { briefs });
         }
     }
 
     /// Handles a request for a node's facts. A request of a few bytes can ask for all of them, so
     /// it is dropped when the budget is exhausted. The next comparison catches up.
-    pub(super) fn wanted(&mut self, from: Seat, seat: Seat, start: u64, since: u64) {
+    pub(super) fn wanted(&mut self, from: MemberIndex, seat: MemberIndex, start: u64, since: u64) {
         if !self.budget.allows(self.clock.now()) {
             return;
         }
         let record = self.table.get(seat);
         let since = if record.life.start == start { since } else { 0 };
         if record.dead.is_none() {
-            self.say_news(from, seat, since);
+            self.send_delta(from, seat, since);
         } else if record.version > since {
             // For a dead node, send its last known facts.
             let pieces = record.news(self.table.roster.id(seat), since);
             for news in pieces {
-                self.say(from, &Message::News(news));
+                self.enqueue(from, &Message::News(news));
             }
         }
     }
 
     /// Probes a random dead node, so that the sides of a partition find each other again.
-    pub(super) fn knock_somewhere(&mut self) {
+    pub(super) fn probe_dead_nodes(&mut self) {
         let (dead, up) = (self.table.dead() as u64, self.table.up() as u64);
         // Scale the probability, so that a dead node is not probed more often in a larger cluster.
-        if dead == 0 || self.dice.below(up) >= KNOCKS * dead {
+        if dead == 0 || self.rng.below(up) >= DEAD_NODE_PROBES * dead {
             return;
         }
-        let chosen = self.dice.below(dead) as usize;
-        let seats = 0..self.table.roster.len() as Seat;
+        let chosen = self.rng.below(dead) as usize;
+        let seats = 0..self.table.roster.len() as MemberIndex;
         let found = seats.filter(|it| !self.table.is_up(*it)).nth(chosen);
         let Some(seat) = found else { return };
-        if self.dice.below(BLIND) == 0 {
-            self.knock_on(seat);
+        if self.rng.below(SKIP_KERNEL_PROBE_EVERY) == 0 {
+            self.probe_dead_node(seat);
         } else {
-            self.ask_kernel(seat);
+            self.probe_kernel(seat);
         }
     }
 
-    pub(super) fn knock_on(&mut self, seat: Seat) {
-        self.say(seat, &Message::Ping { number: 0 });
+    pub(super) fn probe_dead_node(&mut self, seat: MemberIndex) {
+        self.enqueue(seat, &Message::Ping { number: 0 });
     }
 
-    fn brief(&self, seat: Seat) -> Brief {
+    fn brief(&self, seat: MemberIndex) -> NodeSummary {
         let record = self.table.get(seat);
         let node: NodeId = self.table.roster.id(seat);
-        Brief {
+        NodeSummary {
             node,
             life: record.life,
             dead: record.dead.is_some(),
@@ -199,7 +199,7 @@ mod tests {
             let fact = Fact::Task(TaskId(task), Phase::Serving);
             gossip.set(start, fact).unwrap();
         }
-        let brief = Brief {
+        let brief = NodeSummary {
             node: me,
             life: Life::of_start(1),
             dead: false,
@@ -211,7 +211,7 @@ mod tests {
             since: 0,
         };
         let summary = Message::Summary {
-            briefs: [brief; BRIEFS].into_iter().collect(),
+            briefs: [brief; SUMMARIES_PER_MESSAGE].into_iter().collect(),
         };
         let mut now = start;
         for said in [vec![want; 200], vec![summary]] {
@@ -246,6 +246,6 @@ mod tests {
     fn a_summary_fits_a_datagram() {
         // A node ID, the two parts of its incarnation, a flag and a version, each at its maximum
         // size.
-        const { assert!(BRIEFS * (17 + 9 + 5 + 1 + 9) < DATAGRAM_BYTES) };
+        const { assert!(SUMMARIES_PER_MESSAGE * (17 + 9 + 5 + 1 + 9) < DATAGRAM_BYTES) };
     }
 }

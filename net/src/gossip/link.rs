@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::message::Kernel;
-use super::rings::{Neighbour, Seat};
+use super::rings::{Neighbour, MemberIndex};
 use super::time::Time;
 
 #[derive(Debug)]
 pub(super) struct Link {
-    pub(super) seat: Seat,
+    pub(super) seat: MemberIndex,
     /// The neighbour is adjacent on a ring, so updates are pushed to it immediately.
     pub(super) adjacent: bool,
     pub(super) heard: Time,
     pub(super) beat: Time,
-    pub(super) close_look: Option<CloseLook>,
+    pub(super) active_probe: Option<ActiveProbe>,
     pub(super) kernel: KnownKernel,
     pub(super) queue: Queue,
     /// If the neighbour's view differs: the time when updates in flight no longer explain that, and
@@ -31,11 +31,11 @@ const FIRST_SAMPLES: u32 = 3;
 
 /// An active probe of a silent neighbour.
 #[derive(Debug)]
-pub(super) struct CloseLook {
+pub(super) struct ActiveProbe {
     pub(super) round: u32,
     pub(super) next: Time,
     /// Common neighbours that are asked to probe indirectly.
-    pub(super) relays: Vec<Seat>,
+    pub(super) relays: Vec<MemberIndex>,
     pub(super) relay_answered: bool,
     pub(super) kernel_answered: bool,
     /// The probe has led to a suspicion.
@@ -47,28 +47,28 @@ pub(super) struct CloseLook {
 #[derive(Debug)]
 pub(super) struct KnownKernel {
     pub(super) answers: bool,
-    pub(super) asks_left: u32,
+    pub(super) probes_left: u32,
     pub(super) next: Time,
 }
 
 /// Maximum number of initial probes of a new neighbour's kernel. They stop at the first answer.
-const KERNEL_ASKS: u32 = 5;
+const MAX_KERNEL_PROBES: u32 = 5;
 pub(super) const KERNEL_PAUSE: Duration = Duration::from_secs(2);
 
 /// Pending updates for a neighbour, keyed by the node that they concern. The content is read at
 /// send time, so superseded state is never sent.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    about: BTreeMap<Seat, Rumour>,
+    about: BTreeMap<MemberIndex, Update>,
     /// The updates must not wait for the next heartbeat.
     pub(super) urgent: bool,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Rumour {
+pub(super) struct Update {
     /// Send the node's liveness, and all its facts after this version.
     pub(super) news_since: Option<u64>,
-    pub(super) suspicions: Vec<(Seat, Kernel)>,
+    pub(super) suspicions: Vec<(MemberIndex, Kernel)>,
 }
 
 impl Link {
@@ -78,10 +78,10 @@ impl Link {
             adjacent: neighbour.adjacent,
             heard: now,
             beat,
-            close_look: None,
+            active_probe: None,
             kernel: KnownKernel {
                 answers: false,
-                asks_left: KERNEL_ASKS,
+                probes_left: MAX_KERNEL_PROBES,
                 next: now,
             },
             queue: Queue::default(),
@@ -94,10 +94,10 @@ impl Link {
 
     /// Remaps seats after a membership change. Returns `false` if the neighbour is no longer a
     /// member.
-    pub(super) fn move_to(&mut self, moved: impl Fn(Seat) -> Option<Seat>) -> bool {
+    pub(super) fn move_to(&mut self, moved: impl Fn(MemberIndex) -> Option<MemberIndex>) -> bool {
         // Anti-entropy recovers the updates that were not sent.
         self.queue = Queue::default();
-        if let Some(look) = &mut self.close_look {
+        if let Some(look) = &mut self.active_probe {
             let relays = look.relays.iter();
             look.relays = relays.filter_map(|seat| moved(*seat)).collect();
         }
@@ -139,8 +139,8 @@ impl Link {
     }
 
     /// Returns the kernel state to report when this neighbour is suspected.
-    pub(super) fn evidence(&self, look_answered: bool) -> Kernel {
-        match (look_answered, self.kernel.answers) {
+    pub(super) fn evidence(&self, probe_answered: bool) -> Kernel {
+        match (probe_answered, self.kernel.answers) {
             (true, _) => Kernel::Answers,
             (false, true) => Kernel::Silent,
             (false, false) => Kernel::Unknown,
@@ -148,8 +148,8 @@ impl Link {
     }
 }
 
-impl CloseLook {
-    pub(super) const fn new(now: Time, relays: Vec<Seat>) -> Self {
+impl ActiveProbe {
+    pub(super) const fn new(now: Time, relays: Vec<MemberIndex>) -> Self {
         Self {
             round: 0,
             next: now,
@@ -162,21 +162,21 @@ impl CloseLook {
 }
 
 impl Queue {
-    pub(super) fn add_news(&mut self, about: Seat, since: u64, urgent: bool) {
-        let rumour = self.about.entry(about).or_default();
-        let since = rumour.news_since.map_or(since, |known| known.min(since));
-        rumour.news_since = Some(since);
+    pub(super) fn add_news(&mut self, about: MemberIndex, since: u64, urgent: bool) {
+        let update = self.about.entry(about).or_default();
+        let since = update.news_since.map_or(since, |known| known.min(since));
+        update.news_since = Some(since);
         self.urgent |= urgent;
     }
 
-    pub(super) fn add_suspicion(&mut self, about: Seat, by: Seat, kernel: Kernel) {
-        let rumour = self.about.entry(about).or_default();
-        rumour.suspicions.retain(|(seat, _)| *seat != by);
-        rumour.suspicions.push((by, kernel));
+    pub(super) fn add_suspicion(&mut self, about: MemberIndex, by: MemberIndex, kernel: Kernel) {
+        let update = self.about.entry(about).or_default();
+        update.suspicions.retain(|(seat, _)| *seat != by);
+        update.suspicions.push((by, kernel));
         self.urgent = true;
     }
 
-    pub(super) fn pop(&mut self) -> Option<(Seat, Rumour)> {
+    pub(super) fn pop(&mut self) -> Option<(MemberIndex, Update)> {
         let first = self.about.pop_first();
         if self.about.is_empty() {
             self.urgent = false;

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::bounded_vec::Few;
+use super::bounded_vec::BoundedVec;
 use super::fact::Change;
 use super::node::{Life, NodeId};
 
@@ -45,14 +45,14 @@ pub(super) enum Message {
         life: Life,
         reason: Reason,
     },
-    News(News),
+    News(NodeDelta),
     /// The bucket hashes of the sender's view.
     Buckets {
-        hashes: Few<[u8; 4]>,
+        hashes: BoundedVec<[u8; 4]>,
     },
     /// The sender's summaries of some nodes.
     Summary {
-        briefs: Few<Brief>,
+        briefs: BoundedVec<NodeSummary>,
     },
     /// Requests the node's facts after version `since`, for the process that started at `start`.
     Want {
@@ -76,7 +76,7 @@ impl Message {
 /// An update about a node: it is alive, and these are its changes in a range of versions, except
 /// those that were superseded since.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct News {
+pub(super) struct NodeDelta {
     pub(super) node: NodeId,
     pub(super) life: Life,
     /// The update is part of a full resend from version 0, because removals since the requested
@@ -86,7 +86,7 @@ pub(super) struct News {
     pub(super) from: u64,
     /// Inclusive end of the version range. Equal to `from` if there are no changes.
     pub(super) to: u64,
-    pub(super) changes: Few<Stamped>,
+    pub(super) changes: BoundedVec<Stamped>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -96,7 +96,7 @@ pub(super) struct Stamped {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Brief {
+pub(super) struct NodeSummary {
     pub(super) node: NodeId,
     pub(super) life: Life,
     pub(super) dead: bool,

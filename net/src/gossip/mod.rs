@@ -2,12 +2,12 @@
 //!
 //! [`Gossip`] is a pure state machine. It gets the time with every input, a seed in place of
 //! randomness, and datagrams from peers that the connection has authenticated. [`Gossip::take`]
-//! returns the actions to perform. Raft decides who is a member ([`Roster`]), and claims about
+//! returns the actions to perform. Raft decides who is a member ([`MemberRings`]), and claims about
 //! non-members are ignored. Gossip is only a hint: a manager proposes the consequences of a node's
 //! death, and Raft commits them.
 //!
 //! The protocol:
-//! - Each node has eight neighbours ([`roster`]), whatever the size of the cluster, and sends each
+//! - Each node has eight neighbours ([`rings`]), whatever the size of the cluster, and sends each
 //!   a heartbeat every 500 ms over a persistent connection (`probe.rs`).
 //! - A neighbour that has been silent for a second is probed for a third of a second: the node
 //!   pings it eight times, probes its kernel, and requests indirect probes from common neighbours.
@@ -16,7 +16,7 @@
 //!   both daemon and kernel are silent, the suspect is dead at once. Otherwise it has five seconds,
 //!   or ten while no other neighbour agrees (`suspicion.rs`). The suspect is notified too, and
 //!   refutes by starting a new incarnation ([`Life`]).
-//! - Updates are pushed along both rings as they occur (`rumour.rs`). Heartbeats carry a hash of
+//! - Updates are pushed along both rings as they occur (`update.rs`). Heartbeats carry a hash of
 //!   the sender's view. If two hashes still differ after 50 ms, the nodes compare and repair their
 //!   views (`compare.rs`).
 //! - A process that was paused does not count that time ([`time`]). One that was late or wrongly

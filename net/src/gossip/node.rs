@@ -16,7 +16,7 @@ impl fmt::Debug for NodeId {
 
 /// Maximum lead of an incarnation's start time over this node's clock, in milliseconds: 200 years.
 /// No clock that is merely wrong is further ahead.
-const AHEAD: u64 = 200 * 365 * 24 * 3_600_000;
+const MAX_CLOCK_LEAD: u64 = 200 * 365 * 24 * 3_600_000;
 
 /// An incarnation of a node. Claims about a later incarnation win, and only the node itself starts
 /// one.
@@ -41,7 +41,7 @@ impl Life {
     /// Returns whether the start time is plausible at `now`. Without this check, a peer could
     /// declare a node dead in the highest possible incarnation, which the node could never refute.
     pub(super) const fn can_have_begun(self, now: u64) -> bool {
-        self.start <= now.saturating_add(AHEAD)
+        self.start <= now.saturating_add(MAX_CLOCK_LEAD)
     }
 
     /// Returns an incarnation later than both `other` and `self`.
@@ -81,7 +81,7 @@ mod tests {
             gossip.set_members(now, Arc::clone(&roster));
             (id, gossip)
         });
-        for start in [AHEAD, u64::MAX] {
+        for start in [MAX_CLOCK_LEAD, u64::MAX] {
             let life = Life {
                 start,
                 refutations: u32::MAX,

@@ -2,54 +2,54 @@
 
 use std::time::Duration;
 
-use super::link::{CloseLook, KERNEL_PAUSE, Link};
+use super::link::{ActiveProbe, KERNEL_PAUSE, Link};
 use super::message::{Kernel, Message};
-use super::rings::Seat;
+use super::rings::MemberIndex;
 use super::state::Gossip;
 use super::time::Time;
 
 /// A pending request for an indirect probe.
 #[derive(Debug)]
-pub(super) struct Asked {
-    by: Seat,
-    about: Seat,
+pub(super) struct IndirectProbe {
+    by: MemberIndex,
+    about: MemberIndex,
     until: Time,
 }
 
 /// Maximum number of pending requests for indirect probes.
-const MOST_ASKED: usize = 32;
-const ASKED_FOR: Duration = Duration::from_secs(1);
+const MAX_INDIRECT_PROBES: usize = 32;
+const INDIRECT_PROBE_TTL: Duration = Duration::from_secs(1);
 /// A node that was heard from this recently needs no probe.
 const FRESH: Duration = Duration::from_millis(50);
 /// How late a neighbour's heartbeat may be before this node stops waiting for it and sends its own.
-const FOLLOWING: Duration = Duration::from_millis(30);
+const HEARTBEAT_SLACK: Duration = Duration::from_millis(30);
 /// Number of common neighbours that are asked to probe indirectly.
 const RELAYS: usize = 3;
 /// Interval at which the local health score improves by one.
-const HEALING: Duration = Duration::from_secs(2);
+const HEALTH_RECOVERY_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Gossip {
     /// Records that a datagram of any kind arrived from `from`.
-    pub(super) fn heard(&mut self, from: Seat) {
+    pub(super) fn heard(&mut self, from: MemberIndex) {
         let now = self.clock.now();
         let mut was_looked_at = false;
         if let Some(link) = self.link(from) {
             link.heard = now;
-            was_looked_at = link.close_look.take().is_some();
+            was_looked_at = link.active_probe.take().is_some();
         }
         if was_looked_at {
             self.health.better();
         }
-        self.answer_askers(from);
-        self.tell_the_missed(from);
+        self.answer_indirect_probes(from);
+        self.notify_suspect(from);
     }
 
-    pub(super) fn kernel_heard(&mut self, seat: Seat) {
+    pub(super) fn kernel_heard(&mut self, seat: MemberIndex) {
         let mut retract = false;
         if let Some(link) = self.link(seat) {
             link.kernel.answers = true;
-            link.kernel.asks_left = 0;
-            if let Some(look) = &mut link.close_look {
+            link.kernel.probes_left = 0;
+            if let Some(look) = &mut link.active_probe {
                 look.kernel_answered = true;
                 retract = look.accused;
             }
@@ -59,36 +59,36 @@ impl Gossip {
             self.suspect_myself(seat, life, Kernel::Answers);
         }
         if !self.table.is_up(seat) {
-            self.knock_on(seat);
+            self.probe_dead_node(seat);
         }
     }
 
     /// Handles a request for an indirect probe from another neighbour of `about`.
-    pub(super) fn asked(&mut self, by: Seat, about: Seat) {
+    pub(super) fn asked(&mut self, by: MemberIndex, about: MemberIndex) {
         let now = self.clock.now();
         let id = self.table.roster.id(about);
         let Some(link) = self.link(about) else {
             return;
         };
         if now.since(link.heard) <= FRESH {
-            return self.say(by, &Message::Heard { about: id });
+            return self.enqueue(by, &Message::Heard { about: id });
         }
-        self.say(by, &Message::Trying { about: id });
-        self.look_closely(about);
-        let known = |it: &Asked| it.by == by && it.about == about;
-        if self.asked.len() < MOST_ASKED && !self.asked.iter().any(known) {
-            let until = now + ASKED_FOR;
-            self.asked.push(Asked { by, about, until });
+        self.enqueue(by, &Message::Trying { about: id });
+        self.start_probe(about);
+        let known = |it: &IndirectProbe| it.by == by && it.about == about;
+        if self.asked.len() < MAX_INDIRECT_PROBES && !self.asked.iter().any(known) {
+            let until = now + INDIRECT_PROBE_TTL;
+            self.asked.push(IndirectProbe { by, about, until });
         }
     }
 
     /// Handles a relay's response: `by` has heard from the node, or is still trying.
-    pub(super) fn relayed(&mut self, by: Seat, about: Seat, heard: bool) {
+    pub(super) fn relayed(&mut self, by: MemberIndex, about: MemberIndex, heard: bool) {
         let now = self.clock.now();
         let Some(link) = self.link(about) else {
             return;
         };
-        let Some(look) = &mut link.close_look else {
+        let Some(look) = &mut link.active_probe else {
             return;
         };
         if !look.relays.contains(&by) {
@@ -97,33 +97,33 @@ impl Gossip {
         look.relay_answered = true;
         if heard && !look.accused {
             link.heard = now;
-            link.close_look = None;
-            self.answer_askers(about);
+            link.active_probe = None;
+            self.answer_indirect_probes(about);
         }
     }
 
     /// Probes the node if it is a neighbour. Otherwise asks some of its neighbours to.
-    pub(super) fn doubted(&mut self, seat: Seat) {
+    pub(super) fn doubted(&mut self, seat: MemberIndex) {
         if self.link(seat).is_some() {
-            return self.look_closely(seat);
+            return self.start_probe(seat);
         }
         let about = self.table.roster.id(seat);
-        let up = |seat: Seat| self.table.is_up(seat);
+        let up = |seat: MemberIndex| self.table.is_up(seat);
         let around = self.table.roster.neighbours(seat, up);
         for neighbour in around.iter().take(RELAYS) {
-            self.say(neighbour.seat, &Message::Ask { about });
+            self.enqueue(neighbour.seat, &Message::Ask { about });
         }
     }
 
     /// Starts a probe, unless one is running or the node was just heard from.
-    pub(super) fn look_closely(&mut self, seat: Seat) {
+    pub(super) fn start_probe(&mut self, seat: MemberIndex) {
         let now = self.clock.now();
         let shared = self.shared_with(seat);
         let Some(link) = self.link(seat) else {
             return;
         };
-        if link.close_look.is_none() && now.since(link.heard) > FRESH {
-            link.close_look = Some(CloseLook::new(now, shared));
+        if link.active_probe.is_none() && now.since(link.heard) > FRESH {
+            link.active_probe = Some(ActiveProbe::new(now, shared));
         }
     }
 
@@ -132,21 +132,21 @@ impl Gossip {
         let now = self.clock.now();
         for at in 0..self.links.len() {
             self.beat(at, now);
-            self.first_question_to_kernel(at, now);
+            self.first_kernel_probe(at, now);
             let silence = self.health.stretch(self.timing.silence);
             if now >= self.links[at].heard + silence {
-                self.look_closely(self.links[at].seat);
+                self.start_probe(self.links[at].seat);
             }
             self.next_round(at, now);
             self.compare_if_due(at, now);
         }
-        self.give_up_who_is_due(now);
+        self.expire_suspicions(now);
         self.asked.retain(|it| it.until > now);
         if now >= self.knock {
             self.knock = now + self.timing.knock;
-            self.knock_somewhere();
+            self.probe_dead_nodes();
         }
-        if now >= self.healed + HEALING {
+        if now >= self.healed + HEALTH_RECOVERY_INTERVAL {
             self.healed = now;
             self.health.better();
         }
@@ -155,12 +155,12 @@ impl Gossip {
     pub(super) fn next_tick(&self) -> Time {
         let silence = self.health.stretch(self.timing.silence);
         let of_links = self.links.iter().flat_map(|link| {
-            let look = link.close_look.as_ref();
+            let look = link.active_probe.as_ref();
             [
                 Some(link.beat),
                 Some(look.map_or(link.heard + silence, |look| look.next)),
                 link.differs.map(|(due, _)| due),
-                (link.kernel.asks_left > 0).then_some(link.kernel.next),
+                (link.kernel.probes_left > 0).then_some(link.kernel.next),
             ]
         });
         let knock = (self.table.dead() > 0).then_some(self.knock);
@@ -183,7 +183,7 @@ impl Gossip {
         let now = self.clock.now();
         let around = match self.me {
             Some(me) => {
-                let up = |seat: Seat| self.table.is_up(seat);
+                let up = |seat: MemberIndex| self.table.is_up(seat);
                 self.table.roster.neighbours(me, up)
             }
             None => Vec::new(),
@@ -197,11 +197,11 @@ impl Gossip {
                 self.links.push(link);
             } else {
                 let beat = self.timing.beat.as_micros() as u64;
-                let first = Duration::from_micros(self.dice.below(beat));
+                let first = Duration::from_micros(self.rng.below(beat));
                 let mut link = Link::new(neighbour, now, now + first);
                 let number = link.ping(now);
                 self.links.push(link);
-                self.say(neighbour.seat, &Message::Ping { number });
+                self.enqueue(neighbour.seat, &Message::Ping { number });
             }
         }
     }
@@ -217,35 +217,35 @@ impl Gossip {
         if link.beat <= now {
             // A delay affects all links. Add jitter so that heartbeats stay staggered: the
             // neighbour with the oldest heartbeat is then the first to notice a failure.
-            let sooner = self.dice.below(half.as_micros() as u64);
+            let sooner = self.rng.below(half.as_micros() as u64);
             link.beat = now + half + Duration::from_micros(sooner);
         }
         let to = link.seat;
-        self.say(to, &Message::Heartbeat { view });
+        self.enqueue(to, &Message::Heartbeat { view });
     }
 
     /// Answers a heartbeat with this node's own, if that is due soon. It carries the QUIC
     /// acknowledgement, which would otherwise need an equally large packet. The responder then
     /// waits slightly longer than its peer, so that it remains the responder.
-    pub(super) fn beat_back(&mut self, from: Seat) {
+    pub(super) fn answer_heartbeat(&mut self, from: MemberIndex) {
         let now = self.clock.now();
         let view = self.table.view().to_le_bytes();
         let beat = self.timing.beat;
         if let Some(link) = self.link(from)
             && link.beat <= now + beat / 2
         {
-            link.beat = now + beat + FOLLOWING;
-            self.say(from, &Message::Heartbeat { view });
+            link.beat = now + beat + HEARTBEAT_SLACK;
+            self.enqueue(from, &Message::Heartbeat { view });
         }
     }
 
-    fn first_question_to_kernel(&mut self, at: usize, now: Time) {
+    fn first_kernel_probe(&mut self, at: usize, now: Time) {
         let link = &mut self.links[at];
-        if link.kernel.asks_left > 0 && now >= link.kernel.next {
-            link.kernel.asks_left -= 1;
+        if link.kernel.probes_left > 0 && now >= link.kernel.next {
+            link.kernel.probes_left -= 1;
             link.kernel.next = now + KERNEL_PAUSE;
             let seat = link.seat;
-            self.ask_kernel(seat);
+            self.probe_kernel(seat);
         }
     }
 
@@ -253,7 +253,7 @@ impl Gossip {
         let link = &mut self.links[at];
         let pause = self.health.stretch(link.round(self.timing.round));
         let seat = link.seat;
-        let Some(look) = &mut link.close_look else {
+        let Some(look) = &mut link.active_probe else {
             return;
         };
         if now < look.next {
@@ -262,20 +262,20 @@ impl Gossip {
         look.round += 1;
         if look.round <= self.timing.rounds {
             look.next = now + pause;
-            let ask_kernel = !look.kernel_answered;
+            let probe_kernel = !look.kernel_answered;
             // The first ping may just have been lost.
             let relays = match look.round {
                 0 | 1 => Vec::new(),
                 _ => look.relays.clone(),
             };
             let number = link.ping(now);
-            self.say(seat, &Message::Ping { number });
-            if ask_kernel {
-                self.ask_kernel(seat);
+            self.enqueue(seat, &Message::Ping { number });
+            if probe_kernel {
+                self.probe_kernel(seat);
             }
             let about = self.table.roster.id(seat);
             for relay in relays {
-                self.say(relay, &Message::Ask { about });
+                self.enqueue(relay, &Message::Ask { about });
             }
             return;
         }
@@ -286,7 +286,7 @@ impl Gossip {
         let answered = look.kernel_answered;
         let kernel = link.evidence(answered);
         let number = link.ping(now);
-        self.say(seat, &Message::Ping { number });
+        self.enqueue(seat, &Message::Ping { number });
         if first {
             if alone {
                 self.health.worse();
@@ -297,24 +297,24 @@ impl Gossip {
     }
 
     /// Returns this node's neighbours that also monitor `seat`.
-    fn shared_with(&self, seat: Seat) -> Vec<Seat> {
+    fn shared_with(&self, seat: MemberIndex) -> Vec<MemberIndex> {
         let around = self
             .table
             .roster
             .neighbours(seat, |seat| self.table.is_up(seat));
-        let mine = |seat: Seat| self.links.iter().any(|link| link.seat == seat);
+        let mine = |seat: MemberIndex| self.links.iter().any(|link| link.seat == seat);
         let shared = around.iter().map(|it| it.seat).filter(|it| mine(*it));
         shared.take(RELAYS).collect()
     }
 
-    fn answer_askers(&mut self, about: Seat) {
+    fn answer_indirect_probes(&mut self, about: MemberIndex) {
         if self.asked.is_empty() {
             return;
         }
         let id = self.table.roster.id(about);
         for asked in std::mem::take(&mut self.asked) {
             if asked.about == about {
-                self.say(asked.by, &Message::Heard { about: id });
+                self.enqueue(asked.by, &Message::Heard { about: id });
             } else {
                 self.asked.push(asked);
             }

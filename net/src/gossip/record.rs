@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::bounded_vec::Few;
+use super::bounded_vec::BoundedVec;
 use super::fact::{Change, Fact, FactKey};
-use super::message::{News, Reason, Stamped};
+use super::message::{NodeDelta, Reason, Stamped};
 use super::node::{Life, NodeId};
 use super::time::Time;
 
@@ -22,13 +22,13 @@ pub(super) struct Record {
 
 #[derive(Debug, Default)]
 struct Facts {
-    by_key: BTreeMap<FactKey, Held>,
+    by_key: BTreeMap<FactKey, StoredFact>,
     /// The version up to which tombstones have been discarded.
     forgotten: u64,
 }
 
 #[derive(Debug)]
-struct Held {
+struct StoredFact {
     version: u64,
     change: Change,
     since: Time,
@@ -38,11 +38,11 @@ struct Held {
 pub const MOST_FACTS: usize = 4_096;
 
 /// Changes per update message. This many fit in a datagram even at their maximum size.
-const PIECE: usize = 16;
+const CHANGES_PER_MESSAGE: usize = 16;
 
 /// The result of applying an update.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Taken {
+pub(super) enum ApplyResult {
     Known,
     /// Changes between the known version and this update are missing.
     Gap,
@@ -97,12 +97,12 @@ impl Record {
     }
 
     /// Applies an update that has the same start time as this record.
-    pub(super) fn take(&mut self, news: &News, now: Time, remember: Duration) -> Taken {
+    pub(super) fn take(&mut self, news: &NodeDelta, now: Time, remember: Duration) -> ApplyResult {
         if news.to <= self.version && !news.whole {
-            return Taken::Known;
+            return ApplyResult::Known;
         }
         if news.from > self.version {
-            return Taken::Gap;
+            return ApplyResult::Gap;
         }
         let facts = self.facts.get_or_insert_default();
         facts.forget(now, remember);
@@ -123,14 +123,14 @@ impl Record {
             facts.hold(*version, *change, now);
         }
         self.version = news.to.max(known);
-        Taken::New(changed)
+        ApplyResult::New(changed)
     }
 
     /// Returns all changes after version `since`, split into consecutive messages.
-    pub(super) fn news(&self, node: NodeId, since: u64) -> Vec<News> {
+    pub(super) fn news(&self, node: NodeId, since: u64) -> Vec<NodeDelta> {
         let forgotten = self.facts.as_ref().map_or(0, |facts| facts.forgotten);
         let whole = since < forgotten;
-        let piece = |from, to, changes| News {
+        let piece = |from, to, changes| NodeDelta {
             node,
             life: self.life,
             whole,
@@ -139,21 +139,21 @@ impl Record {
             changes,
         };
         let Some(facts) = &self.facts else {
-            return vec![piece(since.min(self.version), self.version, Few::default())];
+            return vec![piece(since.min(self.version), self.version, BoundedVec::default())];
         };
         let since = if whole { 0 } else { since };
         let mut changes: Vec<Stamped> = facts.since(since).collect();
         changes.sort_unstable_by_key(|it| it.version);
         let mut from = since.min(self.version);
         let mut pieces = Vec::new();
-        for chunk in changes.chunks(PIECE) {
+        for chunk in changes.chunks(CHANGES_PER_MESSAGE) {
             let to = chunk.last().map_or(from, |it| it.version);
             pieces.push(piece(from, to, chunk.iter().copied().collect()));
             from = to;
         }
         match pieces.last_mut() {
             Some(last) => last.to = self.version,
-            None => pieces.push(piece(from, self.version, Few::default())),
+            None => pieces.push(piece(from, self.version, BoundedVec::default())),
         }
         pieces
     }
@@ -161,7 +161,7 @@ impl Record {
 
 impl Facts {
     fn hold(&mut self, version: u64, change: Change, since: Time) {
-        let held = Held {
+        let held = StoredFact {
             version,
             change,
             since,
@@ -179,7 +179,7 @@ impl Facts {
 
     /// Removes the entries in the update's version range that it does not list. An update lists
     /// everything in its range that is still current.
-    fn drop_unnamed(&mut self, news: &News) -> Vec<Change> {
+    fn drop_unnamed(&mut self, news: &NodeDelta) -> Vec<Change> {
         let mut gone = Vec::new();
         self.by_key.retain(|key, held| {
             let unnamed = held.version > news.from
@@ -247,14 +247,14 @@ mod tests {
                 }
                 for news in own.news(NODE, copy.version) {
                     match copy.take(&news, now, REMEMBER) {
-                        Taken::New(changes) => for change in changes {
+                        ApplyResult::New(changes) => for change in changes {
                             match change {
                                 Change::Set(fact) => { told.insert(fact.key(), fact); }
                                 Change::Gone(key) => { told.remove(&key); }
                             }
                         },
-                        Taken::Known => {}
-                        Taken::Gap => prop_assert!(false, "a gap between pieces"),
+                        ApplyResult::Known => {}
+                        ApplyResult::Gap => prop_assert!(false, "a gap between pieces"),
                     }
                 }
                 prop_assert_eq!(copy.version, own.version);
@@ -271,7 +271,7 @@ mod tests {
             own.set(Change::Set(Fact::Load(load)), Time::ZERO, REMEMBER);
         }
         let late = own.news(NODE, 2);
-        assert_eq!(copy.take(&late[0], Time::ZERO, REMEMBER), Taken::Gap);
+        assert_eq!(copy.take(&late[0], Time::ZERO, REMEMBER), ApplyResult::Gap);
         assert_eq!(facts(&copy), []);
     }
 

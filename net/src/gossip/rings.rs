@@ -23,18 +23,18 @@ pub struct MemberRings {
 #[derive(Debug)]
 struct Ring {
     /// Members in the ring's order.
-    order: Vec<Seat>,
+    order: Vec<MemberIndex>,
     /// Each member's position in `order`.
     place: Vec<u32>,
 }
 
 /// A member's index in the roster's sorted list.
-pub(super) type Seat = u32;
+pub(super) type MemberIndex = u32;
 
 /// A neighbour of a node on one of the rings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Neighbour {
-    pub(super) seat: Seat,
+    pub(super) seat: MemberIndex,
     /// The neighbour is directly next to the node, so updates are pushed to it immediately.
     pub(super) adjacent: bool,
 }
@@ -58,17 +58,17 @@ impl MemberRings {
         self.ids.len()
     }
 
-    pub(super) fn seat(&self, id: NodeId) -> Option<Seat> {
-        self.ids.binary_search(&id).ok().map(|seat| seat as Seat)
+    pub(super) fn seat(&self, id: NodeId) -> Option<MemberIndex> {
+        self.ids.binary_search(&id).ok().map(|seat| seat as MemberIndex)
     }
 
-    pub(super) fn id(&self, seat: Seat) -> NodeId {
+    pub(super) fn id(&self, seat: MemberIndex) -> NodeId {
         self.ids[seat as usize]
     }
 
     /// Returns the neighbours of `seat`. The relation is symmetric as long as all nodes agree on
     /// `up`.
-    pub(super) fn neighbours(&self, seat: Seat, up: impl Fn(Seat) -> bool) -> Vec<Neighbour> {
+    pub(super) fn neighbours(&self, seat: MemberIndex, up: impl Fn(MemberIndex) -> bool) -> Vec<Neighbour> {
         let mut found: Vec<Neighbour> = Vec::with_capacity(4 * REACH);
         for ring in &self.rings {
             for forward in [true, false] {
@@ -92,12 +92,12 @@ impl MemberRings {
 
 impl Ring {
     fn new(ids: &[NodeId], ring: u64) -> Self {
-        let key = |seat: &Seat| {
+        let key = |seat: &MemberIndex| {
             let id = ids[*seat as usize];
             let words = [ring, (id.0 >> 64) as u64, id.0 as u64];
             (rng::hash(&words), id)
         };
-        let mut order: Vec<Seat> = (0..ids.len() as Seat).collect();
+        let mut order: Vec<MemberIndex> = (0..ids.len() as MemberIndex).collect();
         order.sort_by_cached_key(key);
         let mut place = vec![0; ids.len()];
         for (at, seat) in order.iter().enumerate() {
@@ -107,7 +107,7 @@ impl Ring {
     }
 
     /// Iterates over all other members, starting next to `seat`.
-    fn walk(&self, seat: Seat, forward: bool) -> impl Iterator<Item = Seat> + '_ {
+    fn walk(&self, seat: MemberIndex, forward: bool) -> impl Iterator<Item = MemberIndex> + '_ {
         let count = self.order.len();
         let start = self.place[seat as usize] as usize;
         (1..count).map(move |steps| {
@@ -125,7 +125,7 @@ mod tests {
         MemberRings::new((0..count).map(|id| NodeId(id * 7 + 1)))
     }
 
-    fn ids_around(roster: &MemberRings, seat: Seat) -> BTreeSet<NodeId> {
+    fn ids_around(roster: &MemberRings, seat: MemberIndex) -> BTreeSet<NodeId> {
         let around = roster.neighbours(seat, |_| true);
         around.iter().map(|it| roster.id(it.seat)).collect()
     }
@@ -155,7 +155,7 @@ mod tests {
     #[test]
     fn one_node_more_moves_few_neighbourhoods() {
         let (before, after) = (roster(500), roster(501));
-        let same = |seat: &Seat| {
+        let same = |seat: &MemberIndex| {
             let id = before.id(*seat);
             let then = after.seat(id).expect("it is still there");
             ids_around(&before, *seat) == ids_around(&after, then)
@@ -167,7 +167,7 @@ mod tests {
     #[test]
     fn the_dead_are_stepped_over() {
         let roster = roster(300);
-        let up = |seat: Seat| !seat.is_multiple_of(3);
+        let up = |seat: MemberIndex| !seat.is_multiple_of(3);
         for seat in (0..300).filter(|seat| up(*seat)) {
             let around = roster.neighbours(seat, up);
             assert!(around.len() >= 6, "{seat} has only {around:?}");

@@ -10,9 +10,9 @@ use super::link::Link;
 use super::message::Message;
 use super::node::{Life, NodeId};
 use super::output::{Event, Output};
-use super::probe::Asked;
-use super::rings::{MemberRings, Seat};
-use super::rng::Dice;
+use super::probe::IndirectProbe;
+use super::rings::{MemberRings, MemberIndex};
+use super::rng::SeededRng;
 use super::suspicion::Suspicions;
 use super::table::Table;
 use super::time::{AwakeClock, Time};
@@ -25,28 +25,28 @@ use super::wire::{self, Packet};
 pub struct Gossip {
     pub(super) timing: Timing,
     pub(super) clock: AwakeClock,
-    pub(super) dice: Dice,
+    pub(super) rng: SeededRng,
     pub(super) id: NodeId,
     /// The start time of this process, in incarnation time and on its own clock.
     born: (u64, Time),
     /// This node's seat in the roster, or `None` if it is not a member.
-    pub(super) me: Option<Seat>,
+    pub(super) me: Option<MemberIndex>,
     pub(super) table: Table,
     pub(super) links: Vec<Link>,
     pub(super) suspicions: Suspicions,
-    pub(super) asked: Vec<Asked>,
+    pub(super) asked: Vec<IndirectProbe>,
     pub(super) health: Health,
     pub(super) healed: Time,
     pub(super) budget: Budget,
     pub(super) compared: Time,
     pub(super) knock: Time,
     /// When suspected or dead nodes were last notified of that.
-    pub(super) told: BTreeMap<Seat, Time>,
+    pub(super) told: BTreeMap<MemberIndex, Time>,
     /// A node died or came back, so the neighbours must be recomputed.
     pub(super) neighbours_moved: bool,
     /// A load value that is being held back, and the earliest time to announce it.
     load: (Option<u8>, Time),
-    packets: Vec<(Seat, Packet)>,
+    packets: Vec<(MemberIndex, Packet)>,
     outputs: VecDeque<Output>,
     wake_at: Time,
 }
@@ -73,7 +73,7 @@ impl Gossip {
         Self {
             timing,
             clock: AwakeClock::new(now),
-            dice: Dice::new(seed),
+            rng: SeededRng::new(seed),
             id,
             born: (start, now),
             me: Some(0),
@@ -144,7 +144,7 @@ impl Gossip {
                 gossip.load.0 = Some(load);
                 Ok(())
             }
-            other => gossip.say_of_myself(Change::Set(other), true),
+            other => gossip.publish_own(Change::Set(other), true),
         })
     }
 
@@ -154,7 +154,7 @@ impl Gossip {
             let Some(me) = gossip.me else { return };
             if gossip.table.get(me).fact(key).is_some() {
                 // Removing an existing fact cannot exceed the limit.
-                let _ = gossip.say_of_myself(Change::Gone(key), true);
+                let _ = gossip.publish_own(Change::Gone(key), true);
             }
         });
     }
@@ -205,7 +205,7 @@ impl Gossip {
         let result = input(self);
         if self.me.is_some() {
             self.tick();
-            self.tell_load();
+            self.publish_load();
             if std::mem::take(&mut self.neighbours_moved) {
                 self.relink();
             }
@@ -218,7 +218,7 @@ impl Gossip {
     fn move_to(&mut self, roster: Arc<MemberRings>) {
         self.flush();
         let old = Arc::clone(&self.table.roster);
-        let moved = |seat: Seat| roster.seat(old.id(seat));
+        let moved = |seat: MemberIndex| roster.seat(old.id(seat));
         self.table.move_to(Arc::clone(&roster));
         self.links.retain_mut(|link| link.move_to(moved));
         self.suspicions.move_to(moved);
@@ -236,7 +236,7 @@ impl Gossip {
         }
     }
 
-    fn say_of_myself(&mut self, change: Change, urgent: bool) -> Result<(), TooManyFacts> {
+    fn publish_own(&mut self, change: Change, urgent: bool) -> Result<(), TooManyFacts> {
         let Some(me) = self.me else { return Ok(()) };
         let own = self.table.get(me);
         let since = own.version;
@@ -250,13 +250,13 @@ impl Gossip {
         if !kept {
             return Err(TooManyFacts);
         }
-        self.spread_news(me, since, None, urgent);
+        self.spread_delta(me, since, None, urgent);
         Ok(())
     }
 
     /// Announces a pending load value. Load changes constantly, so it is sent in coarse steps,
     /// infrequently, and with the heartbeats.
-    fn tell_load(&mut self) {
+    fn publish_load(&mut self) {
         let (Some(load), due) = self.load else { return };
         let Some(me) = self.me else { return };
         let now = self.clock.now();
@@ -273,7 +273,7 @@ impl Gossip {
             let pause = self.timing.load.saturating_mul(size);
             self.load.1 = now + pause.max(LOAD_PAUSE_LEAST);
             // If the limit on facts is reached, the load is not announced.
-            let _ = self.say_of_myself(Change::Set(Fact::Load(load)), false);
+            let _ = self.publish_own(Change::Set(Fact::Load(load)), false);
         }
     }
 
@@ -285,10 +285,10 @@ impl Gossip {
             // Non-urgent updates piggyback on other messages to the same neighbour.
             let sending = self.packets.iter().any(|(seat, _)| *seat == to);
             while (sending || self.links[at].queue.urgent) && self.budget.allows(now) {
-                let Some((about, rumour)) = self.links[at].queue.pop() else {
+                let Some((about, update)) = self.links[at].queue.pop() else {
                     break;
                 };
-                self.say_rumour(to, about, &rumour);
+                self.send_update(to, about, &update);
             }
         }
         for (to, packet) in std::mem::take(&mut self.packets) {
@@ -320,11 +320,11 @@ impl Gossip {
         start.saturating_add(u64::try_from(since).unwrap_or(u64::MAX))
     }
 
-    pub(super) fn seat(&self, node: NodeId) -> Option<Seat> {
+    pub(super) fn seat(&self, node: NodeId) -> Option<MemberIndex> {
         self.table.roster.seat(node)
     }
 
-    pub(super) fn link(&mut self, seat: Seat) -> Option<&mut Link> {
+    pub(super) fn link(&mut self, seat: MemberIndex) -> Option<&mut Link> {
         self.links.iter_mut().find(|link| link.seat == seat)
     }
 
@@ -332,13 +332,13 @@ impl Gossip {
         self.outputs.push_back(Output::Event(event));
     }
 
-    pub(super) fn ask_kernel(&mut self, seat: Seat) {
+    pub(super) fn probe_kernel(&mut self, seat: MemberIndex) {
         let node = self.table.roster.id(seat);
         self.outputs.push_back(Output::AskKernel { node });
     }
 
     /// Adds a message to the datagram that is sent to `to` at the end of this turn.
-    pub(super) fn say(&mut self, to: Seat, message: &Message) {
+    pub(super) fn enqueue(&mut self, to: MemberIndex, message: &Message) {
         let at = match self.packets.iter().position(|(seat, _)| *seat == to) {
             Some(at) => at,
             None => {
@@ -363,5 +363,5 @@ impl Gossip {
 
 /// The node already has the maximum number of facts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a node says at most {} things of itself", super::MOST_FACTS)]
+#[error("a node can publish at most {} gossip facts", super::MOST_FACTS)]
 pub struct TooManyFacts;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::message::{Kernel, Reason};
 use super::node::Life;
-use super::rings::Seat;
+use super::rings::MemberIndex;
 use super::time::Time;
 use super::timing::Timing;
 
@@ -13,19 +13,19 @@ use super::timing::Timing;
 pub(super) struct Suspicion {
     pub(super) life: Life,
     since: Time,
-    accusers: Vec<(Seat, Kernel)>,
+    accusers: Vec<(MemberIndex, Kernel)>,
     /// Deadline for neighbours to report a refutation.
     pub(super) asked_until: Option<Time>,
     /// When this node learned that others have declared the node dead.
-    pub(super) buried_since: Option<Time>,
+    pub(super) declared_dead_since: Option<Time>,
 }
 
 /// Time to refute for a node that was declared dead elsewhere. It has already had the full timeout
 /// there.
-const BURIED_FOR: Duration = Duration::from_secs(2);
+const DEAD_REFUTE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Maximum number of accusers recorded. More would change nothing.
-const MOST_ACCUSERS: usize = 8;
+const MAX_ACCUSERS: usize = 8;
 
 impl Suspicion {
     pub(super) const fn new(life: Life, since: Time) -> Self {
@@ -34,17 +34,17 @@ impl Suspicion {
             since,
             accusers: Vec::new(),
             asked_until: None,
-            buried_since: None,
+            declared_dead_since: None,
         }
     }
 
-    pub(super) fn accusers(&self) -> &[(Seat, Kernel)] {
+    pub(super) fn accusers(&self) -> &[(MemberIndex, Kernel)] {
         &self.accusers
     }
 
     /// Records an accusation and returns whether it is new. A report that the kernel answered
     /// overrides an earlier one that it did not.
-    pub(super) fn accuse(&mut self, by: Seat, kernel: Kernel) -> bool {
+    pub(super) fn accuse(&mut self, by: MemberIndex, kernel: Kernel) -> bool {
         if let Some((_, before)) = self.accusers.iter_mut().find(|(seat, _)| *seat == by) {
             let better = kernel == Kernel::Answers && *before != Kernel::Answers;
             if better {
@@ -52,7 +52,7 @@ impl Suspicion {
             }
             return better;
         }
-        let room = self.accusers.len() < MOST_ACCUSERS;
+        let room = self.accusers.len() < MAX_ACCUSERS;
         if room {
             self.accusers.push((by, kernel));
         }
@@ -60,7 +60,7 @@ impl Suspicion {
     }
 
     /// Remaps seats after a membership change.
-    pub(super) fn move_to(&mut self, moved: impl Fn(Seat) -> Option<Seat>) {
+    pub(super) fn move_to(&mut self, moved: impl Fn(MemberIndex) -> Option<MemberIndex>) {
         let known = self.accusers.iter();
         let still = known.filter_map(|(seat, kernel)| Some((moved(*seat)?, *kernel)));
         self.accusers = still.collect();
@@ -85,11 +85,11 @@ impl Suspicion {
             0 => 1.0,
             _ => ((agreeing + 1) as f64).ln() / ((wanted + 1) as f64).ln(),
         };
-        let range = timing.lone_patience.saturating_sub(timing.patience);
-        let patience = timing.lone_patience - range.mul_f64(share.clamp(0.0, 1.0));
+        let range = timing.lone_timeout.saturating_sub(timing.patience);
+        let patience = timing.lone_timeout - range.mul_f64(share.clamp(0.0, 1.0));
         let end = self.since + patience;
-        let buried = self.buried_since.map(|since| since + BURIED_FOR);
-        let end = buried.map_or(end, |buried| buried.min(end));
+        let declared_dead = self.declared_dead_since.map(|since| since + DEAD_REFUTE_TIMEOUT);
+        let end = declared_dead.map_or(end, |declared_dead| declared_dead.min(end));
         (end, Reason::Unresponsive)
     }
 }
@@ -97,12 +97,12 @@ impl Suspicion {
 /// All suspicions and their deadlines.
 #[derive(Debug, Default)]
 pub(super) struct Suspicions {
-    about: BTreeMap<Seat, (Suspicion, Time)>,
-    pub(super) ends: BTreeSet<(Time, Seat)>,
+    about: BTreeMap<MemberIndex, (Suspicion, Time)>,
+    pub(super) ends: BTreeSet<(Time, MemberIndex)>,
 }
 
 impl Suspicions {
-    pub(super) fn get(&self, seat: Seat) -> Option<&Suspicion> {
+    pub(super) fn get(&self, seat: MemberIndex) -> Option<&Suspicion> {
         self.about.get(&seat).map(|(suspicion, _)| suspicion)
     }
 
@@ -111,7 +111,7 @@ impl Suspicions {
     }
 
     /// Remaps seats after a membership change.
-    pub(super) fn move_to(&mut self, moved: impl Fn(Seat) -> Option<Seat>) {
+    pub(super) fn move_to(&mut self, moved: impl Fn(MemberIndex) -> Option<MemberIndex>) {
         for (seat, (mut suspicion, end)) in std::mem::take(self).about {
             suspicion.move_to(&moved);
             if let Some(seat) = moved(seat) {
@@ -120,13 +120,13 @@ impl Suspicions {
         }
     }
 
-    pub(super) fn end(&mut self, seat: Seat) -> Option<Suspicion> {
+    pub(super) fn end(&mut self, seat: MemberIndex) -> Option<Suspicion> {
         let (suspicion, end) = self.about.remove(&seat)?;
         self.ends.remove(&(end, seat));
         Some(suspicion)
     }
 
-    pub(super) fn keep(&mut self, seat: Seat, suspicion: Suspicion, end: Time) {
+    pub(super) fn keep(&mut self, seat: MemberIndex, suspicion: Suspicion, end: Time) {
         let end = suspicion.asked_until.map_or(end, |until| until.max(end));
         self.ends.insert((end, seat));
         self.about.insert(seat, (suspicion, end));
@@ -140,7 +140,7 @@ mod tests {
     fn patience(accusers: &[Kernel]) -> (Duration, Reason) {
         let mut suspicion = Suspicion::new(Life::default(), Time::ZERO);
         for (seat, kernel) in accusers.iter().enumerate() {
-            assert!(suspicion.accuse(seat as Seat, *kernel));
+            assert!(suspicion.accuse(seat as MemberIndex, *kernel));
         }
         let (at, reason) = suspicion.verdict(3, &Timing::default());
         (at.since(Time::ZERO), reason)
@@ -159,7 +159,7 @@ mod tests {
     #[test]
     fn patience_shrinks_as_others_agree() {
         let times = [1, 2, 3].map(|count| patience(&vec![Kernel::Answers; count]).0);
-        assert_eq!(times[0], Timing::default().lone_patience);
+        assert_eq!(times[0], Timing::default().lone_timeout);
         assert!(times[0] > times[1] && times[1] > times[2], "{times:?}");
         assert_eq!(times[2], Timing::default().patience);
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::node::NodeId;
 use super::record::Record;
-use super::rings::{MemberRings, Seat};
+use super::rings::{MemberRings, MemberIndex};
 use super::rng;
 
 #[derive(Debug)]
@@ -18,7 +18,7 @@ pub(super) struct Table {
 }
 
 /// Maximum number of buckets. Their hashes must fit in a datagram.
-const MOST_BUCKETS: usize = 256;
+const MAX_BUCKETS: usize = 256;
 
 impl Table {
     pub(super) fn new(roster: Arc<MemberRings>) -> Self {
@@ -37,24 +37,24 @@ impl Table {
         let records: Vec<Record> = members
             .map(|id| known.remove(id).unwrap_or_default())
             .collect();
-        let count = (roster.len().next_power_of_two() / 16).clamp(1, MOST_BUCKETS);
+        let count = (roster.len().next_power_of_two() / 16).clamp(1, MAX_BUCKETS);
         let mut table = Self {
             buckets: vec![0; count],
             dead: records.iter().filter(|it| it.dead.is_some()).count(),
             roster,
             records,
         };
-        for seat in 0..table.records.len() as Seat {
+        for seat in 0..table.records.len() as MemberIndex {
             table.flip(seat);
         }
         table
     }
 
-    pub(super) fn get(&self, seat: Seat) -> &Record {
+    pub(super) fn get(&self, seat: MemberIndex) -> &Record {
         &self.records[seat as usize]
     }
 
-    pub(super) fn is_up(&self, seat: Seat) -> bool {
+    pub(super) fn is_up(&self, seat: MemberIndex) -> bool {
         self.get(seat).dead.is_none()
     }
 
@@ -67,7 +67,7 @@ impl Table {
     }
 
     /// Modifies a record and updates the hashes. All changes must go through this method.
-    pub(super) fn change<T>(&mut self, seat: Seat, how: impl FnOnce(&mut Record) -> T) -> T {
+    pub(super) fn change<T>(&mut self, seat: MemberIndex, how: impl FnOnce(&mut Record) -> T) -> T {
         self.flip(seat);
         let record = &mut self.records[seat as usize];
         self.dead -= usize::from(record.dead.is_some());
@@ -89,7 +89,7 @@ impl Table {
     /// Returns the buckets that differ from a peer's, or none if its bucket count is invalid.
     pub(super) fn differing(&self, theirs: &[[u8; 4]]) -> Buckets {
         let count = theirs.len().min(self.buckets.len());
-        if !theirs.len().is_power_of_two() || theirs.len() > MOST_BUCKETS {
+        if !theirs.len().is_power_of_two() || theirs.len() > MAX_BUCKETS {
             return Buckets { differ: Vec::new() };
         }
         // A node with more members may have more buckets. Fold the larger set into the smaller.
@@ -105,7 +105,7 @@ impl Table {
     }
 
     /// Toggles a record's hash in its bucket.
-    fn flip(&mut self, seat: Seat) {
+    fn flip(&mut self, seat: MemberIndex) {
         let record = &self.records[seat as usize];
         let id = self.roster.id(seat);
         let standing = u64::from(record.life.refutations) << 1 | u64::from(record.dead.is_some());

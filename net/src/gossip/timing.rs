@@ -19,7 +19,7 @@ pub struct Timing {
     /// answered.
     pub patience: Duration,
     /// Suspicion timeout while no other neighbour agrees.
-    pub lone_patience: Duration,
+    pub lone_timeout: Duration,
     /// Interval between attempts to reach dead nodes.
     pub knock: Duration,
     /// Time during which a neighbour's different view is attributed to updates in flight.
@@ -46,7 +46,7 @@ impl Default for Timing {
             rounds: 8,
             confirmers: 3,
             patience: Duration::from_secs(5),
-            lone_patience: Duration::from_secs(10),
+            lone_timeout: Duration::from_secs(10),
             knock: Duration::from_secs(5),
             settle: Duration::from_millis(50),
             compare: Duration::from_millis(250),

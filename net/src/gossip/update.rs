@@ -2,26 +2,26 @@
 
 use std::time::Duration;
 
-use super::link::Rumour;
-use super::message::{Kernel, Message, News, Reason};
+use super::link::Update;
+use super::message::{Kernel, Message, NodeDelta, Reason};
 use super::node::Life;
 use super::output::Event;
-use super::record::Taken;
-use super::rings::Seat;
+use super::record::ApplyResult;
+use super::rings::MemberIndex;
 use super::state::Gossip;
 use super::suspicion::Suspicion;
 use super::time::Time;
 
 /// Number of accusers per suspect that are disseminated.
-const ACCUSERS_TOLD: usize = 4;
+const ACCUSERS_DISSEMINATED: usize = 4;
 /// Minimum interval between notifications to a node that it is suspected or dead.
-const TELL_AGAIN: Duration = Duration::from_millis(50);
+const RENOTIFY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Time that neighbours have to report a refutation before an unresponsive node is declared dead.
-const LAST_QUESTION: Duration = Duration::from_millis(200);
+const FINAL_PROBE_TIMEOUT: Duration = Duration::from_millis(200);
 
 impl Gossip {
-    pub(super) fn told_by(&mut self, from: Seat, message: Message) {
+    pub(super) fn told_by(&mut self, from: MemberIndex, message: Message) {
         let (now, date) = (self.clock.now(), self.date());
         if message.life().is_some_and(|it| !it.can_have_begun(date)) {
             return;
@@ -29,15 +29,15 @@ impl Gossip {
         match message {
             Message::Heartbeat { view } => {
                 self.compare_later(from, u64::from_le_bytes(view));
-                self.beat_back(from);
+                self.answer_heartbeat(from);
             }
-            Message::Ping { number } => self.say(from, &Message::Ack { number }),
+            Message::Ping { number } => self.enqueue(from, &Message::Ack { number }),
             Message::Ack { number } => {
                 if let Some(link) = self.link(from)
                     && link.pong(number, now)
                 {
                     let number = link.ping(now);
-                    self.say(from, &Message::Ping { number });
+                    self.enqueue(from, &Message::Ping { number });
                 }
             }
             Message::Ask { about } => self.about(about, |it, about| it.asked(from, about)),
@@ -77,14 +77,14 @@ impl Gossip {
     }
 
     /// Runs `what` if `node` is a member. Claims about non-members are ignored.
-    fn about(&mut self, node: super::NodeId, what: impl FnOnce(&mut Self, Seat)) {
+    fn about(&mut self, node: super::NodeId, what: impl FnOnce(&mut Self, MemberIndex)) {
         if let Some(seat) = self.seat(node) {
             what(self, seat);
         }
     }
 
     /// Raises a suspicion based on this node's own probe.
-    pub(super) fn suspect_myself(&mut self, seat: Seat, life: Life, kernel: Kernel) {
+    pub(super) fn suspect_myself(&mut self, seat: MemberIndex, life: Life, kernel: Kernel) {
         if let Some(me) = self.me {
             self.suspect(seat, life, me, kernel, None);
         }
@@ -92,11 +92,11 @@ impl Gossip {
 
     pub(super) fn suspect(
         &mut self,
-        seat: Seat,
+        seat: MemberIndex,
         life: Life,
-        by: Seat,
+        by: MemberIndex,
         kernel: Kernel,
-        from: Option<Seat>,
+        from: Option<MemberIndex>,
     ) {
         if Some(seat) == self.me {
             return self.refute(life, from);
@@ -111,7 +111,7 @@ impl Gossip {
         let mut suspicion = known.unwrap_or_else(|| Suspicion::new(life, now));
         let counts = suspicion.accuse(by, kernel);
         let place = suspicion.accusers().iter().position(|it| it.0 == by);
-        let told = place.is_some_and(|place| place < ACCUSERS_TOLD);
+        let told = place.is_some_and(|place| place < ACCUSERS_DISSEMINATED);
         let confirmers = self.confirmers(seat);
         let (end, _) = suspicion.verdict(confirmers, &self.timing);
         self.suspicions.keep(seat, suspicion, end);
@@ -119,7 +119,7 @@ impl Gossip {
             self.event(Event::Suspect(self.table.roster.id(seat)));
             // The suspect's other neighbours probe it now, without waiting for their own silence
             // timeout.
-            self.look_closely(seat);
+            self.start_probe(seat);
         }
         if counts && told {
             for link in self.links.iter_mut().filter(|it| it.adjacent) {
@@ -132,20 +132,20 @@ impl Gossip {
 
     /// Handles the claim that `from` has declared the node dead. Here it becomes a suspicion with a
     /// shorter timeout, which the node can still refute.
-    pub(super) fn buried(&mut self, seat: Seat, life: Life, from: Seat) {
+    pub(super) fn declared_dead(&mut self, seat: MemberIndex, life: Life, from: MemberIndex) {
         self.suspect(seat, life, from, Kernel::Unknown, Some(from));
         let Some(mut suspicion) = self.suspicions.end(seat) else {
             return;
         };
-        suspicion.buried_since.get_or_insert(self.clock.now());
+        suspicion.declared_dead_since.get_or_insert(self.clock.now());
         let (end, _) = suspicion.verdict(self.confirmers(seat), &self.timing);
         self.suspicions.keep(seat, suspicion, end);
     }
 
     /// Returns how many neighbours must confirm the node's death, limited to the number that are
     /// able to.
-    fn confirmers(&self, seat: Seat) -> usize {
-        let up = |seat: Seat| self.table.is_up(seat);
+    fn confirmers(&self, seat: MemberIndex) -> usize {
+        let up = |seat: MemberIndex| self.table.is_up(seat);
         let around = self.table.roster.neighbours(seat, up);
         let judges = around
             .iter()
@@ -154,7 +154,7 @@ impl Gossip {
         self.timing.confirmers.min(judges).max(1)
     }
 
-    pub(super) fn give_up_who_is_due(&mut self, now: Time) {
+    pub(super) fn expire_suspicions(&mut self, now: Time) {
         while let Some((end, seat)) = self.suspicions.ends.first().copied()
             && end <= now
         {
@@ -166,17 +166,17 @@ impl Gossip {
             let life = suspicion.life;
             if reason == Reason::Unresponsive && suspicion.asked_until.is_none() {
                 // The node may have refuted long ago, while this node was paused or overloaded.
-                let until = now + LAST_QUESTION;
+                let until = now + FINAL_PROBE_TIMEOUT;
                 suspicion.asked_until = Some(until);
                 self.suspicions.keep(seat, suspicion, until);
-                self.ask_all_about(seat);
+                self.request_all_about(seat);
             } else {
                 self.give_up(seat, life, reason, None);
             }
         }
     }
 
-    fn give_up(&mut self, seat: Seat, life: Life, reason: Reason, from: Option<Seat>) {
+    fn give_up(&mut self, seat: MemberIndex, life: Life, reason: Reason, from: Option<MemberIndex>) {
         if Some(seat) == self.me {
             return self.refute(life, from);
         }
@@ -190,11 +190,11 @@ impl Gossip {
         let node = self.table.roster.id(seat);
         self.event(Event::Dead { node, reason });
         let since = self.table.get(seat).version;
-        self.spread_news(seat, since, from, true);
+        self.spread_delta(seat, since, from, true);
     }
 
     /// Records a later incarnation of the node, which shows that it was alive to start it.
-    pub(super) fn meet(&mut self, seat: Seat, life: Life, from: Option<Seat>) {
+    pub(super) fn meet(&mut self, seat: MemberIndex, life: Life, from: Option<MemberIndex>) {
         let record = self.table.get(seat);
         if life <= record.life {
             return;
@@ -210,7 +210,7 @@ impl Gossip {
         let now = self.clock.now();
         if let Some(link) = self.link(seat) {
             link.heard = now;
-            link.close_look = None;
+            link.active_probe = None;
         }
         if was_dead || suspected {
             self.event(Event::Alive(node));
@@ -219,11 +219,11 @@ impl Gossip {
             self.event(Event::Changed { node, change });
         }
         let since = self.table.get(seat).version;
-        self.spread_news(seat, since, from, true);
+        self.spread_delta(seat, since, from, true);
     }
 
     /// Applies an update about a node, received from `from`.
-    fn learn(&mut self, seat: Seat, news: &News, from: Seat) {
+    fn learn(&mut self, seat: MemberIndex, news: &NodeDelta, from: MemberIndex) {
         if Some(seat) == self.me {
             return self.compare_myself(news.life, news.to);
         }
@@ -236,7 +236,7 @@ impl Gossip {
         if !news.whole && (news.to <= since || news.from > since) {
             if news.from > since {
                 let node = news.node;
-                self.say(from, &Message::Want { node, start, since });
+                self.enqueue(from, &Message::Want { node, start, since });
             }
             return;
         }
@@ -244,14 +244,14 @@ impl Gossip {
         let taken = self
             .table
             .change(seat, |record| record.take(news, now, remember));
-        if let Taken::New(changes) = taken {
+        if let ApplyResult::New(changes) = taken {
             let node = news.node;
             let urgent = changes.iter().any(|it| it.key() != super::FactKey::Load);
             for change in changes {
                 self.event(Event::Changed { node, change });
             }
             if self.table.get(seat).version > since {
-                self.spread_news(seat, since, Some(from), urgent);
+                self.spread_delta(seat, since, Some(from), urgent);
             }
         }
     }
@@ -269,7 +269,7 @@ impl Gossip {
 
     /// Handles a claim that this node is suspected or dead, refuting it unless it concerns an
     /// earlier incarnation.
-    fn refute(&mut self, life: Life, from: Option<Seat>) {
+    fn refute(&mut self, life: Life, from: Option<MemberIndex>) {
         let Some(me) = self.me else { return };
         if life >= self.table.get(me).life {
             self.health.worse();
@@ -279,7 +279,7 @@ impl Gossip {
         // partition.
         if let Some(from) = from {
             let since = self.table.get(me).version;
-            self.say_news(from, me, since);
+            self.send_delta(from, me, since);
         }
     }
 
@@ -308,7 +308,7 @@ impl Gossip {
     }
 
     /// Queues an update about `seat` for the adjacent neighbours, except the one that it came from.
-    pub(super) fn spread_news(&mut self, seat: Seat, since: u64, from: Option<Seat>, urgent: bool) {
+    pub(super) fn spread_delta(&mut self, seat: MemberIndex, since: u64, from: Option<MemberIndex>, urgent: bool) {
         for link in self.links.iter_mut().filter(|it| it.adjacent) {
             if Some(link.seat) != from {
                 link.queue.add_news(seat, since, urgent);
@@ -317,15 +317,15 @@ impl Gossip {
     }
 
     /// Sends a queued update, using the current state.
-    pub(super) fn say_rumour(&mut self, to: Seat, about: Seat, rumour: &Rumour) {
+    pub(super) fn send_update(&mut self, to: MemberIndex, about: MemberIndex, update: &Update) {
         let node = self.table.roster.id(about);
-        if let Some(since) = rumour.news_since {
-            self.say_news(to, about, since);
+        if let Some(since) = update.news_since {
+            self.send_delta(to, about, since);
         }
         let Some(life) = self.suspicions.get(about).map(|it| it.life) else {
             return;
         };
-        for (by, kernel) in &rumour.suspicions {
+        for (by, kernel) in &update.suspicions {
             let by = self.table.roster.id(*by);
             let kernel = *kernel;
             let suspect = Message::Suspect {
@@ -334,24 +334,24 @@ impl Gossip {
                 by,
                 kernel,
             };
-            self.say(to, &suspect);
+            self.enqueue(to, &suspect);
         }
     }
 
-    pub(super) fn say_news(&mut self, to: Seat, about: Seat, since: u64) {
+    pub(super) fn send_delta(&mut self, to: MemberIndex, about: MemberIndex, since: u64) {
         let node = self.table.roster.id(about);
         let record = self.table.get(about);
         let life = record.life;
         if let Some(reason) = record.dead {
-            return self.say(to, &Message::Dead { node, life, reason });
+            return self.enqueue(to, &Message::Dead { node, life, reason });
         }
         for news in record.news(node, since) {
-            self.say(to, &Message::News(news));
+            self.enqueue(to, &Message::News(news));
         }
     }
 
     /// Notifies a sender that is suspected or considered dead, because only it can refute that.
-    pub(super) fn tell_the_missed(&mut self, from: Seat) {
+    pub(super) fn notify_suspect(&mut self, from: MemberIndex) {
         let record = self.table.get(from);
         let suspicion = self.suspicions.get(from);
         if record.dead.is_none() && suspicion.is_none() {
@@ -359,21 +359,21 @@ impl Gossip {
         }
         let now = self.clock.now();
         let told = self.told.get(&from).copied().unwrap_or_default();
-        if told != Time::ZERO && now < told + TELL_AGAIN {
+        if told != Time::ZERO && now < told + RENOTIFY_INTERVAL {
             return;
         }
-        self.told.retain(|_, at| now < *at + TELL_AGAIN);
+        self.told.retain(|_, at| now < *at + RENOTIFY_INTERVAL);
         self.told.insert(from, now);
         let accuser = suspicion.and_then(|it| it.accusers().first().copied());
         match accuser {
             Some((by, kernel)) => {
-                let rumour = Rumour {
+                let update = Update {
                     news_since: None,
                     suspicions: vec![(by, kernel)],
                 };
-                self.say_rumour(from, from, &rumour);
+                self.send_update(from, from, &update);
             }
-            None => self.say_news(from, from, u64::MAX),
+            None => self.send_delta(from, from, u64::MAX),
         }
     }
 }

@@ -85,9 +85,9 @@ pub(super) fn messages(datagram: &[u8]) -> impl Iterator<Item = Message> + '_ {
 mod tests {
     use proptest::prelude::*;
 
-    use super::super::bounded_vec::Few;
+    use super::super::bounded_vec::BoundedVec;
     use super::super::fact::{Change, Fact, FactKey, Phase, TaskId};
-    use super::super::message::{Brief, Kernel, News, Reason, Stamped};
+    use super::super::message::{NodeSummary, Kernel, NodeDelta, Reason, Stamped};
     use super::super::node::{Life, NodeId};
     use super::*;
 
@@ -113,21 +113,21 @@ mod tests {
         let changes = prop::collection::vec(stamped, 0..20);
         (any::<u128>(), life(), any::<(bool, u64, u64)>(), changes).prop_map(
             |(node, life, (whole, from, to), changes)| {
-                Message::News(News {
+                Message::News(NodeDelta {
                     node: NodeId(node),
                     life,
                     whole,
                     from,
                     to,
-                    changes: Few(changes),
+                    changes: BoundedVec(changes),
                 })
             },
         )
     }
 
-    fn brief() -> impl Strategy<Value = Brief> {
+    fn brief() -> impl Strategy<Value = NodeSummary> {
         (any::<u128>(), life(), any::<bool>(), any::<u64>()).prop_map(
-            |(node, life, dead, version)| Brief {
+            |(node, life, dead, version)| NodeSummary {
                 node: NodeId(node),
                 life,
                 dead,
@@ -158,10 +158,10 @@ mod tests {
             }),
             news(),
             prop::collection::vec(any::<[u8; 4]>(), 0..=256).prop_map(|hashes| Message::Buckets {
-                hashes: Few(hashes)
+                hashes: BoundedVec(hashes)
             }),
             prop::collection::vec(brief(), 0..20).prop_map(|briefs| Message::Summary {
-                briefs: Few(briefs)
+                briefs: BoundedVec(briefs)
             }),
             (node(), any::<(u64, u64)>()).prop_map(|(node, (start, since))| Message::Want {
                 node,
@@ -233,7 +233,7 @@ mod tests {
         ];
         let changes = changes.into_iter().zip(1..);
         let changes = changes.map(|(change, version)| Stamped { version, change });
-        let brief = Brief {
+        let brief = NodeSummary {
             node,
             life,
             dead: true,
@@ -257,19 +257,19 @@ mod tests {
                 life,
                 reason: Reason::Silent,
             },
-            Message::News(News {
+            Message::News(NodeDelta {
                 node,
                 life,
                 whole: true,
                 from: 0,
                 to: 6,
-                changes: Few(changes.collect()),
+                changes: BoundedVec(changes.collect()),
             }),
             Message::Buckets {
-                hashes: Few(vec![[1; 4], [2; 4]]),
+                hashes: BoundedVec(vec![[1; 4], [2; 4]]),
             },
             Message::Summary {
-                briefs: Few(vec![brief]),
+                briefs: BoundedVec(vec![brief]),
             },
             Message::Want {
                 node,

@@ -33,11 +33,11 @@ pub struct Ca {
 pub enum CaError {
     #[error(transparent)]
     Name(#[from] NameError),
-    #[error("the root certificate cannot be used: {reason}")]
+    #[error("invalid root certificate: {reason}")]
     Root { reason: String },
-    #[error("the root's key cannot be used: {reason}")]
+    #[error("invalid root CA key: {reason}")]
     Key { reason: String },
-    #[error("the key is not that of the root certificate")]
+    #[error("the key does not match the root certificate")]
     KeyOfAnother,
 }
 
@@ -46,7 +46,7 @@ pub enum CaError {
 pub enum IssueError {
     #[error(transparent)]
     Name(#[from] NameError),
-    #[error("the signing request cannot be used: {reason}")]
+    #[error("invalid certificate signing request: {reason}")]
     Request { reason: String },
     #[error("signing failed: {reason}")]
     Sign { reason: String },
@@ -97,14 +97,14 @@ impl Ca {
         })?;
         let parsed = peer::parse(&root).map_err(|error| unusable(error.to_string()))?;
         if !parsed.is_ca() {
-            return Err(unusable("it may not sign others".to_owned()));
+            return Err(unusable("it is not a CA certificate".to_owned()));
         }
         if parsed.public_key().raw != key.subject_public_key_info() {
             return Err(CaError::KeyOfAnother);
         }
         let root_ends = parsed.validity().not_after.to_datetime().into();
         let root_pem = first_certificate(root_pem)
-            .ok_or_else(|| unusable("it does not end as PEM does".to_owned()))?;
+            .ok_or_else(|| unusable("the PEM END line is missing".to_owned()))?;
         Ok(Self {
             root_pem: format!("{root_pem}\n"),
             root_ends,
@@ -224,7 +224,7 @@ fn leaf_params(subject: &PeerIdentity) -> Result<CertificateParams, IssueError> 
     name.push(DnType::OrganizationalUnitName, subject.role.unit());
     name.push(DnType::CommonName, node_id);
     params.distinguished_name = name;
-    params.serial_number = subject.as_of.map(serial::telling);
+    params.serial_number = subject.as_of.map(serial::with_index);
     params.subject_alt_names = vec![
         SanType::DnsName(server_name(node_id).try_into().map_err(sign_error)?),
         SanType::URI(
@@ -250,7 +250,7 @@ pub(super) fn random_serial() -> SerialNumber {
 
 #[expect(
     clippy::needless_pass_by_value,
-    reason = "the signature that map_err wants"
+    reason = "map_err requires this signature"
 )]
 pub(super) fn sign_error(error: rcgen::Error) -> IssueError {
     IssueError::Sign {

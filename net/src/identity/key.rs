@@ -34,7 +34,7 @@ impl NodeKey {
         let pair = KeyPair::from_pem(pem).map_err(key_error)?;
         if !pair.is_compatible(&PKCS_ECDSA_P256_SHA256) {
             return Err(KeyError {
-                reason: "another kind of key".to_owned(),
+                reason: "unsupported key type".to_owned(),
             });
         }
         Ok(Self::from_pair(pair))
@@ -80,7 +80,7 @@ impl fmt::Debug for NodeKey {
 
 #[expect(
     clippy::needless_pass_by_value,
-    reason = "the signature that map_err wants"
+    reason = "map_err requires this signature"
 )]
 fn key_error(error: rcgen::Error) -> KeyError {
     KeyError {

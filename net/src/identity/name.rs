@@ -5,7 +5,7 @@ use thiserror::Error;
 /// A node or cluster id that cannot be part of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error(
-    "{what} {got:?} cannot be put into a certificate; allowed are 1 to 63 characters of a-z, 0-9 and -, not beginning or ending with -"
+    "{what} {got:?} is not valid in a certificate; expected 1 to 63 characters of a-z, 0-9 and -, not beginning or ending with -"
 )]
 pub struct NameError {
     /// "node id" or "cluster id".

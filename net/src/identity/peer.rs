@@ -25,14 +25,14 @@ pub struct PeerIdentity {
 /// A certificate does not identify a node.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum CertificateError {
-    #[error("no certificate was shown")]
+    #[error("no certificate was presented")]
     Missing,
-    #[error("the certificate cannot be read: {reason}")]
+    #[error("cannot parse the certificate: {reason}")]
     Unreadable { reason: String },
-    #[error("the certificate has no usable {field}")]
+    #[error("the certificate has no valid {field}")]
     Field { field: &'static str },
     #[error(
-        "the certificate's subject is {subject}, but its alternative names are not those of that node"
+        "the certificate's subject is {subject}, but its alternative names do not match that node"
     )]
     Names { subject: String },
 }
@@ -99,7 +99,7 @@ pub(crate) fn parse<'a>(
         })?;
     if !rest.is_empty() {
         return Err(CertificateError::Unreadable {
-            reason: format!("{} bytes follow it", rest.len()),
+            reason: format!("{} trailing bytes", rest.len()),
         });
     }
     Ok(certificate)

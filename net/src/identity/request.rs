@@ -20,7 +20,7 @@ pub(super) fn read_request(csr_pem: &str) -> Result<CertificateSigningRequestPar
     let unusable = |reason: String| IssueError::Request { reason };
     if csr_pem.len() > MAX_CSR {
         return Err(unusable(format!(
-            "it has {} bytes, allowed are {MAX_CSR}",
+            "its size of {} bytes exceeds the limit of {MAX_CSR}",
             csr_pem.len()
         )));
     }

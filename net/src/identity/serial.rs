@@ -4,21 +4,21 @@
 use rcgen::SerialNumber;
 
 /// The first byte of these serial numbers. No other serial number starts with it.
-const TELLS: u8 = 1;
+const MARKER: u8 = 1;
 /// The maximum length of a serial number, in bytes.
 const LENGTH: usize = 20;
 
 /// Generates a serial number that encodes `as_of` and is otherwise random.
-pub(super) fn telling(as_of: u64) -> SerialNumber {
+pub(super) fn with_index(as_of: u64) -> SerialNumber {
     let mut bytes: [u8; LENGTH] = rand::random();
-    bytes[0] = TELLS;
+    bytes[0] = MARKER;
     bytes[1..9].copy_from_slice(&as_of.to_be_bytes());
     SerialNumber::from_slice(&bytes)
 }
 
-/// Returns the index given to [`telling`], or `None` for any other serial number.
+/// Returns the index given to [`with_index`], or `None` for any other serial number.
 pub(super) fn as_of(serial: &[u8]) -> Option<u64> {
-    let told = serial.strip_prefix(&[TELLS])?;
+    let told = serial.strip_prefix(&[MARKER])?;
     let index = told.first_chunk().filter(|_| serial.len() == LENGTH)?;
     Some(u64::from_be_bytes(*index))
 }

@@ -28,19 +28,19 @@ const SHORTEST_LIFE: Duration = Duration::from_secs(30 * 24 * 3600);
 #[derive(Debug, Error)]
 pub enum SuccessionError {
     #[error(
-        "the new root allows no authority below it (pathlen:0), so nothing could take over from it"
+        "the new root does not allow intermediate CAs (pathlen:0), so it could never be rotated"
     )]
     NoSuccessor,
     #[error(
-        "the new root ends within 30 days, and all certificates of nodes with it: give one that lasts longer"
+        "the new root expires within 30 days, and all node certificates with it: use a root with a longer validity"
     )]
     EndsSoon,
-    #[error("the new root's subject cannot be written again: {reason}")]
+    #[error("cannot re-encode the new root's subject: {reason}")]
     Subject { reason: String },
     #[error(transparent)]
     Sign(#[from] IssueError),
     /// The trial certificate was rejected. Some roots have stricter constraints than others.
-    #[error("certificates under the new root are not accepted by those who trust {whom} root")]
+    #[error("certificates issued by the new root would be rejected by nodes that trust {whom} root")]
     Refused {
         whom: &'static str,
         #[source]
@@ -93,7 +93,7 @@ impl Ca {
         let chain = next.issue(&csr, "trial", Role::Worker, "trial", TRIAL, now)?;
         NodeIdentity::from_pem(&chain, key.clone(), next.root_pem()).map_err(refused("the new"))?;
         let chain = format!("{chain}{signed}");
-        NodeIdentity::from_pem(&chain, key, self.root_pem()).map_err(refused("the present"))?;
+        NodeIdentity::from_pem(&chain, key, self.root_pem()).map_err(refused("the current"))?;
         Ok(())
     }
 }
@@ -107,7 +107,7 @@ fn name(name: &X509Name<'_>) -> Result<DistinguishedName, SuccessionError> {
             .attr_type()
             .iter()
             .map(Iterator::collect)
-            .ok_or_else(|| unusable("a part of it has no usable kind".to_owned()))?;
+            .ok_or_else(|| unusable("an attribute has an invalid OID".to_owned()))?;
         let text = attribute
             .as_str()
             .map_err(|error| unusable(error.to_string()))?;
@@ -115,7 +115,7 @@ fn name(name: &X509Name<'_>) -> Result<DistinguishedName, SuccessionError> {
             Tag::PrintableString => PrintableString::try_from(text).map(DnValue::PrintableString),
             Tag::Ia5String => Ia5String::try_from(text).map(DnValue::Ia5String),
             Tag::Utf8String => Ok(DnValue::Utf8String(text.to_owned())),
-            other => return Err(unusable(format!("{text:?} is written as {other}"))),
+            other => return Err(unusable(format!("{text:?} has the unsupported string type {other}"))),
         };
         copy.push(
             DnType::from_oid(&kind),

@@ -17,7 +17,7 @@ use super::sha256;
 const PREFIX: &str = "SWMTKN-1-";
 /// Number of random bytes in a secret. The rest is a checksum, which distinguishes a mistyped token
 /// from one that is no longer valid.
-const DRAWN: usize = 14;
+const RANDOM_BYTES: usize = 14;
 
 /// A join token. Comparison takes constant time. `Debug` hides the secret, and `Display` prints the
 /// whole token.
@@ -30,7 +30,7 @@ pub struct Token {
 /// A string is not a join token. No variant includes the secret.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum TokenError {
-    #[error("a join token begins with \"SWMTKN-1-\", this one with {got:?}")]
+    #[error("invalid join token: expected the prefix \"SWMTKN-1-\", got {got:?}")]
     Prefix { got: String },
     #[error(
         "this join token is for a FIPS-mode cluster (SWMTKN-2), which is not supported; a join token begins with \"SWMTKN-1-\""
@@ -44,14 +44,14 @@ pub enum TokenError {
         got: usize,
         expected: usize,
     },
-    #[error("the join token's {part} has {got:?} at character {position}; allowed are 0-9 and a-z")]
+    #[error("the join token's {part} has {got:?} at character {position}; expected 0-9 or a-z")]
     Character {
         part: &'static str,
         /// Counted from 1 within the part.
         position: usize,
         got: char,
     },
-    #[error("the join token's {part} stands for a number too large to be one; was it mistyped?")]
+    #[error("the join token's {part} is out of range; was it mistyped?")]
     TooLarge { part: &'static str },
 }
 
@@ -60,14 +60,14 @@ impl Token {
     pub fn generate(digest: [u8; 32]) -> Self {
         let mut secret: [u8; 16] = rand::random();
         let check = check(&secret);
-        secret[DRAWN..].copy_from_slice(&check);
+        secret[RANDOM_BYTES..].copy_from_slice(&check);
         Self { digest, secret }
     }
 
     /// Returns whether the secret's checksum is correct. It almost never is for a mistyped token,
     /// nor for the valid tokens of releases whose secrets were entirely random.
     pub fn is_sound(&self) -> bool {
-        self.secret[DRAWN..] == check(&self.secret)
+        self.secret[RANDOM_BYTES..] == check(&self.secret)
     }
 
     /// Parses a token, ignoring surrounding whitespace.
@@ -139,7 +139,7 @@ impl FromStr for Token {
 }
 
 fn check(secret: &[u8; 16]) -> [u8; 2] {
-    let [first, second, ..] = sha256(&secret[..DRAWN]);
+    let [first, second, ..] = sha256(&secret[..RANDOM_BYTES]);
     [first, second]
 }
 

@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::hosts::{Hosts, PROBE_INTERVAL};
-use super::kernel::Kernels;
+use super::kernel::KernelProber;
 use super::links::Links;
 use super::{LocalFacts, Members, Settings, View};
 use crate::gossip::{Fact, FactKey, Gossip, NodeId, Output, Time};
@@ -31,7 +31,7 @@ pub(super) struct Driver {
     members: Arc<Members>,
     told: Arc<LocalFacts>,
     links: Links,
-    kernels: Kernels,
+    kernels: KernelProber,
     hosts: Hosts,
     next_probe: Instant,
     pool: Pool,
@@ -44,11 +44,11 @@ pub(super) struct Driver {
 }
 
 /// Number of queued inputs that are processed in one batch.
-const BREATH: usize = 64;
+const BATCH: usize = 64;
 /// Interval between debug log lines with the gossip traffic counters.
 const COUNT_EVERY: Duration = Duration::from_secs(5);
 /// Maximum sleep when nothing is due.
-const LONGEST: Duration = Duration::from_secs(3_600);
+const MAX_SLEEP: Duration = Duration::from_secs(3_600);
 
 impl Driver {
     pub(super) fn new(
@@ -70,7 +70,7 @@ impl Driver {
             gossip: Gossip::new(me, start, seed, timing, Time::ZERO),
             members: Arc::default(),
             told: Arc::default(),
-            kernels: Kernels::new(inputs.clone(), tracker.clone()),
+            kernels: KernelProber::new(inputs.clone(), tracker.clone()),
             hosts: Hosts::default(),
             next_probe: Instant::now(),
             links: Links::new(me, alpn, pool.clone(), inputs, tracker, stop.clone()),
@@ -108,7 +108,7 @@ impl Driver {
                 }
                 input = inputs.recv() => {
                     let mut next = input;
-                    for _ in 0..BREATH {
+                    for _ in 0..BATCH {
                         let Some(input) = next else { break };
                         self.take(input);
                         next = inputs.try_recv().ok();
@@ -142,7 +142,7 @@ impl Driver {
                     Some(node) => self.links.connected(node, connection),
                     // The node may be too new to be known here. Its connection is still read, and
                     // once it is known, replies use a connection that this node opens.
-                    None => tracing::debug!(name, "gossip from a node that is not known here"),
+                    None => tracing::debug!(name, "gossip connection from an unknown node"),
                 }
             }
             Input::NotConnected(node) => self.links.not_connected(node),
@@ -185,10 +185,10 @@ impl Driver {
         }
         for (task, phase) in told.iter() {
             if self.told.get(task) != Some(phase) {
-                tracing::debug!(?task, ?phase, "gossip says");
+                tracing::debug!(?task, ?phase, "gossip published");
             }
             if let Err(error) = self.gossip.set(now, Fact::Task(*task, *phase)) {
-                tracing::warn!(%error, "others do not hear of all tasks that have died here");
+                tracing::warn!(%error, "cannot publish all failed tasks of this node by gossip");
                 break;
             }
         }
@@ -219,7 +219,7 @@ impl Driver {
         if tracing::enabled!(tracing::Level::DEBUG) && self.counted.elapsed() >= COUNT_EVERY {
             self.counted = Instant::now();
             let Sent { packets, bytes } = self.links.sent();
-            tracing::debug!(packets, bytes, "gossip has sent");
+            tracing::debug!(packets, bytes, "gossip traffic sent");
         }
     }
 
@@ -250,7 +250,7 @@ impl Driver {
 
     fn wake_at(&self) -> Instant {
         let after = Duration::from_micros(self.gossip.wake_at().as_micros());
-        let latest = self.began.elapsed().saturating_add(LONGEST);
+        let latest = self.began.elapsed().saturating_add(MAX_SLEEP);
         self.began + after.min(latest)
     }
 }

@@ -16,19 +16,19 @@ use crate::gossip::NodeId;
 /// Deadline for a kernel to refuse a connection.
 const DEADLINE: Duration = Duration::from_millis(250);
 /// Maximum number of concurrent probes. Further ones are skipped.
-const MOST: usize = 64;
+const MAX_CONCURRENT: usize = 64;
 
 /// Probes kernels by connecting to a TCP port without a listener. A refusal counts as an answer.
 #[derive(Debug)]
-pub(super) struct Kernels {
+pub(super) struct KernelProber {
     places: Arc<Semaphore>,
     inputs: mpsc::Sender<Input>,
     tracker: TaskTracker,
 }
 
-impl Kernels {
+impl KernelProber {
     pub(super) fn new(inputs: mpsc::Sender<Input>, tracker: TaskTracker) -> Self {
-        let places = Arc::new(Semaphore::new(MOST));
+        let places = Arc::new(Semaphore::new(MAX_CONCURRENT));
         Self {
             places,
             inputs,

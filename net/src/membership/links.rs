@@ -18,7 +18,7 @@ const DIAL_DEADLINE: Duration = Duration::from_millis(1_000);
 /// once.
 const YIELD: Duration = Duration::from_millis(60);
 /// Maximum number of datagrams that wait for a connection. The oldest are dropped.
-const WAITING: usize = 8;
+const MAX_QUEUED: usize = 8;
 /// Maximum number of concurrent dials.
 const DIALS: usize = 64;
 /// Idle timeout of a connection. Neighbours send a heartbeat every half second.
@@ -70,7 +70,7 @@ impl Links {
                 // The datagram is too large for the path, or the connection has just closed. Treat
                 // it as packet loss.
                 if let Err(error) = connection.send_datagram(datagram) {
-                    tracing::trace!(%name, %error, "a gossip datagram was not sent");
+                    tracing::trace!(%name, %error, "cannot send a gossip datagram");
                 }
                 return;
             }
@@ -78,7 +78,7 @@ impl Links {
         }
         if let Some(waiting) = self.waiting.get_mut(&to) {
             waiting.push_back(datagram);
-            if waiting.len() > WAITING {
+            if waiting.len() > MAX_QUEUED {
                 waiting.pop_front();
             }
         } else if self.waiting.len() < DIALS {
@@ -140,7 +140,7 @@ impl Links {
                     () = read(connection, inputs) => {}
                 },
                 Err(error) => {
-                    tracing::trace!(%name, %error, "no connection for gossip");
+                    tracing::trace!(%name, %error, "cannot open a gossip connection");
                     let _ = inputs.send(Input::NotConnected(node)).await;
                 }
             }

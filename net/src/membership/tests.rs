@@ -14,7 +14,7 @@ const PATIENCE: std::time::Duration = std::time::Duration::from_secs(60);
 
 struct Node {
     id: NodeId,
-    door: Endpoint,
+    endpoint: Endpoint,
     view: watch::Receiver<Arc<View>>,
     told: watch::Sender<Arc<LocalFacts>>,
     members: watch::Sender<Arc<Members>>,
@@ -47,8 +47,8 @@ impl Cluster {
             .unwrap();
         let identity = NodeIdentity::from_pem(&chain, key, self.ca.root_pem()).unwrap();
         let credentials = Credentials::new(identity).unwrap();
-        let door = Endpoint::bind_with(address, credentials, Limits::default()).unwrap();
-        let pool = Pool::new(&door, PoolOptions::default());
+        let endpoint = Endpoint::bind_with(address, credentials, Limits::default()).unwrap();
+        let pool = Pool::new(&endpoint, PoolOptions::default());
         let settings = Settings {
             me: NodeId(id),
             start,
@@ -72,10 +72,10 @@ impl Cluster {
             }
         };
         let router = Router::new().route(ALPN, Access::Node, handler);
-        door.serve(router).unwrap();
+        endpoint.serve(router).unwrap();
         Node {
             id: NodeId(id),
-            door,
+            endpoint,
             view: membership.view(),
             told,
             members,
@@ -100,20 +100,20 @@ fn list(nodes: &[Node]) -> Arc<Members> {
     let member = |node: &Node| Member {
         id: node.id,
         name: name(node.id.0),
-        address: Some(node.door.local_addr().unwrap()),
+        address: Some(node.endpoint.local_addr().unwrap()),
     };
     Arc::new(Members::new(nodes.iter().map(member)))
 }
 
 impl Node {
     async fn end(self) -> SocketAddr {
-        let address = self.door.local_addr().unwrap();
+        let address = self.endpoint.local_addr().unwrap();
         self.stop.cancel();
         self.tracker.close();
         tokio::time::timeout(PATIENCE, self.tracker.wait())
             .await
             .expect("all tasks end");
-        self.door.close(PATIENCE).await;
+        self.endpoint.close(PATIENCE).await;
         address
     }
 

@@ -4,6 +4,7 @@ use std::fmt;
 use std::net::Ipv4Addr;
 use std::str::FromStr;
 
+use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -41,10 +42,7 @@ impl fmt::Debug for Mac {
 /// An IPv4 subnet such as `10.0.1.0/24`; host bits are cleared.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct Subnet {
-    network: Ipv4Addr,
-    prefix: u8,
-}
+pub struct Subnet(Ipv4Net);
 
 /// The input is not a valid IPv4 subnet.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -54,41 +52,35 @@ pub struct SubnetError(String);
 impl Subnet {
     /// Creates the subnet of `prefix` bits that contains `address`. Fails if `prefix` exceeds 32.
     pub fn new(address: Ipv4Addr, prefix: u8) -> Result<Self, SubnetError> {
-        if prefix > 32 {
-            return Err(SubnetError(format!("{address}/{prefix}")));
-        }
-        let network = Ipv4Addr::from_bits(address.to_bits() & mask(prefix));
-        Ok(Self { network, prefix })
+        Ipv4Net::new(address, prefix)
+            .map(|net| Self(net.trunc()))
+            .map_err(|_| SubnetError(format!("{address}/{prefix}")))
     }
 
     /// Returns the first address, with all host bits clear.
     pub fn network(self) -> Ipv4Addr {
-        self.network
+        self.0.addr()
     }
 
     /// Returns the last address, with all host bits set.
     pub fn last(self) -> Ipv4Addr {
-        Ipv4Addr::from_bits(self.network.to_bits() | !mask(self.prefix))
+        self.0.broadcast()
     }
 
     /// Returns the prefix length in bits.
     pub fn prefix(self) -> u8 {
-        self.prefix
+        self.0.prefix_len()
     }
 
     /// Returns whether the subnet contains `address`.
     pub fn contains(self, address: Ipv4Addr) -> bool {
-        address.to_bits() & mask(self.prefix) == self.network.to_bits()
+        self.0.contains(&address)
     }
-}
-
-fn mask(prefix: u8) -> u32 {
-    u32::MAX.checked_shl(32 - u32::from(prefix)).unwrap_or(0)
 }
 
 impl fmt::Display for Subnet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.network, self.prefix)
+        fmt::Display::fmt(&self.0, f)
     }
 }
 
@@ -102,11 +94,11 @@ impl FromStr for Subnet {
     type Err = SubnetError;
 
     fn from_str(text: &str) -> Result<Self, SubnetError> {
-        let wrong = || SubnetError(text.to_owned());
-        let (address, prefix) = text.split_once('/').ok_or_else(wrong)?;
-        let address = address.parse().map_err(|_| wrong())?;
-        let prefix = prefix.parse().map_err(|_| wrong())?;
-        Self::new(address, prefix).map_err(|_| wrong())
+        let invalid = || SubnetError(text.to_owned());
+        let (address, prefix) = text.split_once('/').ok_or_else(invalid)?;
+        let address = address.parse().map_err(|_| invalid())?;
+        let prefix = prefix.parse().map_err(|_| invalid())?;
+        Self::new(address, prefix).map_err(|_| invalid())
     }
 }
 
@@ -152,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_subnet_is_refused_by_its_text() {
+    fn the_parse_error_quotes_the_input() {
         for text in ["10.0.1.0", "10.0.1.0/33", "10.0.1/24", "x/24", ""] {
             let error = text.parse::<Subnet>().unwrap_err();
             assert!(error.to_string().contains(&format!("{text:?}")), "{error}");

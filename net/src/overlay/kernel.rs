@@ -28,10 +28,10 @@ pub enum NetlinkError {
     #[error("{}", .0.desc())]
     Refused(Errno),
     /// A device that the step names does not exist.
-    #[error("no device {0}")]
+    #[error("device {0} not found")]
     NoDevice(String),
     /// The kernel did not respond.
-    #[error("the kernel gave no answer within {} s", DEADLINE.as_secs())]
+    #[error("netlink request timed out after {} s", DEADLINE.as_secs())]
     TimedOut,
     /// The netlink socket cannot be opened.
     #[error("cannot open a netlink socket")]
@@ -194,7 +194,7 @@ impl Kernel {
         self.indexes.insert(name.to_owned(), index);
         // Only the bridge may use IPv6. A VXLAN device with its own address would announce itself
         // to every host.
-        sysctl::quiet(name);
+        sysctl::turn_off_ipv6(name);
         let port = LinkBridgePort::new(index).neigh_suppress(tunnel.suppresses);
         self.handle.link().change(port.build()).execute().await?;
         let up = LinkUnspec::new_with_index(index).up();

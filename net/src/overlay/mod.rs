@@ -6,7 +6,7 @@
 //! before a packet is sent, so nothing is learned from traffic. Flooding is only a fallback for
 //! addresses that the managers do not know.
 //!
-//! [`OverlayWant`] is the desired state and [`Have`] the observed state. [`diff`] computes the
+//! [`DesiredOverlay`] is the desired state and [`ObservedOverlay`] the observed state. [`diff`] computes the
 //! steps between them (pure), and [`Overlay`] executes them through netlink.
 
 mod address;
@@ -16,7 +16,7 @@ mod kernel;
 mod messages;
 mod observe;
 mod observed;
-mod shell;
+mod reconciler;
 mod subnet6;
 mod sysctl;
 mod watch;
@@ -26,9 +26,9 @@ pub use desired::{DesiredNetwork, DesiredOverlay, DesiredPeer, DesiredRemote};
 pub use diff::{Plan, Step, diff, tunnel_name};
 pub use kernel::NetlinkError;
 pub use observed::{ObservedBridge, ObservedOverlay, ObservedTunnel};
-pub use shell::{Overlay, OverlayProblem};
+pub use reconciler::{Overlay, OverlayProblem};
 pub use subnet6::{Range, Subnet6, Subnet6Error};
-pub(crate) use sysctl::quiet;
+pub(crate) use sysctl::turn_off_ipv6;
 pub use sysctl::{has_ipv6, prepare_ipv6};
 pub(crate) use watch::LinkEvents;
 

@@ -72,24 +72,24 @@ fn collect(tables: &Tables, wanted: &BTreeSet<String>) -> ObservedOverlay {
         .iter()
         .filter_map(|link| Some((link.header.index, name_of(link)?)))
         .collect();
-    let mut have = ObservedOverlay::default();
+    let mut observed = ObservedOverlay::default();
     let mut concerned = wanted.clone();
     for link in &tables.links {
         if let Some((name, tunnel)) = read_tunnel(link, &names) {
             concerned.extend(tunnel.bridge.clone());
-            have.tunnels.insert(name.to_owned(), tunnel);
+            observed.tunnels.insert(name.to_owned(), tunnel);
         }
     }
     for link in &tables.links {
         if let Some(name) = name_of(link).filter(|name| concerned.contains(*name)) {
-            have.bridges.insert(name.to_owned(), read_bridge(link));
+            observed.bridges.insert(name.to_owned(), read_bridge(link));
         }
     }
-    read_ports(tables, &names, &mut have);
-    read_addresses(tables, &names, &mut have);
-    read_neighbours(tables, &names, &mut have);
-    read_forwards(tables, &names, &mut have);
-    have
+    read_ports(tables, &names, &mut observed);
+    read_addresses(tables, &names, &mut observed);
+    read_neighbours(tables, &names, &mut observed);
+    read_forwards(tables, &names, &mut observed);
+    observed
 }
 
 fn name_of(link: &LinkMessage) -> Option<&str> {
@@ -184,25 +184,25 @@ fn read_tunnel<'a>(
     Some((name, tunnel))
 }
 
-fn read_ports(tables: &Tables, names: &BTreeMap<u32, &str>, have: &mut ObservedOverlay) {
+fn read_ports(tables: &Tables, names: &BTreeMap<u32, &str>, observed: &mut ObservedOverlay) {
     for link in &tables.links {
         let bridge = controller_of(link).and_then(|index| names.get(&index));
         let (Some(bridge), Some(port)) = (bridge, name_of(link)) else {
             continue;
         };
-        if have.tunnels.contains_key(port) {
+        if observed.tunnels.contains_key(port) {
             continue;
         }
-        if let Some(bridge) = have.bridges.get_mut(*bridge) {
+        if let Some(bridge) = observed.bridges.get_mut(*bridge) {
             let hairpin = port_of(link).contains(&InfoBridgePort::HairpinMode(true));
             bridge.ports.insert(port.to_owned(), hairpin);
         }
     }
 }
 
-fn read_addresses(tables: &Tables, names: &BTreeMap<u32, &str>, have: &mut ObservedOverlay) {
+fn read_addresses(tables: &Tables, names: &BTreeMap<u32, &str>, observed: &mut ObservedOverlay) {
     for message in &tables.addresses {
-        let Some(bridge) = bridge_at(message.header.index, names, have) else {
+        let Some(bridge) = bridge_at(message.header.index, names, observed) else {
             continue;
         };
         for attribute in &message.attributes {
@@ -217,7 +217,7 @@ fn read_addresses(tables: &Tables, names: &BTreeMap<u32, &str>, have: &mut Obser
     }
 }
 
-fn read_neighbours(tables: &Tables, names: &BTreeMap<u32, &str>, have: &mut ObservedOverlay) {
+fn read_neighbours(tables: &Tables, names: &BTreeMap<u32, &str>, observed: &mut ObservedOverlay) {
     for message in tables.neighbours.iter().chain(&tables.neighbours6) {
         if message.header.state != NeighbourState::Permanent {
             continue;
@@ -225,16 +225,16 @@ fn read_neighbours(tables: &Tables, names: &BTreeMap<u32, &str>, have: &mut Obse
         let (Some(ip), Some(mac)) = (destination_of(message), mac_in(message)) else {
             continue;
         };
-        if let Some(bridge) = bridge_at(message.header.ifindex, names, have) {
+        if let Some(bridge) = bridge_at(message.header.ifindex, names, observed) {
             bridge.neighbours.insert(ip, mac);
         }
     }
 }
 
-fn read_forwards(tables: &Tables, names: &BTreeMap<u32, &str>, have: &mut ObservedOverlay) {
+fn read_forwards(tables: &Tables, names: &BTreeMap<u32, &str>, observed: &mut ObservedOverlay) {
     for message in &tables.forwards {
         let tunnel = names.get(&message.header.ifindex);
-        let tunnel = tunnel.and_then(|name| have.tunnels.get_mut(*name));
+        let tunnel = tunnel.and_then(|name| observed.tunnels.get_mut(*name));
         let (Some(tunnel), Some(mac)) = (tunnel, mac_in(message)) else {
             continue;
         };
@@ -257,11 +257,11 @@ fn read_forwards(tables: &Tables, names: &BTreeMap<u32, &str>, have: &mut Observ
 fn bridge_at<'a>(
     index: u32,
     names: &BTreeMap<u32, &str>,
-    have: &'a mut ObservedOverlay,
+    observed: &'a mut ObservedOverlay,
 ) -> Option<&'a mut ObservedBridge> {
     names
         .get(&index)
-        .and_then(|name| have.bridges.get_mut(*name))
+        .and_then(|name| observed.bridges.get_mut(*name))
 }
 
 fn destination_of(message: &NeighbourMessage) -> Option<IpAddr> {

@@ -58,64 +58,64 @@ impl ObservedOverlay {
             Step::DeleteTunnel { name } => {
                 self.tunnels.remove(name);
             }
-            Step::SetBridge { bridge, mac, mtu } => self.bridge(bridge, |have| {
-                have.mac = mac.unwrap_or(have.mac);
-                have.mtu = *mtu;
-                have.up = true;
+            Step::SetBridge { bridge, mac, mtu } => self.bridge(bridge, |observed| {
+                observed.mac = mac.unwrap_or(observed.mac);
+                observed.mtu = *mtu;
+                observed.up = true;
             }),
             Step::AddAddress {
                 bridge,
                 address,
                 prefix,
-            } => self.bridge(bridge, |have| {
-                have.addresses.insert((*address, *prefix));
+            } => self.bridge(bridge, |observed| {
+                observed.addresses.insert((*address, *prefix));
             }),
             Step::DeleteAddress {
                 bridge,
                 address,
                 prefix,
-            } => self.bridge(bridge, |have| {
-                have.addresses.remove(&(*address, *prefix));
+            } => self.bridge(bridge, |observed| {
+                observed.addresses.remove(&(*address, *prefix));
             }),
-            Step::SetHairpin { bridge, port, on } => self.bridge(bridge, |have| {
-                have.ports.insert(port.clone(), *on);
+            Step::SetHairpin { bridge, port, on } => self.bridge(bridge, |observed| {
+                observed.ports.insert(port.clone(), *on);
             }),
-            Step::SetNeighbour { bridge, ip, mac } => self.bridge(bridge, |have| {
-                have.neighbours.insert(*ip, *mac);
+            Step::SetNeighbour { bridge, ip, mac } => self.bridge(bridge, |observed| {
+                observed.neighbours.insert(*ip, *mac);
             }),
-            Step::DeleteNeighbour { bridge, ip } => self.bridge(bridge, |have| {
-                have.neighbours.remove(ip);
+            Step::DeleteNeighbour { bridge, ip } => self.bridge(bridge, |observed| {
+                observed.neighbours.remove(ip);
             }),
-            Step::AddFlood { tunnel, vtep } => self.tunnel(tunnel, |have| {
-                have.floods.insert(*vtep);
+            Step::AddFlood { tunnel, vtep } => self.tunnel(tunnel, |observed| {
+                observed.floods.insert(*vtep);
             }),
-            Step::DeleteFlood { tunnel, vtep } => self.tunnel(tunnel, |have| {
-                have.floods.remove(vtep);
+            Step::DeleteFlood { tunnel, vtep } => self.tunnel(tunnel, |observed| {
+                observed.floods.remove(vtep);
             }),
-            Step::SetForward { tunnel, mac, vtep } => self.tunnel(tunnel, |have| {
-                have.forwards.insert(*mac, *vtep);
+            Step::SetForward { tunnel, mac, vtep } => self.tunnel(tunnel, |observed| {
+                observed.forwards.insert(*mac, *vtep);
             }),
-            Step::DeleteForward { tunnel, mac, .. } => self.tunnel(tunnel, |have| {
-                have.forwards.remove(mac);
+            Step::DeleteForward { tunnel, mac, .. } => self.tunnel(tunnel, |observed| {
+                observed.forwards.remove(mac);
             }),
-            Step::AddEntry { tunnel, mac } => self.tunnel(tunnel, |have| {
-                have.entries.insert(*mac);
+            Step::AddEntry { tunnel, mac } => self.tunnel(tunnel, |observed| {
+                observed.entries.insert(*mac);
             }),
-            Step::DeleteEntry { tunnel, mac } => self.tunnel(tunnel, |have| {
-                have.entries.remove(mac);
+            Step::DeleteEntry { tunnel, mac } => self.tunnel(tunnel, |observed| {
+                observed.entries.remove(mac);
             }),
         }
     }
 
     fn bridge(&mut self, name: &str, change: impl FnOnce(&mut ObservedBridge)) {
-        if let Some(have) = self.bridges.get_mut(name) {
-            change(have);
+        if let Some(observed) = self.bridges.get_mut(name) {
+            change(observed);
         }
     }
 
     fn tunnel(&mut self, name: &str, change: impl FnOnce(&mut ObservedTunnel)) {
-        if let Some(have) = self.tunnels.get_mut(name) {
-            change(have);
+        if let Some(observed) = self.tunnels.get_mut(name) {
+            change(observed);
         }
     }
 }

@@ -5,6 +5,7 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
+use ipnet::Ipv6Net;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -13,10 +14,7 @@ use super::Subnet;
 /// An IPv6 subnet such as `fd00:1::/64`; host bits are cleared.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct Subnet6 {
-    network: Ipv6Addr,
-    prefix: u8,
-}
+pub struct Subnet6(Ipv6Net);
 
 /// The input is not a valid IPv6 subnet.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -33,37 +31,35 @@ pub struct Range {
 impl Subnet6 {
     /// Creates the subnet of `prefix` bits that contains `address`. Fails if `prefix` exceeds 128.
     pub fn new(address: Ipv6Addr, prefix: u8) -> Result<Self, Subnet6Error> {
-        if prefix > 128 {
-            return Err(Subnet6Error(format!("{address}/{prefix}")));
-        }
-        let network = Ipv6Addr::from_bits(address.to_bits() & mask(prefix));
-        Ok(Self { network, prefix })
+        Ipv6Net::new(address, prefix)
+            .map(|net| Self(net.trunc()))
+            .map_err(|_| Subnet6Error(format!("{address}/{prefix}")))
     }
 
     /// Returns the first address, with all host bits clear.
     pub fn network(self) -> Ipv6Addr {
-        self.network
+        self.0.addr()
     }
 
     /// Returns the last address, with all host bits set.
     pub fn last(self) -> Ipv6Addr {
-        Ipv6Addr::from_bits(self.network.to_bits() | !mask(self.prefix))
+        self.0.broadcast()
     }
 
     /// Returns the prefix length in bits.
     pub fn prefix(self) -> u8 {
-        self.prefix
+        self.0.prefix_len()
     }
 
     /// Returns whether the subnet contains `address`.
     pub fn contains(self, address: Ipv6Addr) -> bool {
-        address.to_bits() & mask(self.prefix) == self.network.to_bits()
+        self.0.contains(&address)
     }
 
     /// Returns the address in this subnet with the host number that `address` has in `subnet`.
     pub fn twin(self, subnet: Subnet, address: Ipv4Addr) -> Ipv6Addr {
         let number = address.to_bits().wrapping_sub(subnet.network().to_bits());
-        Ipv6Addr::from_bits(self.network.to_bits() | u128::from(number))
+        Ipv6Addr::from_bits(self.network().to_bits() | u128::from(number))
     }
 }
 
@@ -74,7 +70,7 @@ impl Range {
             IpAddr::V4(address) => self.v4.contains(address).then_some(address),
             IpAddr::V6(address) => {
                 let subnet = self.v6.filter(|subnet| subnet.contains(address))?;
-                let number = address.to_bits() - subnet.network.to_bits();
+                let number = address.to_bits() - subnet.network().to_bits();
                 let first = self.v4.network().to_bits();
                 let bits = first.checked_add(u32::try_from(number).ok()?)?;
                 Some(Ipv4Addr::from_bits(bits)).filter(|it| self.v4.contains(*it))
@@ -83,13 +79,9 @@ impl Range {
     }
 }
 
-fn mask(prefix: u8) -> u128 {
-    u128::MAX.checked_shl(128 - u32::from(prefix)).unwrap_or(0)
-}
-
 impl fmt::Display for Subnet6 {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.network, self.prefix)
+        fmt::Display::fmt(&self.0, f)
     }
 }
 
@@ -103,11 +95,11 @@ impl FromStr for Subnet6 {
     type Err = Subnet6Error;
 
     fn from_str(text: &str) -> Result<Self, Subnet6Error> {
-        let wrong = || Subnet6Error(text.to_owned());
-        let (address, prefix) = text.split_once('/').ok_or_else(wrong)?;
-        let address = address.parse().map_err(|_| wrong())?;
-        let prefix = prefix.parse().map_err(|_| wrong())?;
-        Self::new(address, prefix).map_err(|_| wrong())
+        let invalid = || Subnet6Error(text.to_owned());
+        let (address, prefix) = text.split_once('/').ok_or_else(invalid)?;
+        let address = address.parse().map_err(|_| invalid())?;
+        let prefix = prefix.parse().map_err(|_| invalid())?;
+        Self::new(address, prefix).map_err(|_| invalid())
     }
 }
 
@@ -139,22 +131,22 @@ mod tests {
     }
 
     #[test]
-    fn a_twin_has_the_host_number() {
+    fn a_derived_address_has_the_same_host_number() {
         let Range { v4, v6 } = range("10.0.16.0/20", "fd00:1::/64");
         let twin = v6.unwrap().twin(v4, Ipv4Addr::new(10, 0, 17, 2));
         assert_eq!(twin.to_string(), "fd00:1::102");
     }
 
     #[test]
-    fn strangers_are_nobodys_twin() {
+    fn addresses_outside_the_range_have_no_origin() {
         let range = range("10.0.1.0/24", "fd00:1::/64");
-        for stranger in ["fd00:2::5", "fd00:1::100", "fd00:1::1:0:5", "10.0.2.5"] {
-            assert_eq!(range.origin(stranger.parse().unwrap()), None, "{stranger}");
+        for address in ["fd00:2::5", "fd00:1::100", "fd00:1::1:0:5", "10.0.2.5"] {
+            assert_eq!(range.origin(address.parse().unwrap()), None, "{address}");
         }
     }
 
     #[test]
-    fn what_is_no_subnet_is_refused_by_its_text() {
+    fn the_parse_error_quotes_the_input() {
         for text in ["fd00::", "fd00::/129", "10.0.1.0/24", "x/64", ""] {
             let error = text.parse::<Subnet6>().unwrap_err();
             assert!(error.to_string().contains(&format!("{text:?}")), "{error}");
@@ -163,7 +155,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn an_address_is_found_again_by_its_twin(
+        fn a_derived_address_maps_back_to_its_origin(
             network in any::<u32>(), prefix in 8_u8..30, number in any::<u32>(),
             network6 in any::<u128>(), prefix6 in 8_u8..=96,
         ) {

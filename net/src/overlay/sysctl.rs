@@ -17,12 +17,12 @@ const DEVICES6: &str = "/proc/sys/net/ipv6/conf";
 
 /// A sysctl and its required value.
 #[derive(Debug)]
-pub(super) struct Switch {
+pub(super) struct Sysctl {
     path: PathBuf,
     value: &'static str,
 }
 
-impl Switch {
+impl Sysctl {
     fn new(path: impl Into<PathBuf>, value: &'static str) -> Self {
         let path = path.into();
         Self { path, value }
@@ -44,7 +44,7 @@ impl Switch {
     }
 }
 
-impl fmt::Display for Switch {
+impl fmt::Display for Sysctl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "set {} to {}", self.path.display(), self.value)
     }
@@ -56,39 +56,39 @@ pub(super) async fn load_bridge_filter() {
     if !Path::new(BRIDGED_FRAMES).exists() {
         let deadline = Duration::from_secs(10);
         if let Err(error) = command::run("modprobe", &["br_netfilter"], "", deadline).await {
-            tracing::debug!(%error, "br_netfilter was not loaded");
+            tracing::debug!(%error, "cannot load br_netfilter");
         }
     }
 }
 
 /// Returns the host-wide sysctls, which enable forwarding and make bridged frames traverse
 /// netfilter.
-pub(super) fn of_host() -> Vec<Switch> {
+pub(super) fn of_host() -> Vec<Sysctl> {
     vec![
-        Switch::new(BRIDGED_FRAMES, "1"),
-        Switch::new(FORWARDING, "1"),
+        Sysctl::new(BRIDGED_FRAMES, "1"),
+        Sysctl::new(FORWARDING, "1"),
     ]
 }
 
 /// Returns the host-wide sysctls for IPv6. Forwarding disables router advertisements unless
 /// `accept_ra` is 2, so devices that currently accept them are set to 2.
-pub(super) fn of_ipv6() -> Vec<Switch> {
-    let mut switches = vec![Switch::new(BRIDGED_FRAMES6, "1")];
+pub(super) fn of_ipv6() -> Vec<Sysctl> {
+    let mut sysctls = vec![Sysctl::new(BRIDGED_FRAMES6, "1")];
     if fs::read_to_string(FORWARDING6).is_ok_and(|now| now.trim() == "0") {
         let devices = fs::read_dir(DEVICES6).into_iter().flatten().flatten();
         let accepting = devices
             .map(|device| device.path().join("accept_ra"))
             .filter(|path| fs::read_to_string(path).is_ok_and(|now| now.trim() == "1"));
-        switches.extend(accepting.map(|path| Switch::new(path, "2")));
+        sysctls.extend(accepting.map(|path| Sysctl::new(path, "2")));
     }
-    switches.push(Switch::new(FORWARDING6, "1"));
-    switches
+    sysctls.push(Sysctl::new(FORWARDING6, "1"));
+    sysctls
 }
 
 /// Prepares the host to forward IPv6.
 pub fn prepare_ipv6() -> Vec<OverlayProblem> {
-    let switches = of_ipv6();
-    switches.iter().filter_map(|it| it.set().err()).collect()
+    let sysctls = of_ipv6();
+    sysctls.iter().filter_map(|it| it.set().err()).collect()
 }
 
 /// Returns whether IPv6 is enabled on this host.
@@ -101,30 +101,30 @@ pub fn has_ipv6() -> bool {
 /// `route_localnet` lets the host's own `127.0.0.1:PORT` reach a container, and is why the load
 /// balancer drops loopback addresses that arrive on the bridge. A loose `rp_filter` on the bridge
 /// overrides a strict global one.
-pub(super) fn of_bridge(bridge: &str) -> Vec<Switch> {
+pub(super) fn of_bridge(bridge: &str) -> Vec<Sysctl> {
     [("route_localnet", "1"), ("rp_filter", "2")]
         .into_iter()
-        .map(|(name, value)| Switch::new(of_device(bridge, name), value))
+        .map(|(name, value)| Sysctl::new(of_device(bridge, name), value))
         .collect()
 }
 
 /// Resets the sysctl that is unsafe to leave on a bridge that swarmr no longer uses.
 pub(super) fn release_bridge(bridge: &str) {
-    let switch = Switch::new(of_device(bridge, "route_localnet"), "0");
+    let switch = Sysctl::new(of_device(bridge, "route_localnet"), "0");
     if switch.path.exists()
         && let Err(error) = switch.set()
     {
-        tracing::warn!(%error, "a switch was not taken back");
+        tracing::warn!(%error, "cannot reset route_localnet on a bridge");
     }
 }
 
 /// Disables IPv6 on a device. Does nothing if the kernel has no IPv6.
-pub(crate) fn quiet(device: &str) {
-    let switch = Switch::new(format!("{DEVICES6}/{device}/disable_ipv6"), "1");
+pub(crate) fn turn_off_ipv6(device: &str) {
+    let switch = Sysctl::new(format!("{DEVICES6}/{device}/disable_ipv6"), "1");
     if switch.path.exists()
         && let Err(error) = switch.set()
     {
-        tracing::debug!(%error, "IPv6 stays on");
+        tracing::debug!(%error, "cannot disable IPv6 on a device");
     }
 }
 

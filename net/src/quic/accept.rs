@@ -12,7 +12,7 @@ use tracing::debug;
 use super::connection::{Connection, Peer};
 use super::dial::certificates;
 use super::endpoint::Shared;
-use super::handshake_limit::{Pass, Verdict};
+use super::handshake_limit::{Permit, Verdict};
 use super::hello;
 use super::limits::ANONYMOUS_STREAMS;
 use super::refusal::{Refusal, RefusalCode};
@@ -37,8 +37,8 @@ pub(crate) async fn accept_loop(shared: Arc<Shared>) {
 fn greet(shared: &Arc<Shared>, incoming: Incoming) {
     let address = incoming.remote_address().ip();
     match shared
-        .gate
-        .knock(address, incoming.remote_address_validated())
+        .limiter
+        .try_acquire(address, incoming.remote_address_validated())
     {
         Ok(pass) => {
             let task = serve(Arc::clone(shared), incoming, pass);
@@ -63,7 +63,7 @@ fn greet(shared: &Arc<Shared>, incoming: Incoming) {
     }
 }
 
-async fn serve(shared: Arc<Shared>, incoming: Incoming, pass: Pass) {
+async fn serve(shared: Arc<Shared>, incoming: Incoming, pass: Permit) {
     let address = incoming.remote_address();
     let Some((connection, route)) = welcome(&shared, incoming).await else {
         shared.counters.refused.fetch_add(1, Ordering::Relaxed);
@@ -80,11 +80,11 @@ async fn serve(shared: Arc<Shared>, incoming: Incoming, pass: Pass) {
         .await
         .is_err()
     {
-        debug!(%address, "a connection without a certificate lasted too long");
+        debug!(%address, "closing an anonymous connection that exceeded its lifetime");
     }
     connection.refuse(&Refusal::new(
         RefusalCode::LifetimeOver,
-        "this connection was for one exchange",
+        "anonymous connection exceeded its lifetime",
     ));
 }
 
@@ -106,7 +106,7 @@ async fn welcome(shared: &Arc<Shared>, incoming: Incoming) -> Option<(Connection
             return None;
         }
         Err(_) => {
-            debug!(%address, "handshake took too long");
+            debug!(%address, "handshake timed out");
             return None;
         }
     };
@@ -119,7 +119,7 @@ async fn welcome(shared: &Arc<Shared>, incoming: Incoming) -> Option<(Connection
             return None;
         }
     };
-    open_up(shared, &quic, &connection);
+    raise_stream_limits(shared, &quic, &connection);
     match timeout_at(until, hello::send(&quic)).await {
         Ok(Ok(())) => Some((connection, route)),
         _ => None,
@@ -134,11 +134,11 @@ fn admit(shared: &Arc<Shared>, quic: &quinn::Connection) -> Result<(Connection, 
         .ok_or_else(|| {
             Refusal::new(
                 RefusalCode::UnknownProtocol,
-                "this node does not speak that protocol",
+                "this node does not support that protocol",
             )
         })?;
     let peer = peer(quic)?;
-    let pass = take_place(shared, &peer, route.access)?;
+    let pass = acquire_permit(shared, &peer, route.access)?;
     let connection = Connection::register(
         quic.clone(),
         peer,
@@ -155,7 +155,7 @@ fn admit(shared: &Arc<Shared>, quic: &quinn::Connection) -> Result<(Connection, 
     Ok((connection, route))
 }
 
-fn take_place(shared: &Shared, peer: &Peer, access: Access) -> Result<Option<Pass>, Refusal> {
+fn acquire_permit(shared: &Shared, peer: &Peer, access: Access) -> Result<Option<Permit>, Refusal> {
     let busy = |text: &str| Refusal::new(RefusalCode::Busy, text);
     let identity = peer.identity.as_ref();
     let ours = shared.credentials.identity();
@@ -163,7 +163,7 @@ fn take_place(shared: &Shared, peer: &Peer, access: Access) -> Result<Option<Pas
     check_access(access, identity, cluster)?;
     let Some(identity) = identity else {
         return shared
-            .gate
+            .limiter
             .stay_anonymous(peer.addr.ip())
             .map(Some)
             .ok_or_else(|| busy("too many connections without a certificate"));
@@ -175,7 +175,7 @@ fn take_place(shared: &Shared, peer: &Peer, access: Access) -> Result<Option<Pas
 }
 
 /// Raises the stream limits. Until now the peer could not open any stream.
-fn open_up(shared: &Shared, quic: &quinn::Connection, connection: &Connection) {
+fn raise_stream_limits(shared: &Shared, quic: &quinn::Connection, connection: &Connection) {
     let limits = &shared.limits;
     if connection.peer().identity.is_none() {
         quic.set_max_concurrent_bi_streams(VarInt::from_u32(ANONYMOUS_STREAMS));

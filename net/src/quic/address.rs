@@ -20,10 +20,10 @@ impl Address {
         }
         let found: Vec<SocketAddr> = tokio::net::lookup_host(&self.0)
             .await
-            .map_err(|error| format!("the name cannot be resolved: {error}"))?
+            .map_err(|error| format!("cannot resolve the host name: {error}"))?
             .collect();
         if found.is_empty() {
-            return Err("the name has no address".to_owned());
+            return Err("the host name resolves to no address".to_owned());
         }
         Ok(found)
     }

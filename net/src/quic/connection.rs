@@ -11,7 +11,7 @@ use rustls::pki_types::CertificateDer;
 use thiserror::Error;
 
 use super::framed::FramedStream;
-use super::handshake_limit::Pass;
+use super::handshake_limit::Permit;
 use super::refusal::{Refusal, RefusalCode, printable};
 use super::registry::{Registration, Registry};
 use super::router::Access;
@@ -43,7 +43,7 @@ pub(crate) struct Inner {
     alpn: &'static str,
     access: Access,
     _registration: Registration,
-    _pass: Option<Pass>,
+    _pass: Option<Permit>,
 }
 
 /// The traffic that one side of a connection has sent, including the handshake, acknowledgements
@@ -60,9 +60,9 @@ pub struct Sent {
 pub enum ConnectionLost {
     #[error("closed by the peer: {0}")]
     ByPeer(Refusal),
-    #[error("closed on this side")]
+    #[error("closed locally")]
     Here,
-    #[error("the peer was silent for too long")]
+    #[error("timed out waiting for the peer")]
     Silent,
     #[error("the peer restarted")]
     Reset,
@@ -73,11 +73,11 @@ pub enum ConnectionLost {
 /// A datagram could not be sent.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum DatagramError {
-    #[error("the datagram has {got} bytes, at most {allowed} fit now")]
+    #[error("datagram of {got} bytes exceeds the current limit of {allowed}")]
     TooLarge { got: usize, allowed: usize },
-    #[error("the peer takes no datagrams")]
+    #[error("the peer does not support datagrams")]
     Unsupported,
-    #[error("the connection is lost")]
+    #[error("connection lost")]
     Lost(#[from] ConnectionLost),
 }
 
@@ -94,7 +94,7 @@ impl Connection {
         peer: Peer,
         alpn: &'static str,
         access: Access,
-        pass: Option<Pass>,
+        pass: Option<Permit>,
         registry: &Arc<Registry>,
     ) -> Self {
         let registration = registry.reserve(peer.node_id());

@@ -17,15 +17,15 @@ use super::hello::{self, HelloError};
 use super::refusal::{RefusalCode, printable};
 use super::router::Access;
 use super::tls;
-use super::verify::{Expect, Finding, PeerVerifier, Trust};
+use super::verify::{Expect, Rejection, PeerVerifier, Trust};
 use crate::identity::{PeerIdentity, shown_key};
 
 /// A connection could not be established.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum DialError {
-    #[error("{address} cannot be reached: {reason}")]
+    #[error("cannot reach {address}: {reason}")]
     Unreachable { address: String, reason: String },
-    #[error("{address} answered, but did not say within {deadline:?} whether it lets us in")]
+    #[error("{address} responded, but did not accept or refuse the connection within {deadline:?}")]
     Timeout { address: String, deadline: Duration },
     #[error("{address} is node {got}, not {expected}")]
     WrongNode {
@@ -35,11 +35,11 @@ pub enum DialError {
     },
     #[error("{address} is node {got}, which is not a manager")]
     NotManager { address: String, got: String },
-    #[error("{address} showed a certificate that is not trusted: {reason}")]
+    #[error("{address} presented a certificate that is not trusted: {reason}")]
     NotTrusted { address: String, reason: String },
-    #[error("{address} belongs to another cluster than the join token")]
+    #[error("{address} belongs to a different cluster than the join token")]
     WrongRoot { address: String },
-    #[error("{address} does not accept our certificate: {reason}")]
+    #[error("{address} rejected this node's certificate: {reason}")]
     NotTrustedThere { address: String, reason: String },
     #[error("{address} refused the connection: {text}")]
     Refused {
@@ -47,7 +47,7 @@ pub enum DialError {
         code: RefusalCode,
         text: String,
     },
-    #[error("the connection to {address} broke off at once")]
+    #[error("the connection to {address} was lost immediately after the handshake")]
     Lost {
         address: String,
         #[source]
@@ -57,12 +57,12 @@ pub enum DialError {
     NoIdentity,
     #[error("no address is known for node {node_id}")]
     NoAddress { node_id: String },
-    #[error("this node's door is closed")]
+    #[error("cannot connect: the local QUIC endpoint is shut down")]
     Closed,
 }
 
 /// The parameters of one dial.
-pub(crate) struct Call {
+pub(crate) struct DialParams {
     pub(crate) expect: Expect,
     pub(crate) alpn: &'static str,
     pub(crate) deadline: Duration,
@@ -72,7 +72,7 @@ pub(crate) struct Call {
 pub(crate) async fn dial(
     shared: &Arc<Shared>,
     address: &Address,
-    call: Call,
+    call: DialParams,
 ) -> Result<Connection, DialError> {
     let until = Instant::now() + call.deadline;
     let unreachable = |reason: String| DialError::Unreachable {
@@ -83,7 +83,7 @@ pub(crate) async fn dial(
         Some(local) => vec![local],
         None => timeout_at(until, address.resolve())
             .await
-            .map_err(|_| unreachable("its name was not resolved in time".to_owned()))?
+            .map_err(|_| unreachable("timed out resolving the host name".to_owned()))?
             .map_err(unreachable)?,
     };
     let mut last = DialError::Closed;
@@ -129,7 +129,7 @@ fn is_loopback(address: &Address) -> bool {
 async fn attempt(
     shared: &Arc<Shared>,
     address: SocketAddr,
-    call: &Call,
+    call: &DialParams,
     until: Instant,
 ) -> Result<Connection, DialError> {
     let verifier = verifier(shared, &call.expect)?;
@@ -174,7 +174,7 @@ fn register(
     shared: &Shared,
     quic: quinn::Connection,
     address: SocketAddr,
-    call: &Call,
+    call: &DialParams,
 ) -> Result<Connection, DialError> {
     let chain = certificates(&quic);
     let identity = PeerIdentity::from_chain(&chain).map_err(|error| DialError::NotTrusted {
@@ -227,8 +227,8 @@ pub(crate) fn certificates(quic: &quinn::Connection) -> Vec<CertificateDer<'stat
 fn explain(
     error: ConnectionError,
     address: SocketAddr,
-    call: &Call,
-    finding: Option<&Finding>,
+    call: &DialParams,
+    finding: Option<&Rejection>,
 ) -> DialError {
     let address_text = address.to_string();
     if let Some(finding) = finding {
@@ -261,18 +261,18 @@ fn explain(
     }
 }
 
-fn found(finding: &Finding, address: String, expect: &Expect) -> DialError {
+fn found(finding: &Rejection, address: String, expect: &Expect) -> DialError {
     match (finding.clone(), expect) {
-        (Finding::WrongNode { got }, Expect::Node(expected)) => DialError::WrongNode {
+        (Rejection::WrongNode { got }, Expect::Node(expected)) => DialError::WrongNode {
             address,
             expected: expected.clone(),
             got,
         },
-        (Finding::WrongNode { got } | Finding::NotManager { got }, _) => {
+        (Rejection::WrongNode { got } | Rejection::NotManager { got }, _) => {
             DialError::NotManager { address, got }
         }
-        (Finding::WrongRoot, _) => DialError::WrongRoot { address },
-        (Finding::NotTrusted { reason }, _) => DialError::NotTrusted { address, reason },
+        (Rejection::WrongRoot, _) => DialError::WrongRoot { address },
+        (Rejection::NotTrusted { reason }, _) => DialError::NotTrusted { address, reason },
     }
 }
 
@@ -290,14 +290,14 @@ fn alert(
         return DialError::Refused {
             address,
             code: RefusalCode::Busy,
-            text: "it has too many handshakes under way".to_owned(),
+            text: "too many handshakes in progress".to_owned(),
         };
     }
     match u64::from(code) {
         NO_APPLICATION_PROTOCOL => DialError::Refused {
             address,
             code: RefusalCode::UnknownProtocol,
-            text: format!("it does not speak {alpn}"),
+            text: format!("protocol {alpn} is not supported"),
         },
         number if ALERTS.contains(&number) => DialError::NotTrustedThere { address, reason },
         _ => DialError::Lost {
@@ -307,11 +307,11 @@ fn alert(
     }
 }
 
-fn no_answer(address: SocketAddr, call: &Call) -> DialError {
+fn no_answer(address: SocketAddr, call: &DialParams) -> DialError {
     DialError::Unreachable {
         address: address.to_string(),
         reason: format!(
-            "no answer within {:?}; is the node up and UDP port {} open?",
+            "no response within {:?}; is the node up and UDP port {} open?",
             call.deadline,
             address.port()
         ),

@@ -19,8 +19,8 @@ use super::accept::accept_loop;
 use super::address::Address;
 use super::connection::Connection;
 use super::credentials::Credentials;
-use super::dial::{Call, DialError, dial};
-use super::handshake_limit::SharedGate;
+use super::dial::{DialParams, DialError, dial};
+use super::handshake_limit::SharedLimiter;
 use super::limits::Limits;
 use super::refusal::{Refusal, RefusalCode};
 use super::registry::Registry;
@@ -49,7 +49,7 @@ pub(crate) struct Shared {
     pub(crate) credentials: Credentials,
     pub(crate) client_transport: Arc<TransportConfig>,
     pub(crate) router: ArcSwap<Router>,
-    pub(crate) gate: SharedGate,
+    pub(crate) limiter: SharedLimiter,
     pub(crate) registry: Arc<Registry>,
     pub(crate) tracker: TaskTracker,
     /// Cancelled to stop new connections in both directions.
@@ -85,7 +85,7 @@ pub struct EndpointStats {
 }
 
 #[derive(Debug, Error)]
-#[error("UDP {address} cannot be bound")]
+#[error("cannot bind UDP address {address}")]
 pub struct BindError {
     pub address: SocketAddr,
     #[source]
@@ -94,7 +94,7 @@ pub struct BindError {
 
 /// The server's TLS configuration could not be built.
 #[derive(Debug, Error)]
-#[error("the TLS settings are not usable: {reason}")]
+#[error("invalid TLS configuration: {reason}")]
 pub struct ServeError {
     pub reason: String,
 }
@@ -132,7 +132,7 @@ impl Endpoint {
         let shared = Shared {
             endpoint,
             client_transport: limits.client_transport(),
-            gate: SharedGate::new(limits.clone()),
+            limiter: SharedLimiter::new(limits.clone()),
             limits,
             credentials,
             router: ArcSwap::default(),
@@ -211,7 +211,7 @@ impl Endpoint {
         };
         let refusal = Refusal::new(
             RefusalCode::Disconnected,
-            "the root of your certificate is worth nothing any more",
+            "the root CA of your certificate is no longer trusted",
         );
         let mut closed = 0;
         for connection in self.shared().registry.all() {
@@ -279,8 +279,8 @@ impl Endpoint {
     pub fn stats(&self) -> EndpointStats {
         let shared = self.shared();
         let (anonymous, pending) = {
-            let gate = shared.gate.lock();
-            (gate.anonymous(), gate.pending())
+            let limiter = shared.limiter.lock();
+            (limiter.anonymous(), limiter.pending())
         };
         EndpointStats {
             connections: shared.registry.total(),
@@ -307,7 +307,7 @@ impl Endpoint {
             .await
             .is_err()
         {
-            tracing::debug!("closed before all peers were told");
+            tracing::debug!("endpoint closed before all peers were notified");
         }
         // Handlers may own clones of this endpoint, which would hold the port forever.
         shared.router.store(Arc::default());
@@ -336,7 +336,7 @@ impl Endpoint {
         alpn: &'static str,
         deadline: Duration,
     ) -> Result<Connection, DialError> {
-        let call = Call {
+        let call = DialParams {
             expect,
             alpn,
             deadline,
@@ -364,7 +364,7 @@ impl Shared {
 
     fn stop(&self) {
         self.stopping.cancel();
-        let refusal = Refusal::new(RefusalCode::ShuttingDown, "this node is stopping");
+        let refusal = Refusal::new(RefusalCode::ShuttingDown, "this node is shutting down");
         let (code, text) = refusal.wire();
         self.endpoint.close(code, text);
     }

@@ -15,7 +15,7 @@ use super::frame::{self, TooLarge};
 /// A send fails if the peer accepts no data for this long.
 const STALL: Duration = Duration::from_secs(10);
 
-const READ_AT_MOST: usize = 64 << 10;
+const MAX_READ_BYTES: usize = 64 << 10;
 
 /// Stream error code for a frame that is too large.
 const TOO_LARGE: VarInt = VarInt::from_u32(1);
@@ -47,15 +47,15 @@ pub struct FramedReceiver {
 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum FrameError {
-    #[error("a frame of {got} bytes, allowed are {allowed}")]
+    #[error("frame of {got} bytes exceeds the limit of {allowed}")]
     TooLarge { got: usize, allowed: usize },
-    #[error("the stream ended within a frame")]
+    #[error("the stream ended in the middle of a frame")]
     Torn,
-    #[error("the peer ended the stream with code {code}")]
+    #[error("the peer closed the stream with code {code}")]
     EndedByPeer { code: u64 },
-    #[error("the peer took nothing for {STALL:?}")]
+    #[error("the peer read no data for {STALL:?}")]
     Stalled,
-    #[error("the connection is lost")]
+    #[error("connection lost")]
     Lost(#[from] ConnectionLost),
 }
 
@@ -147,7 +147,7 @@ impl FramedReceiver {
             if let Some(frame) = self.take_frame()? {
                 return Ok(Some(frame));
             }
-            match self.stream.read_chunk(READ_AT_MOST, true).await? {
+            match self.stream.read_chunk(MAX_READ_BYTES, true).await? {
                 Some(chunk) => self.buffer.extend_from_slice(&chunk.bytes),
                 None if self.buffer.is_empty() => return Ok(None),
                 None => return Err(FrameError::Torn),

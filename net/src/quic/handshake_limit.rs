@@ -1,8 +1,8 @@
 //! Limits the number of concurrent handshakes from unauthenticated peers.
 //!
-//! A handshake costs this side memory and a signature before it knows the peer's identity. `Gate`
+//! A handshake costs this side memory and a signature before it knows the peer's identity. `HandshakeLimiter`
 //! is plain data that counts the handshakes in progress and decides about the next one.
-//! `SharedGate` puts it behind a lock and hands out permits that are released on drop.
+//! `SharedLimiter` puts it behind a lock and hands out permits that are released on drop.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -21,7 +21,7 @@ pub(crate) enum Verdict {
 
 /// The category that a permit counts against.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum PermitKind {
     /// A handshake whose source address may be spoofed. It is not counted per address, because a
     /// spoofer could use up another host's quota.
     Unproven,
@@ -30,7 +30,7 @@ pub(crate) enum Place {
 }
 
 #[derive(Debug)]
-pub(crate) struct Gate {
+pub(crate) struct HandshakeLimiter {
     limits: Limits,
     unproven: usize,
     proven: Counter,
@@ -43,7 +43,7 @@ struct Counter {
     by_address: HashMap<IpAddr, usize>,
 }
 
-impl Gate {
+impl HandshakeLimiter {
     pub(crate) fn new(limits: Limits) -> Self {
         Self {
             limits,
@@ -80,19 +80,19 @@ impl Gate {
         )
     }
 
-    pub(crate) fn enter(&mut self, place: Place, address: IpAddr) {
+    pub(crate) fn enter(&mut self, place: PermitKind, address: IpAddr) {
         match place {
-            Place::Unproven => self.unproven += 1,
-            Place::Proven => self.proven.add(address),
-            Place::Anonymous => self.anonymous.add(address),
+            PermitKind::Unproven => self.unproven += 1,
+            PermitKind::Proven => self.proven.add(address),
+            PermitKind::Anonymous => self.anonymous.add(address),
         }
     }
 
-    pub(crate) fn leave(&mut self, place: Place, address: IpAddr) {
+    pub(crate) fn leave(&mut self, place: PermitKind, address: IpAddr) {
         match place {
-            Place::Unproven => self.unproven = self.unproven.saturating_sub(1),
-            Place::Proven => self.proven.remove(address),
-            Place::Anonymous => self.anonymous.remove(address),
+            PermitKind::Unproven => self.unproven = self.unproven.saturating_sub(1),
+            PermitKind::Proven => self.proven.remove(address),
+            PermitKind::Anonymous => self.anonymous.remove(address),
         }
     }
 
@@ -141,62 +141,62 @@ fn network(address: IpAddr) -> IpAddr {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct SharedGate(Arc<Mutex<Gate>>);
+pub(crate) struct SharedLimiter(Arc<Mutex<HandshakeLimiter>>);
 
 /// A permit, released on drop.
 #[derive(Debug)]
-pub(crate) struct Pass {
-    gate: SharedGate,
-    place: Place,
+pub(crate) struct Permit {
+    limiter: SharedLimiter,
+    place: PermitKind,
     address: IpAddr,
 }
 
-impl SharedGate {
+impl SharedLimiter {
     pub(crate) fn new(limits: Limits) -> Self {
-        Self(Arc::new(Mutex::new(Gate::new(limits))))
+        Self(Arc::new(Mutex::new(HandshakeLimiter::new(limits))))
     }
 
-    pub(crate) fn lock(&self) -> MutexGuard<'_, Gate> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, HandshakeLimiter> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns a permit for a handshake, or the action to take instead.
-    pub(crate) fn knock(&self, address: IpAddr, proven: bool) -> Result<Pass, Verdict> {
-        let mut gate = self.lock();
-        match gate.judge(address, proven) {
+    pub(crate) fn try_acquire(&self, address: IpAddr, proven: bool) -> Result<Permit, Verdict> {
+        let mut limiter = self.lock();
+        match limiter.judge(address, proven) {
             Verdict::Admit => {
                 let place = if proven {
-                    Place::Proven
+                    PermitKind::Proven
                 } else {
-                    Place::Unproven
+                    PermitKind::Unproven
                 };
-                gate.enter(place, address);
+                limiter.enter(place, address);
                 Ok(self.pass(place, address))
             }
             verdict => Err(verdict),
         }
     }
 
-    pub(crate) fn stay_anonymous(&self, address: IpAddr) -> Option<Pass> {
-        let mut gate = self.lock();
-        gate.has_room_for_anonymous(address).then(|| {
-            gate.enter(Place::Anonymous, address);
-            self.pass(Place::Anonymous, address)
+    pub(crate) fn stay_anonymous(&self, address: IpAddr) -> Option<Permit> {
+        let mut limiter = self.lock();
+        limiter.has_room_for_anonymous(address).then(|| {
+            limiter.enter(PermitKind::Anonymous, address);
+            self.pass(PermitKind::Anonymous, address)
         })
     }
 
-    fn pass(&self, place: Place, address: IpAddr) -> Pass {
-        Pass {
-            gate: self.clone(),
+    fn pass(&self, place: PermitKind, address: IpAddr) -> Permit {
+        Permit {
+            limiter: self.clone(),
             place,
             address,
         }
     }
 }
 
-impl Drop for Pass {
+impl Drop for Permit {
     fn drop(&mut self) {
-        self.gate.lock().leave(self.place, self.address);
+        self.limiter.lock().leave(self.place, self.address);
     }
 }
 
@@ -221,40 +221,40 @@ mod tests {
 
     #[test]
     fn forged_sources_use_up_nobodys_places() {
-        let gate = SharedGate::new(limits());
+        let limiter = SharedLimiter::new(limits());
         let victim = ip("10.0.0.1");
-        let forged = [gate.knock(victim, false), gate.knock(victim, false)];
+        let forged = [limiter.try_acquire(victim, false), limiter.try_acquire(victim, false)];
         assert!(forged.iter().all(Result::is_ok));
-        assert_eq!(gate.knock(victim, false).unwrap_err(), Verdict::Validate);
-        let proven = gate.knock(victim, true).unwrap();
-        assert_eq!(gate.lock().pending(), 3);
+        assert_eq!(limiter.try_acquire(victim, false).unwrap_err(), Verdict::Validate);
+        let proven = limiter.try_acquire(victim, true).unwrap();
+        assert_eq!(limiter.lock().pending(), 3);
         drop((forged, proven));
-        assert_eq!(gate.lock().pending(), 0);
-        assert!(gate.knock(victim, false).is_ok());
+        assert_eq!(limiter.lock().pending(), 0);
+        assert!(limiter.try_acquire(victim, false).is_ok());
     }
 
     #[test]
     fn one_address_cannot_take_all_places_and_all_cannot_take_more_than_there_are() {
-        let gate = SharedGate::new(limits());
+        let limiter = SharedLimiter::new(limits());
         let (one, two) = (ip("10.0.0.1"), ip("10.0.0.2"));
-        let held: Vec<_> = (0..3).map(|_| gate.knock(one, true).unwrap()).collect();
-        assert_eq!(gate.knock(one, true).unwrap_err(), Verdict::Refuse);
-        let last = gate.knock(two, true).unwrap();
+        let held: Vec<_> = (0..3).map(|_| limiter.try_acquire(one, true).unwrap()).collect();
+        assert_eq!(limiter.try_acquire(one, true).unwrap_err(), Verdict::Refuse);
+        let last = limiter.try_acquire(two, true).unwrap();
         assert_eq!(
-            gate.knock(ip("10.0.0.3"), true).unwrap_err(),
+            limiter.try_acquire(ip("10.0.0.3"), true).unwrap_err(),
             Verdict::Refuse
         );
         drop((held, last));
-        assert!(gate.lock().proven.by_address.is_empty());
+        assert!(limiter.lock().proven.by_address.is_empty());
     }
 
     #[test]
     fn a_v6_network_counts_as_one_address_and_mapped_v4_as_itself() {
-        let gate = SharedGate::new(limits());
-        let _held = gate.stay_anonymous(ip("2001:db8::1")).unwrap();
-        assert!(gate.stay_anonymous(ip("2001:db8::ffff")).is_none());
-        let _other = gate.stay_anonymous(ip("2001:db8:0:1::1")).unwrap();
-        assert_eq!(gate.lock().anonymous(), 2);
+        let limiter = SharedLimiter::new(limits());
+        let _held = limiter.stay_anonymous(ip("2001:db8::1")).unwrap();
+        assert!(limiter.stay_anonymous(ip("2001:db8::ffff")).is_none());
+        let _other = limiter.stay_anonymous(ip("2001:db8:0:1::1")).unwrap();
+        assert_eq!(limiter.lock().anonymous(), 2);
         assert_eq!(network(ip("::ffff:10.0.0.1")), ip("10.0.0.1"));
     }
 }

@@ -43,7 +43,7 @@ pub(crate) async fn receive(connection: &quinn::Connection) -> Result<(), HelloE
     match hello.first() {
         Some(&VERSION) => Ok(()),
         other => Err(HelloError::Strange {
-            reason: format!("it greets with version {other:?}, expected {VERSION}"),
+            reason: format!("unsupported hello version {other:?}, expected {VERSION}"),
         }),
     }
 }

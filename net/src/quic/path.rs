@@ -15,11 +15,11 @@ use super::limits::LARGEST_PAYLOAD;
 const HEADERS: u16 = 28;
 /// Interval between filler datagrams. A probe is detected as lost only once later packets have
 /// arrived.
-const BEAT: Duration = Duration::from_millis(50);
+const FILLER_INTERVAL: Duration = Duration::from_millis(50);
 /// Number of intervals without a new probe after which discovery is complete.
-const QUIET: u32 = 40;
+const QUIET_INTERVALS: u32 = 40;
 /// Number of intervals after which the measurement is abandoned.
-const MOST: u32 = 400;
+const MAX_INTERVALS: u32 = 400;
 /// Idle timeout on the responding side.
 const IDLE: Duration = Duration::from_secs(5);
 
@@ -33,12 +33,12 @@ pub async fn measure_path(connection: &Connection) -> Option<u16> {
         return Some(LARGEST_PAYLOAD + HEADERS);
     }
     let (mut attempts, mut quiet) = (0, 0);
-    for _ in 0..MOST {
+    for _ in 0..MAX_INTERVALS {
         if connection.lost().is_some() {
             return None;
         }
         let path = connection.path();
-        if path.current_mtu >= LARGEST_PAYLOAD || quiet > QUIET {
+        if path.current_mtu >= LARGEST_PAYLOAD || quiet > QUIET_INTERVALS {
             return Some(path.current_mtu + HEADERS);
         }
         quiet = match path.sent_plpmtud_probes == attempts {
@@ -49,7 +49,7 @@ pub async fn measure_path(connection: &Connection) -> Option<u16> {
         attempts = path.sent_plpmtud_probes;
         // It does not matter whether the datagram arrives.
         let _ = connection.send_datagram(Bytes::from_static(b"."));
-        tokio::time::sleep(BEAT).await;
+        tokio::time::sleep(FILLER_INTERVAL).await;
     }
     None
 }

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::address::Address;
 use super::connection::Connection;
-use super::dial::{Call, DialError, dial};
+use super::dial::{DialParams, DialError, dial};
 use super::endpoint::Endpoint;
 use super::rpc::{self, CallError};
 use super::verify::Expect;
@@ -38,7 +38,7 @@ pub struct Pool {
 }
 
 struct PoolShared {
-    door: Endpoint,
+    endpoint: Endpoint,
     options: PoolOptions,
     nodes: Mutex<HashMap<String, Node>>,
 }
@@ -83,10 +83,10 @@ impl Default for PoolOptions {
 }
 
 impl Pool {
-    pub fn new(door: &Endpoint, options: PoolOptions) -> Self {
+    pub fn new(endpoint: &Endpoint, options: PoolOptions) -> Self {
         Self {
             shared: Arc::new(PoolShared {
-                door: door.clone(),
+                endpoint: endpoint.clone(),
                 options,
                 nodes: Mutex::default(),
             }),
@@ -95,7 +95,7 @@ impl Pool {
 
     /// Returns the endpoint, for connections that are not to be shared.
     pub fn door(&self) -> &Endpoint {
-        &self.shared.door
+        &self.shared.endpoint
     }
 
     /// Sets the node's address. If it changes, connections to the old address are no longer handed
@@ -200,11 +200,11 @@ impl PoolShared {
                 alpn,
             },
             pause,
-            Arc::clone(self.door.shared()),
+            Arc::clone(self.endpoint.shared()),
             self.options.dial_timeout,
             announce,
         );
-        self.door.spawn(task);
+        self.endpoint.spawn(task);
         Ok(Step::Wait(dialling))
     }
 
@@ -284,16 +284,16 @@ async fn dial_for_all(
     pool: Weak<PoolShared>,
     target: Target,
     pause: Duration,
-    door: Arc<super::endpoint::Shared>,
+    endpoint: Arc<super::endpoint::Shared>,
     dial_timeout: Duration,
     announce: watch::Sender<Option<Result<Connection, DialError>>>,
 ) {
-    let call = Call {
+    let call = DialParams {
         expect: Expect::Node(target.node_id.clone()),
         alpn: target.alpn,
         deadline: dial_timeout,
     };
-    let outcome = dial(&door, &target.address, call).await;
+    let outcome = dial(&endpoint, &target.address, call).await;
     if let Some(pool) = pool.upgrade() {
         pool.settle(&target, pause, &outcome);
     }
@@ -307,7 +307,7 @@ fn left(until: Instant) -> Duration {
 impl fmt::Debug for Pool {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Pool")
-            .field("door", &self.shared.door)
+            .field("endpoint", &self.shared.endpoint)
             .field("options", &self.shared.options)
             .finish_non_exhaustive()
     }

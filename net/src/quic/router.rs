@@ -94,14 +94,14 @@ pub(crate) fn check_access(
         }
         return Err(Refusal::new(
             RefusalCode::CertificateRequired,
-            "this protocol is for nodes of the cluster; show a certificate",
+            "this protocol requires a node certificate",
         ));
     };
     if peer.cluster != cluster {
         return Err(Refusal::new(
             RefusalCode::OtherCluster,
             format!(
-                "this is cluster {cluster}, the certificate is of {}",
+                "this is cluster {cluster}, but the certificate belongs to cluster {}",
                 peer.cluster
             ),
         ));
@@ -110,7 +110,7 @@ pub(crate) fn check_access(
         return Err(Refusal::new(
             RefusalCode::ManagerRequired,
             format!(
-                "this protocol is for managers, the certificate says {}",
+                "this protocol requires a manager certificate, but the certificate's role is {}",
                 peer.role
             ),
         ));

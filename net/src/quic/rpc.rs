@@ -19,7 +19,7 @@ use super::frame::{self, TooLarge};
 /// Deadline for the client to send a request, and to read the response.
 const TRANSFER: Duration = Duration::from_secs(10);
 
-const READ_AT_MOST: usize = 64 << 10;
+const MAX_READ_BYTES: usize = 64 << 10;
 
 /// Stream error codes, which are part of the protocol.
 const TOO_LARGE: VarInt = VarInt::from_u32(1);
@@ -32,17 +32,17 @@ pub enum CallError {
     #[error("the connection was lost before the request was sent")]
     NotSent(#[source] ConnectionLost),
     /// The request may or may not have been carried out.
-    #[error("the connection was lost while waiting for the answer")]
+    #[error("the connection was lost while waiting for the response")]
     Lost(#[source] ConnectionLost),
     /// The request may or may not have been carried out.
-    #[error("no answer within {within:?}")]
+    #[error("no response within {within:?}")]
     Timeout { within: Duration },
-    #[error("the request of {got} bytes is larger than the peer takes")]
+    #[error("request of {got} bytes exceeds the peer's limit")]
     RequestTooLarge { got: usize },
-    #[error("the answer has {got} bytes, allowed are {allowed}")]
+    #[error("response of {got} bytes exceeds the limit of {allowed}")]
     AnswerTooLarge { got: usize, allowed: usize },
     /// The peer's handler failed. The request may have been carried out.
-    #[error("the peer gave up on the request")]
+    #[error("the peer aborted the request")]
     GivenUp,
     /// Only from [`super::Pool::call`]. Nothing was sent.
     #[error("there is no connection to the node")]
@@ -202,7 +202,7 @@ async fn read(stream: &mut RecvStream, max: usize) -> Result<Bytes, Transfer> {
             return Ok(message);
         }
         let chunk = stream
-            .read_chunk(READ_AT_MOST, true)
+            .read_chunk(MAX_READ_BYTES, true)
             .await
             .map_err(|error| match error {
                 ReadError::Reset(code) => Transfer::Reset(code),

@@ -31,7 +31,7 @@ fn enlarge(socket: &Socket, buffer: usize) {
     let send = setsockopt(socket, sockopt::SndBufForce, &buffer)
         .or_else(|_| setsockopt(socket, sockopt::SndBuf, &buffer));
     if let Err(error) = receive.and(send) {
-        tracing::debug!(%error, buffer, "UDP buffers stay at the system's default");
+        tracing::debug!(%error, buffer, "cannot enlarge the UDP buffers; using the system default");
     }
 }
 

@@ -33,7 +33,7 @@ pub(crate) struct Trust {
 
 /// The reason why the peer's certificate was rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Finding {
+pub(crate) enum Rejection {
     NotTrusted { reason: String },
     WrongNode { got: String },
     NotManager { got: String },
@@ -47,7 +47,7 @@ pub(crate) struct PeerVerifier {
     expect: Expect,
     /// `None` only with [`Expect::ManagerUnder`].
     trust: Option<Trust>,
-    finding: OnceLock<Finding>,
+    finding: OnceLock<Rejection>,
 }
 
 impl Expect {
@@ -69,7 +69,7 @@ impl PeerVerifier {
         })
     }
 
-    pub(crate) fn finding(&self) -> Option<&Finding> {
+    pub(crate) fn finding(&self) -> Option<&Rejection> {
         self.finding.get()
     }
 
@@ -78,7 +78,7 @@ impl PeerVerifier {
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
-    ) -> Result<(), Finding> {
+    ) -> Result<(), Rejection> {
         match &self.expect {
             Expect::ManagerUnder(digest) => {
                 let roots = pinned_root(intermediates, digest)?;
@@ -91,7 +91,7 @@ impl PeerVerifier {
                 if peer.node_id == *expected {
                     return Ok(());
                 }
-                Err(Finding::WrongNode { got: peer.node_id })
+                Err(Rejection::WrongNode { got: peer.node_id })
             }
         }
     }
@@ -101,12 +101,12 @@ impl PeerVerifier {
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
-    ) -> Result<PeerIdentity, Finding> {
-        let trust = self.trust.as_ref().ok_or_else(|| not_trusted("no roots"))?;
+    ) -> Result<PeerIdentity, Rejection> {
+        let trust = self.trust.as_ref().ok_or_else(|| not_trusted("no trusted root certificates"))?;
         verify_chain(end_entity, intermediates, &trust.roots, now)?;
         let peer = identity(end_entity)?;
         if peer.cluster != trust.cluster {
-            return Err(not_trusted(format!("it is of cluster {}", peer.cluster)));
+            return Err(not_trusted(format!("it belongs to cluster {}", peer.cluster)));
         }
         Ok(peer)
     }
@@ -161,7 +161,7 @@ impl ServerCertVerifier for PeerVerifier {
     }
 }
 
-impl Finding {
+impl Rejection {
     fn alert(&self) -> Error {
         Error::InvalidCertificate(match self {
             Self::NotTrusted { .. } | Self::WrongRoot => CertificateError::UnknownIssuer,
@@ -173,11 +173,11 @@ impl Finding {
 
 /// Finds the root with this digest in the chain that the server sent. Sending the root proves
 /// nothing, so the server's certificate must then be verified against it.
-fn pinned_root(sent: &[CertificateDer<'_>], digest: &[u8; 32]) -> Result<RootCertStore, Finding> {
+fn pinned_root(sent: &[CertificateDer<'_>], digest: &[u8; 32]) -> Result<RootCertStore, Rejection> {
     let root = sent
         .iter()
         .find(|certificate| sha256(certificate) == *digest)
-        .ok_or(Finding::WrongRoot)?;
+        .ok_or(Rejection::WrongRoot)?;
     let mut store = RootCertStore::empty();
     store
         .add(root.clone().into_owned())
@@ -190,7 +190,7 @@ fn verify_chain(
     intermediates: &[CertificateDer<'_>],
     roots: &RootCertStore,
     now: UnixTime,
-) -> Result<(), Finding> {
+) -> Result<(), Rejection> {
     ParsedCertificate::try_from(end_entity)
         .and_then(|parsed| {
             verify_server_cert_signed_by_trust_anchor(
@@ -204,23 +204,23 @@ fn verify_chain(
         .map_err(|error| not_trusted(error.to_string()))
 }
 
-fn identity(end_entity: &CertificateDer<'_>) -> Result<PeerIdentity, Finding> {
+fn identity(end_entity: &CertificateDer<'_>) -> Result<PeerIdentity, Rejection> {
     PeerIdentity::from_chain(std::slice::from_ref(end_entity))
         .map_err(|error| not_trusted(error.to_string()))
 }
 
 /// Requires the manager role. A worker that posed as a manager would learn join secrets.
-fn must_be_manager(peer: &PeerIdentity) -> Result<(), Finding> {
+fn must_be_manager(peer: &PeerIdentity) -> Result<(), Rejection> {
     if peer.role == Role::Manager {
         return Ok(());
     }
-    Err(Finding::NotManager {
+    Err(Rejection::NotManager {
         got: peer.node_id.clone(),
     })
 }
 
-fn not_trusted(reason: impl Into<String>) -> Finding {
-    Finding::NotTrusted {
+fn not_trusted(reason: impl Into<String>) -> Rejection {
+    Rejection::NotTrusted {
         reason: reason.into(),
     }
 }

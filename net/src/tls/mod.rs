@@ -3,13 +3,13 @@
 //! Managers hold the cluster's CA, so the server side, [`Reception`], issues its certificate during
 //! each handshake, for the address and name that the client dialled. Nothing has to be renewed,
 //! stored or configured for a new address. [`Visitor`] is the client side, and both sides
-//! authenticate. [`call_outside`] connects to servers outside the cluster.
+//! authenticate. [`outbound_config`] and [`call_outside`] are for servers outside the cluster.
 
 mod outward;
 mod reception;
 mod visitor;
 
-pub use outward::call_outside;
+pub use outward::{call_outside, outbound_config, outbound_config_without_roots};
 pub use reception::{Guest, Predecessor, Reception};
 pub use visitor::{Visitor, VisitorError};
 

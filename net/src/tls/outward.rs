@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::version::TLS13;
+use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, RootCertStore};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -26,20 +26,36 @@ const BUNDLES: [&str; 5] = [
     "/etc/ssl/cert.pem",
 ];
 
-/// Connects to `host` and verifies its certificate for that name. Applies no timeout.
-pub async fn call_outside(host: &str, port: u16) -> io::Result<Stream> {
-    let roots = tokio::task::spawn_blocking(trusted).await;
-    call(host, port, roots.map_err(io::Error::other)??).await
+/// Returns a client configuration that trusts the host's root certificates. They are read on every
+/// call, so that a new root takes effect without a restart.
+pub async fn outbound_config() -> io::Result<ClientConfig> {
+    config(tokio::task::spawn_blocking(load_roots).await??)
 }
 
-async fn call(host: &str, port: u16, roots: RootCertStore) -> io::Result<Stream> {
-    let name = ServerName::try_from(host.to_owned())
-        .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
-    let config = ClientConfig::builder_with_provider(provider())
-        .with_protocol_versions(&[&TLS13])
+/// Returns a client configuration that rejects every server, for an HTTP client that requires one
+/// but sends only plain HTTP.
+pub fn outbound_config_without_roots() -> io::Result<ClientConfig> {
+    config(RootCertStore::empty())
+}
+
+/// Connects to `host` and verifies its certificate for that name. Applies no timeout and uses no
+/// proxy.
+pub async fn call_outside(host: &str, port: u16) -> io::Result<Stream> {
+    connect(host, port, outbound_config().await?).await
+}
+
+/// Allows TLS 1.2, unlike connections within the cluster, because many servers have nothing newer.
+fn config(roots: RootCertStore) -> io::Result<ClientConfig> {
+    Ok(ClientConfig::builder_with_provider(provider())
+        .with_protocol_versions(&[&TLS13, &TLS12])
         .map_err(io::Error::other)?
         .with_root_certificates(roots)
-        .with_no_client_auth();
+        .with_no_client_auth())
+}
+
+async fn connect(host: &str, port: u16, config: ClientConfig) -> io::Result<Stream> {
+    let name = ServerName::try_from(host.to_owned())
+        .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
     let stream = TcpStream::connect((host, port)).await?;
     stream.set_nodelay(true)?;
     let connector = TlsConnector::from(Arc::new(config));
@@ -47,12 +63,12 @@ async fn call(host: &str, port: u16, roots: RootCertStore) -> io::Result<Stream>
 }
 
 /// Loads the host's current roots. Blocks on disk I/O.
-fn trusted() -> io::Result<RootCertStore> {
+fn load_roots() -> io::Result<RootCertStore> {
     let named = std::env::var_os(VARIABLE).map(PathBuf::from);
     let mut files = named.into_iter().chain(BUNDLES.map(PathBuf::from));
     let Some(file) = files.find(|file| file.is_file()) else {
         let why = format!(
-            "this machine has no root certificates: install the package ca-certificates, or name a file with {VARIABLE}"
+            "no root certificates found on this host: install the ca-certificates package or set {VARIABLE}"
         );
         return Err(io::Error::new(io::ErrorKind::NotFound, why));
     };
@@ -62,7 +78,7 @@ fn trusted() -> io::Result<RootCertStore> {
     roots.add_parsable_certificates(CertificateDer::pem_slice_iter(&pem).flatten());
     match roots.is_empty() {
         true => Err(io::Error::other(format!(
-            "{} holds no certificate",
+            "{} contains no valid certificate",
             file.display()
         ))),
         false => Ok(roots),
@@ -72,21 +88,21 @@ fn trusted() -> io::Result<RootCertStore> {
 #[cfg(test)]
 mod tests {
     use rcgen::{CertificateParams, KeyPair};
-    use rustls::ServerConfig;
     use rustls::pki_types::PrivatePkcs8KeyDer;
+    use rustls::{ServerConfig, SupportedProtocolVersion};
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpListener;
     use tokio_rustls::TlsAcceptor;
 
     use super::*;
 
-    #[tokio::test]
-    async fn only_who_is_known_by_a_root_is_talked_to() {
+    /// Connects to a server that supports only `version`, without and with its root.
+    async fn check_server(version: &'static SupportedProtocolVersion) {
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
         let certificate = params.self_signed(&key).unwrap().der().clone();
-        let config = ServerConfig::builder_with_provider(provider())
-            .with_protocol_versions(&[&TLS13])
+        let server = ServerConfig::builder_with_provider(provider())
+            .with_protocol_versions(&[version])
             .unwrap()
             .with_no_client_auth()
             .with_single_cert(
@@ -96,7 +112,7 @@ mod tests {
             .unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let acceptor = TlsAcceptor::from(Arc::new(config));
+        let acceptor = TlsAcceptor::from(Arc::new(server));
         let server = tokio::spawn(async move {
             for _ in 0..2 {
                 let (stream, _) = listener.accept().await.unwrap();
@@ -107,14 +123,26 @@ mod tests {
                 }
             }
         });
-        let stranger = call("localhost", port, RootCertStore::empty()).await;
-        assert!(stranger.is_err());
+        let untrusting = outbound_config_without_roots().unwrap();
+        assert!(connect("localhost", port, untrusting).await.is_err());
         let mut roots = RootCertStore::empty();
         roots.add(certificate).unwrap();
-        let mut known = call("localhost", port, roots).await.unwrap();
-        let mut said = String::new();
-        known.read_to_string(&mut said).await.unwrap();
-        assert_eq!(said, "hello");
+        let trusting = config(roots).unwrap();
+        let mut stream = connect("localhost", port, trusting).await.unwrap();
+        assert_eq!(stream.get_ref().1.protocol_version(), Some(version.version));
+        let mut received = String::new();
+        stream.read_to_string(&mut received).await.unwrap();
+        assert_eq!(received, "hello");
         server.await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_tls_1_3_server_is_accepted_if_its_root_is_trusted() {
+        check_server(&TLS13).await;
+    }
+
+    #[tokio::test]
+    async fn a_tls_1_2_server_is_accepted_if_its_root_is_trusted() {
+        check_server(&TLS12).await;
     }
 }

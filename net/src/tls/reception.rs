@@ -102,7 +102,7 @@ impl Reception {
 
     /// Performs the handshake. Applies no timeout.
     pub async fn accept(self: &Arc<Self>, stream: TcpStream) -> io::Result<Guest> {
-        let fitting = Fitting {
+        let fitting = HandshakeResolver {
             reception: self.clone(),
             dialled: stream.local_addr()?.ip().to_canonical(),
         };
@@ -142,15 +142,15 @@ impl Reception {
 
 /// The certificate resolver for one handshake.
 #[derive(Debug)]
-struct Fitting {
+struct HandshakeResolver {
     reception: Arc<Reception>,
     dialled: IpAddr,
 }
 
-impl ResolvesServerCert for Fitting {
+impl ResolvesServerCert for HandshakeResolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let made = self.reception.certify(self.dialled, hello.server_name());
-        made.inspect_err(|error| tracing::warn!(error, "no certificate for a client"))
+        made.inspect_err(|error| tracing::warn!(error, "cannot issue a server certificate"))
             .ok()
             .map(Arc::new)
     }

@@ -23,7 +23,7 @@ pub struct Visitor {
 
 /// The certificate, its key or the root cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("{what} cannot be used: {reason}")]
+#[error("invalid {what}: {reason}")]
 pub struct VisitorError {
     /// "ca.pem", "cert.pem" or "key.pem".
     pub what: &'static str,
@@ -74,7 +74,7 @@ fn certificates(
         .collect::<Result<_, _>>()
         .map_err(|error| unusable(error.to_string()))?;
     match found.is_empty() {
-        true => Err(unusable("it holds no certificate".to_owned())),
+        true => Err(unusable("it contains no certificate".to_owned())),
         false => Ok(found),
     }
 }

@@ -17,7 +17,7 @@ use crate::overlay::NetlinkError;
 pub const DEVICE: &str = "swr-tunnel";
 
 /// Creates the TUN device, which is removed when it is dropped.
-pub(super) fn make(mtu: u16) -> io::Result<SyncDevice> {
+pub(super) fn create(mtu: u16) -> io::Result<SyncDevice> {
     let device = DeviceBuilder::new()
         .name(DEVICE)
         .mtu(mtu)
@@ -28,18 +28,18 @@ pub(super) fn make(mtu: u16) -> io::Result<SyncDevice> {
 }
 
 /// Assigns the device's address and brings it up.
-pub(super) async fn set_up(want: &DesiredTunnel) -> Result<(), NetlinkError> {
+pub(super) async fn set_up(desired: &DesiredTunnel) -> Result<(), NetlinkError> {
     let (handle, _connection) = connect()?;
     let link = find(&handle).await?;
     let index = link
         .ok_or_else(|| NetlinkError::NoDevice(DEVICE.to_owned()))?
         .header
         .index;
-    crate::overlay::quiet(DEVICE);
-    let up = LinkUnspec::new_with_index(index).mtu(want.mtu.into()).up();
+    crate::overlay::turn_off_ipv6(DEVICE);
+    let up = LinkUnspec::new_with_index(index).mtu(desired.mtu.into()).up();
     handle.link().change(up.build()).execute().await?;
-    let address = IpAddr::V4(want.address);
-    let added = handle.address().add(index, address, want.prefix);
+    let address = IpAddr::V4(desired.address);
+    let added = handle.address().add(index, address, desired.prefix);
     match added.execute().await.map_err(NetlinkError::from) {
         Err(NetlinkError::Refused(Errno::EEXIST)) => Ok(()),
         other => other,
@@ -47,10 +47,10 @@ pub(super) async fn set_up(want: &DesiredTunnel) -> Result<(), NetlinkError> {
 }
 
 /// Creates the kernel WireGuard device, replacing any other device of that name.
-pub(super) async fn make_kernels() -> Result<(), NetlinkError> {
+pub(super) async fn create_kernel_device() -> Result<(), NetlinkError> {
     let (handle, _connection) = connect()?;
     if let Some(link) = find(&handle).await? {
-        if is_kernels(&link) {
+        if is_kernel_device(&link) {
             return Ok(());
         }
         handle.link().del(link.header.index).execute().await?;
@@ -60,10 +60,10 @@ pub(super) async fn make_kernels() -> Result<(), NetlinkError> {
 }
 
 /// Removes the device if it is a kernel WireGuard device. A TUN device disappears with its process.
-pub(super) async fn remove_kernels() -> Result<(), NetlinkError> {
+pub(super) async fn remove_kernel_device() -> Result<(), NetlinkError> {
     let (handle, _connection) = connect()?;
     match find(&handle).await? {
-        Some(link) if is_kernels(&link) => {
+        Some(link) if is_kernel_device(&link) => {
             Ok(handle.link().del(link.header.index).execute().await?)
         }
         _ => Ok(()),
@@ -86,7 +86,7 @@ async fn find(handle: &Handle) -> Result<Option<LinkMessage>, NetlinkError> {
     }
 }
 
-fn is_kernels(link: &LinkMessage) -> bool {
+fn is_kernel_device(link: &LinkMessage) -> bool {
     link.attributes.iter().any(|attribute| match attribute {
         LinkAttribute::LinkInfo(infos) => infos.contains(&LinkInfo::Kind(InfoKind::Wireguard)),
         _ => false,

@@ -3,9 +3,9 @@
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::LazyLock;
 
-use super::pair::{LONGEST_CONTROL, Received};
-use super::peers::{Peers, Sorted};
-use super::train::Train;
+use super::pair::{MAX_CONTROL_BYTES, Received};
+use super::peers::{Peers, Demuxed};
+use super::gso::GsoPacket;
 use super::{DesiredTunnel, PrivateKey, TunnelPeer};
 
 /// Larger than any packet with its virtio header.
@@ -17,7 +17,7 @@ static PEERS: LazyLock<Peers> = LazyLock::new(|| {
         digits.parse().expect("a key is 64 digits")
     };
     let host = |last| Ipv4Addr::new(192, 0, 2, last);
-    let want = DesiredTunnel {
+    let desired = DesiredTunnel {
         address: Ipv4Addr::new(240, 83, 0, 1),
         prefix: 16,
         mtu: 1440,
@@ -30,15 +30,15 @@ static PEERS: LazyLock<Peers> = LazyLock::new(|| {
         }],
         in_user_space: true,
     };
-    Peers::new(&want, &Peers::default())
+    Peers::new(&desired, &Peers::default())
 });
 
 /// Processes a WireGuard message. Without a key, a message may parse but must never decrypt to a
 /// packet.
 pub fn tunnel_message(bytes: &[u8]) -> Option<()> {
     let from = SocketAddr::from(([192, 0, 2, 2], 2378));
-    let mut buffer = vec![0; bytes.len().max(LONGEST_CONTROL)];
-    let Sorted::For(_, pair) = PEERS.sort(bytes, from.ip(), &mut buffer) else {
+    let mut buffer = vec![0; bytes.len().max(MAX_CONTROL_BYTES)];
+    let Demuxed::For(_, pair) = PEERS.sort(bytes, from.ip(), &mut buffer) else {
         return None;
     };
     let received = pair.open(bytes, from, &mut buffer, |_| {});
@@ -48,18 +48,18 @@ pub fn tunnel_message(bytes: &[u8]) -> Option<()> {
 
 /// Coalesces packets for the kernel. Each is prefixed with a two-byte length.
 pub fn packets(bytes: &[u8]) -> Option<()> {
-    let (mut train, mut rest, mut joined) = (Train::default(), bytes, 0);
+    let (mut gso_packet, mut rest, mut joined) = (GsoPacket::default(), bytes, 0);
     while let Some((length, after)) = rest.split_first_chunk::<2>() {
         let length = usize::from(u16::from_be_bytes(*length));
         let (packet, after) = after.split_at_checked(length)?;
         rest = after;
-        if train.push(packet) {
+        if gso_packet.push(packet) {
             joined += 1;
             continue;
         }
-        assert!(train.finish().len() < LONGEST);
-        assert!(train.push(packet), "an empty one takes any packet");
+        assert!(gso_packet.finish().len() < LONGEST);
+        assert!(gso_packet.push(packet), "an empty one takes any packet");
     }
-    assert!(train.finish().len() < LONGEST);
+    assert!(gso_packet.finish().len() < LONGEST);
     (joined > 1).then_some(())
 }

@@ -22,7 +22,7 @@ pub struct PublicKey([u8; LENGTH]);
 
 /// A string is not a valid key.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error("a tunnel key is {} hexadecimal digits", 2 * LENGTH)]
+#[error("invalid tunnel key: expected {} hexadecimal digits", 2 * LENGTH)]
 pub struct KeyError;
 
 impl PrivateKey {

@@ -3,13 +3,13 @@
 //! Each host has an address inside the tunnel and uses it as its VTEP, so layer 2 is unaware of the
 //! encryption. There are two implementations. [`KernelTunnel`] configures the kernel's. [`Tunnel`]
 //! runs the protocol in user space for kernels without it, with a TUN device, a UDP socket and one
-//! thread per direction. Any two hosts interoperate, because `want` defines for both
+//! thread per direction. Any two hosts interoperate, because `desired` defines for both
 //! implementations which keys are used.
 //!
-//! `key`, `want`, `train` and `peers` are plain data, `pair` is one `boringtun` session, and
-//! `bundle` and `pump` move packets.
+//! `key`, `desired`, `gso` and `peers` are plain data, `pair` is one `boringtun` session, and
+//! `send_batch` and `pump` move packets.
 
-mod bundle;
+mod send_batch;
 mod desired;
 mod device;
 pub(crate) mod fuzzing;
@@ -18,9 +18,9 @@ mod key;
 mod pair;
 mod peers;
 mod pump;
-mod shell;
+mod userspace;
 mod traffic;
-mod train;
+mod gso;
 
 #[cfg(test)]
 mod tests;
@@ -29,7 +29,7 @@ pub use desired::{DesiredTunnel, TunnelPeer};
 pub use device::DEVICE;
 pub use kernel::KernelTunnel;
 pub use key::{KeyError, PrivateKey, PublicKey};
-pub use shell::{Tunnel, TunnelError};
+pub use userspace::{Tunnel, TunnelError};
 pub use traffic::Traffic;
 
 #[deprecated(note = "use `DesiredTunnel`")]

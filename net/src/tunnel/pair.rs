@@ -10,7 +10,7 @@ use boringtun::noise::{Tunn, TunnResult};
 use super::{PrivateKey, PublicKey};
 
 /// Size of the largest non-data message, the handshake initiation.
-pub(super) const LONGEST_CONTROL: usize = 148;
+pub(super) const MAX_CONTROL_BYTES: usize = 148;
 /// Bytes that a data message adds to a packet.
 pub(super) const OVERHEAD: usize = 32;
 
@@ -51,7 +51,7 @@ impl Pair {
     }
 
     /// Encrypts `packet` into `buffer`, which must fit both the packet plus [`OVERHEAD`] and
-    /// [`LONGEST_CONTROL`]. Returns the number of bytes to send. Without a session, the packet is
+    /// [`MAX_CONTROL_BYTES`]. Returns the number of bytes to send. Without a session, the packet is
     /// queued, and the output is a handshake initiation, or nothing while a handshake is in
     /// progress.
     pub(super) fn seal(&self, packet: &[u8], buffer: &mut [u8]) -> usize {
@@ -62,7 +62,7 @@ impl Pair {
     }
 
     /// Processes a received message. `buffer` must be at least as long as the message and as
-    /// [`LONGEST_CONTROL`]. Messages to send in reply are passed to `answer`.
+    /// [`MAX_CONTROL_BYTES`]. Messages to send in reply are passed to `answer`.
     pub(super) fn open(
         &self,
         message: &[u8],

@@ -11,7 +11,7 @@ use boringtun::noise::rate_limiter::RateLimiter;
 use boringtun::noise::{Packet, Tunn, TunnResult};
 
 use super::desired::in_use;
-use super::pair::{LONGEST_CONTROL, Pair, PairId};
+use super::pair::{MAX_CONTROL_BYTES, Pair, PairId};
 use super::{DesiredTunnel, PrivateKey, PublicKey};
 
 /// Handshake initiations processed per second. Above this rate, senders must prove their address
@@ -28,7 +28,7 @@ pub(super) struct Peers {
     by_address: HashMap<Ipv4Addr, Arc<Peer>>,
     by_index: HashMap<u32, (Arc<Peer>, Arc<Pair>)>,
     /// `None` if this host has no key.
-    ours: Option<Ours>,
+    ours: Option<LocalKey>,
     next_index: u32,
 }
 
@@ -44,14 +44,14 @@ pub(super) struct Peer {
 }
 
 /// This host's key and its handshake rate limiter.
-struct Ours {
+struct LocalKey {
     key: PrivateKey,
     public: PublicKey,
     limiter: RateLimiter,
 }
 
 /// The session that an incoming message belongs to.
-pub(super) enum Sorted {
+pub(super) enum Demuxed {
     For(Arc<Peer>, Arc<Pair>),
     /// The buffer holds a cookie reply of this length, because the sender must prove its address.
     Answer(usize),
@@ -59,19 +59,19 @@ pub(super) enum Sorted {
 }
 
 impl Peers {
-    /// Builds the table for `want`, keeping the sessions of `before`.
-    pub(super) fn new(want: &DesiredTunnel, before: &Self) -> Self {
+    /// Builds the table for `desired`, keeping the sessions of `before`.
+    pub(super) fn new(desired: &DesiredTunnel, before: &Self) -> Self {
         let known = before.by_index.values();
         let known: BTreeMap<_, _> = known.map(|(_, pair)| (pair.id.clone(), pair)).collect();
         let mut peers = Self {
-            ours: want.key().map(Ours::new),
+            ours: desired.key().map(LocalKey::new),
             next_index: before.next_index,
             ..Self::default()
         };
-        let Some(ours) = want.key() else {
+        let Some(ours) = desired.key() else {
             return peers;
         };
-        for wanted in &want.peers {
+        for wanted in &desired.peers {
             let mut pairs = Vec::new();
             for theirs in &wanted.keys {
                 let id = PairId {
@@ -139,46 +139,46 @@ impl Peers {
         }
     }
 
-    /// Finds the session for `message`. `buffer` must be at least [`LONGEST_CONTROL`] bytes long.
-    pub(super) fn sort(&self, message: &[u8], from: IpAddr, buffer: &mut [u8]) -> Sorted {
+    /// Finds the session for `message`. `buffer` must be at least [`MAX_CONTROL_BYTES`] bytes long.
+    pub(super) fn sort(&self, message: &[u8], from: IpAddr, buffer: &mut [u8]) -> Demuxed {
         let index = match Tunn::parse_incoming_packet(message) {
             Ok(Packet::HandshakeInit(_)) => return self.sort_first(message, from, buffer),
             Ok(Packet::HandshakeResponse(it)) => it.receiver_idx,
             Ok(Packet::PacketCookieReply(it)) => it.receiver_idx,
             Ok(Packet::PacketData(it)) => it.receiver_idx,
-            Err(_) => return Sorted::Nobody,
+            Err(_) => return Demuxed::Nobody,
         };
         match self.by_index.get(&(index >> INDEX_SHIFT)) {
-            Some((peer, pair)) => Sorted::For(Arc::clone(peer), Arc::clone(pair)),
-            None => Sorted::Nobody,
+            Some((peer, pair)) => Demuxed::For(Arc::clone(peer), Arc::clone(pair)),
+            None => Demuxed::Nobody,
         }
     }
 
     /// Handles a handshake initiation, which contains the sender's key encrypted for this host's.
-    fn sort_first(&self, message: &[u8], from: IpAddr, buffer: &mut [u8]) -> Sorted {
-        debug_assert!(buffer.len() >= LONGEST_CONTROL);
+    fn sort_first(&self, message: &[u8], from: IpAddr, buffer: &mut [u8]) -> Demuxed {
+        debug_assert!(buffer.len() >= MAX_CONTROL_BYTES);
         let Some(ours) = &self.ours else {
-            return Sorted::Nobody;
+            return Demuxed::Nobody;
         };
         let first = match ours.limiter.verify_packet(Some(from), message, buffer) {
             Ok(Packet::HandshakeInit(first)) => first,
-            Err(TunnResult::WriteToNetwork(answer)) => return Sorted::Answer(answer.len()),
-            _ => return Sorted::Nobody,
+            Err(TunnResult::WriteToNetwork(answer)) => return Demuxed::Answer(answer.len()),
+            _ => return Demuxed::Nobody,
         };
         let parsed = parse_handshake_anon(&ours.key.secret(), &ours.public.point(), &first);
         let Ok(sender) = parsed else {
-            return Sorted::Nobody;
+            return Demuxed::Nobody;
         };
         let theirs = PublicKey::from_bytes(sender.peer_static_public);
         let mut pairs = self.by_index.values();
         match pairs.find(|(_, pair)| pair.id.theirs == theirs) {
-            Some((peer, pair)) => Sorted::For(Arc::clone(peer), Arc::clone(pair)),
-            None => Sorted::Nobody,
+            Some((peer, pair)) => Demuxed::For(Arc::clone(peer), Arc::clone(pair)),
+            None => Demuxed::Nobody,
         }
     }
 }
 
-impl Ours {
+impl LocalKey {
     fn new(key: &PrivateKey) -> Self {
         let public = key.public();
         Self {
@@ -216,7 +216,7 @@ fn unpack(bits: u64) -> SocketAddrV4 {
     SocketAddrV4::new(Ipv4Addr::new(a, b, c, d), u16::from_be_bytes([high, low]))
 }
 
-impl fmt::Debug for Ours {
+impl fmt::Debug for LocalKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Ours").field(&self.public).finish()
     }

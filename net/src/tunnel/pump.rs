@@ -12,15 +12,15 @@ use quinn_udp::{BATCH_SIZE, RecvMeta, UdpSockRef};
 use rustix::event::{PollFd, PollFlags, poll};
 use tun_rs::SyncDevice;
 
-use super::bundle::{Bundle, Socket};
-use super::pair::{LONGEST_CONTROL, OVERHEAD, Received};
-use super::peers::{Peers, Sorted};
-use super::train::Train;
+use super::send_batch::{SendBatch, Socket};
+use super::pair::{MAX_CONTROL_BYTES, OVERHEAD, Received};
+use super::peers::{Peers, Demuxed};
+use super::gso::GsoPacket;
 
 /// Number of reads from the device before the batch is flushed.
-const AT_ONCE: usize = 64;
+const READS_PER_BATCH: usize = 64;
 /// Maximum size of a coalesced packet from the kernel, in bytes.
-const LONGEST: usize = 1 << 16;
+const MAX_PACKET_BYTES: usize = 1 << 16;
 /// Extra buffer space beyond the length of a packet.
 const SLACK: usize = 64;
 
@@ -48,7 +48,7 @@ impl Shared {
                 Ok(_) => return both[1].revents().is_empty(),
                 Err(rustix::io::Errno::INTR) => {}
                 Err(error) => {
-                    tracing::error!(%error, "the tunnel cannot wait for packets");
+                    tracing::error!(%error, "cannot poll for tunnel packets");
                     return false;
                 }
             }
@@ -59,13 +59,13 @@ impl Shared {
 /// Encrypts packets from local containers and sends them to other hosts.
 pub(super) fn outward(shared: &Arc<Shared>) {
     let room = usize::from(shared.mtu) + SLACK;
-    let mut whole = vec![0; LONGEST + SLACK];
+    let mut whole = vec![0; MAX_PACKET_BYTES + SLACK];
     let mut packets = vec![vec![0; room]; tun_rs::IDEAL_BATCH_SIZE];
     let mut sizes = vec![0; packets.len()];
-    let mut bundle = Bundle::new(room + OVERHEAD + LONGEST_CONTROL);
+    let mut bundle = SendBatch::new(room + OVERHEAD + MAX_CONTROL_BYTES);
     while shared.wait(&shared.device) {
         let peers = shared.peers.load();
-        for _ in 0..AT_ONCE {
+        for _ in 0..READS_PER_BATCH {
             let read = shared
                 .device
                 .recv_multiple(&mut whole, &mut packets, &mut sizes, 0);
@@ -75,7 +75,7 @@ pub(super) fn outward(shared: &Arc<Shared>) {
                 // The device was deleted, and the tunnel will be recreated.
                 Err(error) if error.raw_os_error() == Some(Errno::EBADFD as i32) => return,
                 Err(error) => {
-                    tracing::debug!(%error, "a packet cannot be read");
+                    tracing::debug!(%error, "cannot read a packet from the tunnel device");
                     break;
                 }
             };
@@ -87,7 +87,7 @@ pub(super) fn outward(shared: &Arc<Shared>) {
     }
 }
 
-fn send(shared: &Shared, peers: &Peers, packet: &[u8], bundle: &mut Bundle) {
+fn send(shared: &Shared, peers: &Peers, packet: &[u8], bundle: &mut SendBatch) {
     let Some(peer) = destination(packet).and_then(|to| peers.at(to)) else {
         return;
     };
@@ -101,12 +101,12 @@ fn send(shared: &Shared, peers: &Peers, packet: &[u8], bundle: &mut Bundle) {
 
 /// Decrypts packets from other hosts and delivers them to local containers.
 pub(super) fn inward(shared: &Arc<Shared>) {
-    let mut buffers = vec![vec![0; LONGEST]; BATCH_SIZE];
+    let mut buffers = vec![vec![0; MAX_PACKET_BYTES]; BATCH_SIZE];
     let mut metas = [RecvMeta::default(); BATCH_SIZE];
     let mut receiver = Receiver {
         shared: Arc::clone(shared),
-        plain: vec![0; LONGEST],
-        train: Train::default(),
+        plain: vec![0; MAX_PACKET_BYTES],
+        gso_packet: GsoPacket::default(),
     };
     while shared.wait(&shared.socket.udp) {
         let received = {
@@ -129,16 +129,16 @@ pub(super) fn inward(shared: &Arc<Shared>) {
 struct Receiver {
     shared: Arc<Shared>,
     plain: Vec<u8>,
-    train: Train,
+    gso_packet: GsoPacket,
 }
 
 impl Receiver {
     fn receive(&mut self, peers: &Peers, message: &[u8], from: SocketAddr) {
         let socket = &self.shared.socket;
         let (peer, pair) = match peers.sort(message, from.ip(), &mut self.plain) {
-            Sorted::For(peer, pair) => (peer, pair),
-            Sorted::Answer(length) => return socket.send(from, &self.plain[..length], None),
-            Sorted::Nobody => return,
+            Demuxed::For(peer, pair) => (peer, pair),
+            Demuxed::Answer(length) => return socket.send(from, &self.plain[..length], None),
+            Demuxed::Nobody => return,
         };
         let answer = |answer: &[u8]| socket.send(from, answer, None);
         match pair.open(message, from, &mut self.plain, answer) {
@@ -157,20 +157,20 @@ impl Receiver {
         let received = &self.shared.received_bytes;
         received.fetch_add(length as u64, Relaxed);
         // Kernels before 6.2 do not accept coalesced UDP packets.
-        let joined = self.shared.device.udp_gso() && self.train.push(&self.plain[..length]);
+        let joined = self.shared.device.udp_gso() && self.gso_packet.push(&self.plain[..length]);
         if !joined {
             self.flush();
             // An empty batch accepts any packet.
-            self.train.push(&self.plain[..length]);
+            self.gso_packet.push(&self.plain[..length]);
         }
     }
 
     fn flush(&mut self) {
-        if self.train.is_empty() {
+        if self.gso_packet.is_empty() {
             return;
         }
-        if let Err(error) = self.shared.device.send(self.train.finish()) {
-            tracing::trace!(%error, "a packet was not taken");
+        if let Err(error) = self.shared.device.send(self.gso_packet.finish()) {
+            tracing::trace!(%error, "cannot write a packet to the tunnel device");
         }
     }
 }

@@ -5,7 +5,7 @@ use std::slice::from_ref;
 use std::time::{Duration, Instant};
 
 use super::pair::Received;
-use super::peers::{Peers, Sorted};
+use super::peers::{Peers, Demuxed};
 use super::{DesiredTunnel, PrivateKey, PublicKey, TunnelPeer};
 
 struct End {
@@ -31,7 +31,7 @@ impl End {
 
     fn learn(&mut self, other: (Ipv4Addr, SocketAddrV4, Vec<PublicKey>)) {
         let (address, endpoint, keys) = other;
-        let want = DesiredTunnel {
+        let desired = DesiredTunnel {
             address: self.address,
             prefix: 16,
             mtu: 1440,
@@ -44,7 +44,7 @@ impl End {
             }],
             in_user_space: false,
         };
-        self.peers = Peers::new(&want, &self.peers);
+        self.peers = Peers::new(&desired, &self.peers);
     }
 
     fn card(&self) -> (Ipv4Addr, SocketAddrV4, Vec<PublicKey>) {
@@ -65,7 +65,7 @@ impl End {
     fn open(&self, message: &[u8], from: &Self) -> (Vec<Vec<u8>>, Vec<Vec<u8>>) {
         let from = SocketAddr::V4(from.endpoint);
         let mut buffer = vec![0; 2048];
-        let Sorted::For(_, pair) = self.peers.sort(message, from.ip(), &mut buffer) else {
+        let Demuxed::For(_, pair) = self.peers.sort(message, from.ip(), &mut buffer) else {
             return Default::default();
         };
         let mut answers = Vec::new();
@@ -195,7 +195,7 @@ fn a_flood_of_first_messages_is_answered_by_a_demand_for_proof() {
         let mut answer = vec![0; 256];
         let from = SocketAddr::V4(a.endpoint).ip();
         let sorted = b.peers.sort(&buffer[..length], from, &mut answer);
-        proofs += usize::from(matches!(sorted, Sorted::Answer(_)));
+        proofs += usize::from(matches!(sorted, Demuxed::Answer(_)));
     }
     assert!(proofs > 1000, "{proofs}");
     // The limit is per second, and the current second may not be over.
@@ -205,7 +205,7 @@ fn a_flood_of_first_messages_is_answered_by_a_demand_for_proof() {
         let length = pair.greet(&mut buffer);
         let from = SocketAddr::V4(a.endpoint).ip();
         let sorted = b.peers.sort(&buffer[..length], from, &mut [0; 256]);
-        if matches!(sorted, Sorted::For(..)) {
+        if matches!(sorted, Demuxed::For(..)) {
             return;
         }
         assert!(Instant::now() < until, "proof is asked for without a flood");

@@ -250,7 +250,7 @@ fn a_port_that_another_process_has_stays_its_own_and_is_named() {
     let problems = site.lab.hosts[0].try_apply(want.clone());
     assert_eq!(problems.len(), 1, "{problems:?}");
     assert!(
-        problems[0].starts_with("port 80/tcp is held by "),
+        problems[0].starts_with("port 80/tcp is in use by "),
         "{problems:?}"
     );
     let outside = site.lab.outside();
@@ -274,7 +274,7 @@ fn the_tunnels_own_port_cannot_be_published() {
     let port = published(Protocol::Udp, 4789, &[site.overlay.ip(11)]);
     let want = site.want(0, &[], &[port]);
     let problems = site.lab.hosts[0].try_apply(want);
-    assert_eq!(problems, ["port 4789/udp carries the overlays themselves"]);
+    assert_eq!(problems, ["port 4789/udp is reserved for overlay network traffic"]);
 }
 
 #[test]

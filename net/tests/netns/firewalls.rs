@@ -177,7 +177,7 @@ fn a_table_that_drops_is_told_with_what_opens_it() {
         let problems = site.lab.hosts[host].try_apply(want);
         assert_eq!(problems.len(), 2, "{problems:?}");
         for problem in problems {
-            let (_, commands) = problem.split_once("let them through with ").unwrap();
+            let (_, commands) = problem.split_once("allow it with ").unwrap();
             for command in commands.split(" && ") {
                 let rule = command.strip_prefix("nft ").unwrap().replace('\'', "");
                 exec(&site.lab.hosts[host].space, "nft", &rule);

@@ -341,7 +341,7 @@ fn the_resolver_is_where_a_bridge_will_be() {
     late.names = vec![("web", vec![100])];
     let all = [open, closed, late.clone()];
     let problems = lab.hosts[0].try_apply(want(&all, 0, 1));
-    assert_eq!(problems, ["network net3 waits for its bridge dpbr3"]);
+    assert_eq!(problems, ["network net3 is waiting for its bridge dpbr3"]);
     lab.add_bridge(0, "dpbr3", late.ip(1));
     let caller = lab.add_container(0, &[("dpbr3", late.ip(11))]);
     // No further apply: the data path notices the bridge and redirects port 53 on it.

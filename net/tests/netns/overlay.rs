@@ -169,7 +169,7 @@ fn a_network_waits_for_its_bridge_and_the_others_do_not() {
     let _server = Server::start(&second, 8080, "b");
     let waiting = Overlay::new(2, &[]);
     let problems = lab.hosts[0].try_apply(want(&[overlay.clone(), waiting.clone()], 0, 2));
-    assert_eq!(problems, ["network net2 waits for its bridge dpbr2"]);
+    assert_eq!(problems, ["network net2 is waiting for its bridge dpbr2"]);
     assert_eq!(hear(&first, overlay.ip(21), 8080), "b 10.0.1.11");
     lab.add_bridge(0, "dpbr2", waiting.ip(1));
     lab.hosts[0].apply(want(&[overlay, waiting], 0, 2));

@@ -18,7 +18,7 @@ use crate::network::Link;
 use crate::types::{LogId, TypeConfig};
 
 /// Maximum number of requests in flight.
-const MOST: usize = 4;
+const MAX_IN_FLIGHT: usize = 4;
 
 /// How long a commit notification waits for new entries to carry it. Longer than a client on the
 /// leader's host needs to read its response and write again.
@@ -78,7 +78,7 @@ impl<S: Stream<Item = Request> + Unpin> Appends<'_, S> {
     /// Sends pending requests until a response is ready.
     async fn next(mut self) -> Option<(Answer, Self)> {
         while self.requests.is_some() || !self.sent.is_empty() {
-            let has_room = !self.has_entries && !self.is_owed && self.sent.len() < MOST;
+            let has_room = !self.has_entries && !self.is_owed && self.sent.len() < MAX_IN_FLIGHT;
             tokio::select! {
                 biased;
                 Some(answered) = self.sent.next() => {
@@ -87,7 +87,7 @@ impl<S: Stream<Item = Request> + Unpin> Appends<'_, S> {
                     if !answered.is_whole {
                         self.requests = None;
                         self.sent.clear();
-                    } else if self.says_too_much(&answered) {
+                    } else if self.is_ambiguous(&answered) {
                         self.is_owed = true;
                         continue;
                     }
@@ -135,7 +135,7 @@ impl<S: Stream<Item = Request> + Unpin> Appends<'_, S> {
     /// Returns whether a later request in flight ends at the same log ID. openraft treats one
     /// response as acknowledging all such requests, and starts the leader's lease at the send time
     /// of the newest, which may not have arrived.
-    fn says_too_much(&self, answered: &Answered) -> bool {
+    fn is_ambiguous(&self, answered: &Answered) -> bool {
         let mut awaited = self.awaited.iter();
         awaited.any(|(number, last)| *number > answered.number && *last == answered.last)
     }

@@ -10,7 +10,7 @@ use openraft::vote::RaftVote as _;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::*;
-use crate::codec::{self, Ask};
+use crate::codec::{self, RequestBody};
 use crate::config::Timing;
 use crate::member::Member;
 use crate::network::Network;
@@ -25,7 +25,7 @@ struct Call {
 
 impl Call {
     fn succeed(self) {
-        let answer = codec::Answer::Append(AppendEntriesResponse::Success);
+        let answer = codec::Response::Append(AppendEntriesResponse::Success);
         self.answer
             .send(Ok(codec::encode(&answer).unwrap()))
             .unwrap();
@@ -43,7 +43,7 @@ impl Transport for Held {
         request: Bytes,
         _: Duration,
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
-        let Ask::Append(request) = codec::decode::<codec::Request>(&request).unwrap().ask else {
+        let RequestBody::Append(request) = codec::decode::<codec::Request>(&request).unwrap().ask else {
             panic!("only entries and news are sent");
         };
         let (answer, answered) = oneshot::channel();

@@ -52,7 +52,7 @@ impl Disk for RealDisk {
     }
 
     fn sync_failed(&self, error: &io::Error) {
-        tracing::error!(%error, "the log could not be flushed to disk: ending the process");
+        tracing::error!(%error, "cannot flush the log to disk; terminating the process");
         std::process::abort();
     }
 }
@@ -80,7 +80,7 @@ impl DiskFile for File {
 
     fn drop_cache(&self) {
         if let Err(error) = fadvise(self, 0, None, Advice::DontNeed) {
-            tracing::debug!(%error, "the page cache stays as it is");
+            tracing::debug!(%error, "cannot drop the page cache");
         }
     }
 

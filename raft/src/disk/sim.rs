@@ -121,7 +121,7 @@ impl SimDisk {
 
     /// Blocks file syncs until the guard is dropped.
     pub fn hold_syncs(&self) -> MutexGuard<'_, ()> {
-        self.0.gate.lock().expect("no panic while syncs wait")
+        self.0.gate.lock().expect("lock poisoned")
     }
 
     /// Crashes the process just before the given operation, or before the next one if that has
@@ -152,7 +152,7 @@ impl SimDisk {
 
     fn state(&self) -> MutexGuard<'_, State> {
         let state = self.0.state.lock();
-        state.expect("no panic while holding the disk")
+        state.expect("disk lock poisoned")
     }
 
     /// Locks the state, or fails if the process has exited.
@@ -192,7 +192,7 @@ impl SimDisk {
 }
 
 fn ended() -> io::Error {
-    io::Error::other("this process has ended")
+    io::Error::other("the simulated process has exited")
 }
 
 impl State {

@@ -6,7 +6,7 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::record::Place;
+use super::record::Location;
 use crate::disk::DiskFile;
 use crate::types::{Entry, LogId, Payload, Vote};
 
@@ -37,7 +37,7 @@ struct Segment {
 struct Slot {
     id: LogId,
     /// `None` until the writer has flushed the entry.
-    place: Option<Place>,
+    place: Option<Location>,
     payload: Option<Payload>,
 }
 
@@ -46,7 +46,7 @@ pub(super) enum Found {
     Here(Entry),
     There {
         id: LogId,
-        place: Place,
+        place: Location,
         file: Arc<dyn DiskFile>,
     },
 }
@@ -99,14 +99,14 @@ impl Index {
     }
 
     /// Appends the next entry. The very first entry may have any index.
-    pub(super) fn push(&mut self, entry: Entry, place: Option<Place>) -> io::Result<()> {
+    pub(super) fn push(&mut self, entry: Entry, place: Option<Location>) -> io::Result<()> {
         let index = entry.log_id.index;
         if self.purged.is_none() {
             self.rebase_if_empty(index);
         }
         if index != self.next_index() {
             return Err(io::Error::other(format!(
-                "entry {index} would follow entry {}",
+                "entry {index} cannot follow entry {}",
                 self.next_index().wrapping_sub(1)
             )));
         }
@@ -170,7 +170,7 @@ impl Index {
     }
 
     /// Records an entry's location on disk, if the entry is still in the log.
-    pub(super) fn placed(&mut self, id: LogId, place: Place) {
+    pub(super) fn placed(&mut self, id: LogId, place: Location) {
         self.note_entry_in(place.segment, id.index);
         let Some(position) = id.index.checked_sub(self.first) else {
             return;
@@ -215,12 +215,12 @@ impl Index {
                 }
                 (None, Some(place)) => {
                     let segment = self.segments.get(&place.segment).ok_or_else(|| {
-                        io::Error::other(format!("segment {} is gone", place.segment))
+                        io::Error::other(format!("segment {} is missing", place.segment))
                     })?;
                     let (id, file) = (slot.id, segment.file.clone());
                     (Found::There { id, place, file }, place.bytes as usize)
                 }
-                (None, None) => return Err(io::Error::other(format!("entry {index} is lost"))),
+                (None, None) => return Err(io::Error::other(format!("entry {index} is missing"))),
             };
             bytes += size;
             if bytes > limit_bytes && !found.is_empty() {
@@ -289,8 +289,8 @@ mod tests {
         }
     }
 
-    fn place(segment: u64) -> Place {
-        Place {
+    fn place(segment: u64) -> Location {
+        Location {
             segment,
             offset: 32,
             bytes: 76,

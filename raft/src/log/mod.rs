@@ -47,7 +47,7 @@ const CACHE_BYTES: usize = 32 << 20;
 const QUEUE_BYTES: usize = 64 << 20;
 
 /// Bytes per permit of the queue's semaphore.
-const ROOM_UNIT_BYTES: usize = 1024;
+const PERMIT_BYTES: usize = 1024;
 
 /// Maximum bytes of entries read for one message, unless a single entry is larger.
 const READ_BYTES: usize = 1 << 20;
@@ -61,13 +61,13 @@ pub(crate) struct Log {
     reader: LogReader,
     commands: mpsc::UnboundedSender<Command>,
     room: Arc<Semaphore>,
-    late: Arc<Mutex<Late>>,
+    late: Arc<Mutex<PendingCommit>>,
 }
 
 /// A commit position that is not written yet. Writing each one separately would wake the writer
 /// needlessly.
 #[derive(Debug, Default)]
-struct Late {
+struct PendingCommit {
     committed: Option<LogId>,
     /// Whether a timer task is scheduled to write it.
     is_watched: bool,
@@ -132,7 +132,7 @@ impl Log {
                 sealing: sealing.cloned(),
             },
             commands,
-            room: Arc::new(Semaphore::new(QUEUE_BYTES / ROOM_UNIT_BYTES)),
+            room: Arc::new(Semaphore::new(QUEUE_BYTES / PERMIT_BYTES)),
             late: Arc::default(),
         };
         Ok((log, LogThread { thread, counters }))
@@ -155,7 +155,7 @@ impl Log {
     fn send(&self, command: Command) -> io::Result<()> {
         self.commands
             .send(command)
-            .map_err(|_| io::Error::other("the log's writer has stopped"))
+            .map_err(|_| io::Error::other("the log writer has stopped"))
     }
 }
 
@@ -179,7 +179,7 @@ impl RaftLogStorage<TypeConfig> for Log {
         self.send(Command::Vote { vote: *vote, done })?;
         written
             .await
-            .unwrap_or_else(|_| Err(io::Error::other("the log's writer has stopped")))?;
+            .unwrap_or_else(|_| Err(io::Error::other("the log writer has stopped")))?;
         self.reader.lock().set_vote(*vote);
         Ok(())
     }
@@ -211,7 +211,7 @@ impl RaftLogStorage<TypeConfig> for Log {
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
         let bytes: usize = entries.iter().map(record_bytes).sum();
-        let units = (bytes / ROOM_UNIT_BYTES + 1).min(QUEUE_BYTES / ROOM_UNIT_BYTES);
+        let units = (bytes / PERMIT_BYTES + 1).min(QUEUE_BYTES / PERMIT_BYTES);
         let room = self
             .room
             .clone()
@@ -252,8 +252,8 @@ impl Drop for Log {
     }
 }
 
-fn lock(late: &Mutex<Late>) -> MutexGuard<'_, Late> {
-    late.lock().expect("nothing panics while holding it")
+fn lock(late: &Mutex<PendingCommit>) -> MutexGuard<'_, PendingCommit> {
+    late.lock().expect("lock poisoned")
 }
 
 impl RaftLogReader<TypeConfig> for LogReader {
@@ -289,7 +289,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
 
 impl LogReader {
     fn lock(&self) -> MutexGuard<'_, Index> {
-        self.index.lock().expect("no panic while holding the index")
+        self.index.lock().expect("index lock poisoned")
     }
 
     async fn read(&self, range: Range<u64>, limit_bytes: usize) -> io::Result<Vec<Entry>> {
@@ -326,7 +326,7 @@ fn fetch(found: Found, sealing: Option<&Sealing>) -> io::Result<Entry> {
         .map_err(|fault| bad(format!("{fault:?}")))?;
     match stored.record {
         Record::Entry(entry) if entry.log_id == id => Ok(entry),
-        _ => Err(bad("another record stands there".into())),
+        _ => Err(bad("found a different record".into())),
     }
 }
 

@@ -15,7 +15,7 @@ const MEMBERSHIP_VERSION: u8 = 1;
 
 /// A payload that does not follow the format. Its checksum was valid, so the writer was at fault.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("unreadable {0}")]
+#[error("malformed {0}")]
 pub(crate) struct Malformed(pub(crate) &'static str);
 
 pub(crate) fn encode_membership(membership: &Membership, out: &mut Vec<u8>) {
@@ -55,7 +55,7 @@ pub(crate) fn decode_meta(bytes: &[u8]) -> Result<SnapshotMeta, Malformed> {
     let last_log_id = from.log_id()?;
     let changed = from.log_id()?;
     let membership = from.membership()?;
-    from.end("snapshot description")?;
+    from.end("snapshot metadata")?;
     Ok(SnapshotMeta {
         last_log_id,
         last_membership: StoredMembership::new(changed, membership),
@@ -67,7 +67,7 @@ pub(crate) fn normal(data: Bytes) -> Payload {
 }
 
 fn put_count(out: &mut Vec<u8>, count: usize) {
-    let count = u32::try_from(count).expect("fewer than 2^32 members, checked by memory");
+    let count = u32::try_from(count).expect("fewer than 2^32 members fit in memory");
     out.extend_from_slice(&count.to_le_bytes());
 }
 

@@ -30,7 +30,7 @@ const FLAG_SEALED: u8 = 2;
 
 /// A record's location on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct Location {
     pub(super) segment: u64,
     pub(super) offset: u64,
     /// Size of the header and the payload together.
@@ -53,7 +53,7 @@ pub(super) enum Record {
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Stored {
     pub(super) record: Record,
-    pub(super) place: Place,
+    pub(super) place: Location,
     pub(super) batch: u32,
     pub(super) batch_end: bool,
     /// Whether the record's encryption matches the current configuration.
@@ -62,7 +62,7 @@ pub(super) struct Stored {
 
 /// A record with a valid checksum, whose payload is not decrypted or decoded yet.
 pub(super) struct Frame<'a> {
-    pub(super) place: Place,
+    pub(super) place: Location,
     pub(super) batch: u32,
     whole: &'a [u8],
 }
@@ -87,13 +87,13 @@ pub(super) fn encode(
     (batch, batch_end): (u32, bool),
     seal: Option<&Seal>,
     out: &mut Vec<u8>,
-) -> Place {
+) -> Location {
     let start = out.len();
     out.resize(start + HEADER_BYTES, 0);
     let (kind, id) = put_payload(record, out);
     let extra_bytes = seal.map_or(0, |_| Seal::EXTRA_BYTES);
     let payload_bytes = out.len() - start - HEADER_BYTES + extra_bytes;
-    let length = u32::try_from(payload_bytes).expect("proposals are limited to far less");
+    let length = u32::try_from(payload_bytes).expect("the proposal size limit fits in u32");
     let head = &mut out[start..start + HEADER_BYTES];
     head[0..4].copy_from_slice(&length.to_le_bytes());
     head[KIND_AT] = kind as u8;
@@ -109,7 +109,7 @@ pub(super) fn encode(
     }
     let sum = checksum(&out[start..], segment, offset);
     out[start + 4..start + 8].copy_from_slice(&sum.to_le_bytes());
-    Place {
+    Location {
         segment,
         offset,
         bytes: length + HEADER_BYTES as u32,
@@ -129,7 +129,7 @@ pub(super) fn frame(bytes: &[u8], segment: u64, offset: u64) -> Result<Frame<'_>
         return Err(Fault::Checksum);
     }
     Ok(Frame {
-        place: Place {
+        place: Location {
             segment,
             offset,
             bytes: total as u32,
@@ -161,7 +161,7 @@ pub(super) fn decode(
     );
     // The following entry's index would overflow.
     if id.index == u64::MAX {
-        return Err(Fault::Unknown("a record of the last index".to_owned()));
+        return Err(Fault::Unknown("a record with the maximum index".to_owned()));
     }
     let flags = head[9];
     if flags & !(FLAG_BATCH_END | FLAG_SEALED) != 0 || head[10..12] != [0, 0] {

@@ -51,7 +51,7 @@ pub(super) fn recover(
             return Err(damaged(
                 &path,
                 0,
-                format!("segment {} before it is missing", recovered.next_segment),
+                format!("preceding segment {} is missing", recovered.next_segment),
             ));
         }
         let last = Some(number) == numbers.last();
@@ -81,10 +81,10 @@ fn load_segment(
     let to_error = |Damage { offset, what }| damaged(&path, offset, what);
     let Some(scan) = segment::scan(number, &bytes, last, sealing).map_err(to_error)? else {
         if recovered.active.is_none() && number > 1 {
-            let what = "it is empty, and those before it are gone".to_owned();
+            let what = "the segment is empty and all preceding segments are missing".to_owned();
             return Err(damaged(&path, 0, what));
         }
-        tracing::warn!(file = %path.display(), "removed a segment that was being created");
+        tracing::warn!(file = %path.display(), "removed a partially created segment");
         path.remove().map_err(at(&path))?;
         return path.parent().sync_dir().map_err(at(&path));
     };
@@ -98,7 +98,7 @@ fn load_segment(
     if let Some(why) = &scan.torn {
         let lost_bytes = bytes.len() as u64 - scan.good_bytes;
         tracing::warn!(file = %path.display(), offset = scan.good_bytes, lost_bytes, %why,
-            "cut off a write that was never acknowledged");
+            "truncated an unacknowledged write");
         file.set_length(scan.good_bytes).map_err(at(&path))?;
         file.sync_data().map_err(at(&path))?;
     }
@@ -175,7 +175,7 @@ fn check_front(
             &path,
             0,
             format!(
-                "the log begins at entry {}, but entry {expected} should be its first",
+                "the log begins at entry {}, expected entry {expected}",
                 index.first_index()
             ),
         ));

@@ -9,7 +9,7 @@ use openraft::storage::IOFlushed;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
 use super::index::Index;
-use super::record::{self, Place, Record};
+use super::record::{self, Location, Record};
 use super::recover::Recovered;
 use super::segment::{self, SEGMENT_HEADER_BYTES};
 use super::stats::Counters;
@@ -72,14 +72,14 @@ impl Writer {
         seal: Option<Seal>,
     ) -> io::Result<Self> {
         let (vote, purged, committed) = {
-            let index = index.lock().expect("no panic while holding the index");
+            let index = index.lock().expect("index lock poisoned");
             (index.vote(), index.purged(), index.committed())
         };
         let (number, file, offset) = match recovered.active {
             Some(active) => (active.number, active.file, active.bytes),
             None => {
                 let file = create(&dir, recovered.next_segment, recovered.next_batch)?;
-                let mut index = index.lock().expect("no panic while holding the index");
+                let mut index = index.lock().expect("index lock poisoned");
                 index.add_segment(recovered.next_segment, file.clone());
                 (recovered.next_segment, file, SEGMENT_HEADER_BYTES as u64)
             }
@@ -165,7 +165,7 @@ impl Writer {
             return Ok(());
         }
         let mut bytes = Vec::new();
-        let mut places: Vec<(LogId, Place)> = Vec::new();
+        let mut places: Vec<(LogId, Location)> = Vec::new();
         for (position, record) in records.iter().enumerate() {
             match record {
                 Record::Entry(_) | Record::Truncated(_) => {}
@@ -193,7 +193,7 @@ impl Writer {
         self.offset += bytes.len() as u64;
         self.batch = self.batch.wrapping_add(1);
         self.counters.wrote(count, bytes.len());
-        let mut index = self.index.lock().expect("no panic while holding the index");
+        let mut index = self.index.lock().expect("index lock poisoned");
         for (id, place) in places {
             index.placed(id, place);
         }
@@ -201,7 +201,7 @@ impl Writer {
         Ok(())
     }
 
-    fn encode(&self, record: &Record, is_last: bool, bytes: &mut Vec<u8>) -> Place {
+    fn encode(&self, record: &Record, is_last: bool, bytes: &mut Vec<u8>) -> Location {
         let offset = self.offset + bytes.len() as u64;
         let (batch, seal) = ((self.batch, is_last), self.seal.as_ref());
         record::encode(record, self.number, offset, batch, seal, bytes)
@@ -209,7 +209,7 @@ impl Writer {
 
     /// Encodes the last record of a batch. If the batch would end at an offset where a torn write
     /// is ambiguous, the vote is repeated as padding.
-    fn encode_last(&self, record: &Record, bytes: &mut Vec<u8>) -> Place {
+    fn encode_last(&self, record: &Record, bytes: &mut Vec<u8>) -> Location {
         let from = bytes.len();
         let place = self.encode(record, true, bytes);
         match self.vote {
@@ -237,7 +237,7 @@ impl Writer {
         let file = create(&self.dir, number, self.batch)?;
         self.index
             .lock()
-            .expect("no panic while holding the index")
+            .expect("index lock poisoned")
             .add_segment(number, file.clone());
         self.number = number;
         self.file = file;
@@ -262,7 +262,7 @@ impl Writer {
         let unused = self
             .index
             .lock()
-            .expect("no panic while holding the index")
+            .expect("index lock poisoned")
             .unused_segments(self.number, purged);
         for number in unused {
             self.dir.join(segment::file_name(number)).remove()?;
@@ -328,7 +328,7 @@ impl Waiting {
 
 fn size_of(command: &Command) -> usize {
     match command {
-        Command::Append { room, .. } => room.num_permits() * super::ROOM_UNIT_BYTES,
+        Command::Append { room, .. } => room.num_permits() * super::PERMIT_BYTES,
         _ => record::HEADER_BYTES,
     }
 }

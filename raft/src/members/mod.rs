@@ -141,7 +141,7 @@ impl Members {
                 return;
             };
             if let Err(error) = self.settle().await {
-                tracing::debug!(%error, "a half-done change of the members is not finished yet");
+                tracing::debug!(%error, "cannot complete an interrupted membership change yet");
             }
         }
     }

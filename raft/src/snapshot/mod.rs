@@ -49,7 +49,7 @@ impl Received {
     pub(crate) fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         match &mut self.writer {
             Some(writer) => writer.append(bytes),
-            None => Err(io::Error::other("the file was complete")),
+            None => Err(io::Error::other("the snapshot file is already complete")),
         }
     }
 }
@@ -106,10 +106,10 @@ impl SnapshotFile {
     fn check_head(&self) -> io::Result<(SnapshotMeta, Head)> {
         let fixed = self.piece(0, HEADER_BYTES)?;
         if fixed.len() < HEADER_BYTES || &fixed[..8] != MAGIC {
-            return Err(self.bad("it is no snapshot"));
+            return Err(self.bad("not a snapshot file"));
         }
         if le_u32(&fixed[8..12]) != VERSION {
-            return Err(self.bad("it was written by another version"));
+            return Err(self.bad("unsupported snapshot format version"));
         }
         let meta_bytes = le_u32(&fixed[12..16]) as usize;
         let meta = self.piece(HEADER_BYTES as u64, meta_bytes)?;
@@ -171,7 +171,7 @@ impl SnapshotStore {
                 }
                 Ok(_) => {}
                 Err(error) => {
-                    tracing::warn!(%error, "a snapshot cannot be used");
+                    tracing::warn!(%error, "ignoring an unusable snapshot");
                     damage.get_or_insert((path, error));
                 }
             }
@@ -181,7 +181,7 @@ impl SnapshotStore {
         }
         let (file, what) = match damage {
             Some((file, error)) => (file, error.to_string()),
-            None => (dir.clone(), "no snapshot goes that far".to_owned()),
+            None => (dir.clone(), "no snapshot covers the purged entries".to_owned()),
         };
         Err(StartError::Damaged {
             file: file.as_path().to_owned(),
@@ -206,7 +206,7 @@ impl SnapshotStore {
     pub(crate) fn newest(&self) -> Option<(SnapshotMeta, SnapshotFile)> {
         self.newest
             .lock()
-            .expect("no panic while holding it")
+            .expect("lock poisoned")
             .clone()
     }
 
@@ -274,7 +274,7 @@ impl SnapshotStore {
 
     fn put_in_place(&self, meta: &SnapshotMeta, temporary: &DiskPath) -> io::Result<SnapshotFile> {
         let path = self.dir.join(file_name(meta));
-        let _names = self.names.lock().expect("no panic while holding it");
+        let _names = self.names.lock().expect("lock poisoned");
         temporary.rename(&path)?;
         self.dir.sync_dir()?;
         let file = SnapshotFile::open(path, self.sealing.as_ref())?;
@@ -286,7 +286,7 @@ impl SnapshotStore {
     }
 
     fn set_newest(&self, meta: SnapshotMeta, file: SnapshotFile) {
-        let mut newest = self.newest.lock().expect("no panic while holding it");
+        let mut newest = self.newest.lock().expect("lock poisoned");
         if newest
             .as_ref()
             .is_none_or(|(known, _)| known.last_log_id <= meta.last_log_id)
@@ -327,7 +327,7 @@ fn file_name(meta: &SnapshotMeta) -> String {
 fn encode_head(meta: &SnapshotMeta, state: &[u8]) -> Vec<u8> {
     let mut encoded = Vec::new();
     payload::encode_meta(meta, &mut encoded);
-    let meta_bytes = u32::try_from(encoded.len()).expect("a description is small");
+    let meta_bytes = u32::try_from(encoded.len()).expect("snapshot metadata fits in u32");
     let mut head = Vec::with_capacity(HEADER_BYTES + encoded.len());
     head.extend_from_slice(MAGIC);
     head.extend_from_slice(&VERSION.to_le_bytes());

@@ -246,7 +246,7 @@ impl Cluster {
 
     fn machines(&self) -> MutexGuard<'_, BTreeMap<MemberId, Option<Machine>>> {
         let machines = self.machines.lock();
-        machines.expect("nothing panics while holding it")
+        machines.expect("lock poisoned")
     }
 }
 

@@ -17,7 +17,7 @@ use super::faults::Fault;
 use super::registers::View;
 use super::steps::{self, CONSENSUS, Process, WORLD};
 use super::witness::{Event, Witness};
-use crate::codec::{self, Answer, Ask, Request};
+use crate::codec::{self, Response, RequestBody, Request};
 use crate::{CallKind, Member, MemberId, Raft, Transport, TransportError};
 
 /// A delay longer than this is counted as a fault.
@@ -134,7 +134,7 @@ impl Network {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("nothing panics while holding it")
+        self.state.lock().expect("lock poisoned")
     }
 
     /// Sends a message between two members. `arrive` is called once for each copy that is
@@ -218,7 +218,7 @@ impl Network {
     /// Reports the vote with which the sender of an append request claims leadership.
     fn note_leader(&self, member: MemberId, life: u64, request: &[u8]) {
         if let Ok(Request {
-            ask: Ask::Append(append),
+            ask: RequestBody::Append(append),
             ..
         }) = codec::decode(request)
         {
@@ -231,13 +231,13 @@ impl Network {
     /// Reports a vote if the response grants one.
     fn note_vote(&self, member: MemberId, request: &[u8], answer: &[u8]) {
         let Ok(Request {
-            ask: Ask::Vote(request),
+            ask: RequestBody::Vote(request),
             ..
         }) = codec::decode(request)
         else {
             return;
         };
-        if let Ok(Answer::Vote(answer)) = codec::decode(answer)
+        if let Ok(Response::Vote(answer)) = codec::decode(answer)
             && answer.vote_granted
             && answer.vote == request.vote
         {
@@ -257,7 +257,7 @@ impl Answered {
         let caller = self
             .0
             .lock()
-            .expect("nothing panics while holding it")
+            .expect("lock poisoned")
             .take();
         if let Some(caller) = caller {
             // The caller may have timed out.

@@ -15,7 +15,7 @@ use super::network::Up;
 use super::registers::Change;
 use super::steps::{self, Process, pause};
 use super::witness::Witness;
-use crate::codec::{self, Answer, Ask, Request};
+use crate::codec::{self, Response, RequestBody, Request};
 use crate::types::{LogId, Vote, log_id};
 use crate::{MemberId, MembershipError};
 
@@ -274,11 +274,11 @@ async fn would_vote(up: &Up, last: Option<LogId>) -> Result<bool, String> {
     let request = codec::encode(&Request {
         to: 2,
         from: 3,
-        ask: Ask::PreVote(VoteRequest::new(vote, last)),
+        ask: RequestBody::PreVote(VoteRequest::new(vote, last)),
     });
     let (request, raft) = (request.map_err(|error| error.to_string())?, up.raft.clone());
     let answer = steps::within(up.process, async move { raft.serve(request).await });
     let answer = answer.await.ok_or("member 2 has ended")?;
-    let answer = codec::decode::<Answer>(&answer).map_err(|error| error.to_string())?;
-    Ok(matches!(answer, Answer::Vote(answer) if answer.vote_granted))
+    let answer = codec::decode::<Response>(&answer).map_err(|error| error.to_string())?;
+    Ok(matches!(answer, Response::Vote(answer) if answer.vote_granted))
 }

@@ -128,6 +128,6 @@ impl Witness {
     }
 
     fn lock(&self) -> MutexGuard<'_, Seen> {
-        self.0.lock().expect("nothing panics while holding it")
+        self.0.lock().expect("lock poisoned")
     }
 }

@@ -12,9 +12,9 @@ use tokio_util::sync::CancellationToken;
 use crate::store::Store;
 
 /// Delay after an attempted role change, whether or not it succeeded.
-const AGAIN_AFTER: Duration = Duration::from_millis(300);
+const RETRY_AFTER: Duration = Duration::from_millis(300);
 /// The wait when only a state change can create new work.
-const RARELY: Duration = Duration::from_secs(3_600);
+const IDLE_WAIT: Duration = Duration::from_secs(3_600);
 
 pub(super) async fn run(store: Store, over: CancellationToken) {
     let mut states = store.watch();
@@ -22,7 +22,7 @@ pub(super) async fn run(store: Store, over: CancellationToken) {
         let state = states.borrow_and_update().clone();
         let wait = tokio::select! {
             () = over.cancelled() => return,
-            wait = look(&store, &state) => wait,
+            wait = reconcile(&store, &state) => wait,
         };
         tokio::select! {
             () = over.cancelled() => return,
@@ -33,12 +33,12 @@ pub(super) async fn run(store: Store, over: CancellationToken) {
 }
 
 /// Runs one reconciliation pass. Returns how long to wait unless the state changes.
-async fn look(store: &Store, state: &State) -> Duration {
+async fn reconcile(store: &Store, state: &State) -> Duration {
     match outlook(store, state) {
-        None => return RARELY,
+        None => return IDLE_WAIT,
         Some(outlook) if outlook.change.is_none() => {
             let wake_at = outlook.wake_at;
-            return wake_at.map_or(RARELY, |at| (at - store.now()).to_std());
+            return wake_at.map_or(IDLE_WAIT, |at| (at - store.now()).to_std());
         }
         Some(_) => {}
     }
@@ -47,7 +47,7 @@ async fn look(store: &Store, state: &State) -> Duration {
     if store.raft().read_barrier().await.is_ok() {
         change(store, &store.state()).await;
     }
-    AGAIN_AFTER
+    RETRY_AFTER
 }
 
 fn outlook(store: &Store, state: &State) -> Option<Outlook> {
@@ -77,9 +77,9 @@ async fn change(store: &Store, state: &State) {
     };
     match store.propose_here(op).await {
         Ok((Reply::Rejected(refusal), _)) => {
-            tracing::warn!(node = %id, %role, why, %refusal, "a role was not changed");
+            tracing::warn!(node = %id, %role, why, %refusal, "autopilot role change rejected");
         }
-        Ok(_) => tracing::info!(node = %id, %role, why, "a role was changed"),
-        Err(error) => tracing::debug!(node = %id, %role, why, ?error, "a role was not changed"),
+        Ok(_) => tracing::info!(node = %id, %role, why, "autopilot changed a node's role"),
+        Err(error) => tracing::debug!(node = %id, %role, why, ?error, "autopilot role change failed"),
     }
 }

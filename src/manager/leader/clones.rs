@@ -9,25 +9,25 @@ use swarmr_state::State;
 use tokio::time::Instant;
 
 /// How long a clone is remembered. Clones report every 10 s.
-const FORGOTTEN_AFTER: Duration = Duration::from_secs(35);
+const CLONE_TTL: Duration = Duration::from_secs(35);
 
 /// For each cloned node, the clone's host name and address, and the time of its last report.
 #[derive(Debug, Default)]
-pub(super) struct Twins(BTreeMap<NodeId, (String, Instant)>);
+pub(super) struct CloneTracker(BTreeMap<NodeId, (String, Instant)>);
 
-impl Twins {
+impl CloneTracker {
     pub(super) fn heard(&mut self, of: NodeId, twin: String, now: Instant) {
         self.0.insert(of, (twin, now));
     }
 
     /// Returns the status message for a node that has a clone.
-    pub(super) fn remark(&self, state: &State, node: NodeId, now: Instant) -> Option<String> {
+    pub(super) fn status_message(&self, state: &State, node: NodeId, now: Instant) -> Option<String> {
         let (twin, heard) = self.0.get(&node)?;
         let addr = &state.node(node)?.addr;
-        (now - *heard < FORGOTTEN_AFTER).then(|| {
+        (now - *heard < CLONE_TTL).then(|| {
             format!(
-                "two machines are this node: the one at {addr}, and {twin}, which runs with a copy of its disk and gets \
-                 nothing to do. On that one run swarmr leave, then swarmr join"
+                "two hosts share this node's identity: the one at {addr}, and {twin}, which has a copy of its disk and \
+                 is assigned no tasks. On the clone, run swarmr leave, then swarmr join"
             )
         })
     }
@@ -47,14 +47,14 @@ mod tests {
         let mut state = State::default();
         let init = Op::InitCluster(Box::new(begun_by(add_node(1, Role::Manager))));
         state.apply(1, Command::new(Timestamp(1), init));
-        let mut twins = Twins::default();
-        assert_eq!(twins.remark(&state, node, now), None);
-        twins.heard(node, "h1 at 10.0.0.9".to_owned(), now);
-        let said = twins.remark(&state, node, now).unwrap();
+        let mut clones = CloneTracker::default();
+        assert_eq!(clones.status_message(&state, node, now), None);
+        clones.heard(node, "h1 at 10.0.0.9".to_owned(), now);
+        let said = clones.status_message(&state, node, now).unwrap();
         assert!(
             said.contains("192.0.2.1:2377") && said.contains("10.0.0.9"),
             "{said}"
         );
-        assert_eq!(twins.remark(&state, node, now + FORGOTTEN_AFTER), None);
+        assert_eq!(clones.status_message(&state, node, now + CLONE_TTL), None);
     }
 }

@@ -14,17 +14,17 @@ const RETRY_AFTER: Duration = Duration::from_secs(5);
 pub(super) async fn run(store: Store, me: NodeId, over: CancellationToken) {
     let mut states = store.watch();
     loop {
-        let heir = states.borrow_and_update().roomier_than(me);
-        if let Some(heir) = heir {
+        let successor = states.borrow_and_update().roomier_than(me);
+        if let Some(successor) = successor {
             let handed_over = tokio::select! {
                 () = over.cancelled() => return,
-                handed_over = store.hand_over_from_here(heir) => handed_over,
+                handed_over = store.hand_over_from_here(successor) => handed_over,
             };
             match handed_over {
                 Ok(()) => {
-                    tracing::warn!(to = %heir, "this manager's disk is nearly full: another one leads")
+                    tracing::warn!(to = %successor, "this manager's disk is nearly full; transferred leadership")
                 }
-                Err(error) => tracing::debug!(to = %heir, error, "leadership was not handed over"),
+                Err(error) => tracing::debug!(to = %successor, error, "leadership transfer failed"),
             }
             // After a successful transfer, the term ends during this wait.
             tokio::select! {

@@ -5,7 +5,7 @@
 //! instructed to stop it only after every ready node has confirmed such an assignment, so no new
 //! connection can reach a task that was signalled. The leader waits for confirmations, not for a
 //! fixed delay. An unresponsive node soon stops being ready, and a responsive one that does not
-//! confirm is waited for at most [`PATIENCE`].
+//! confirm is waited for at most [`CONFIRM_TIMEOUT`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,13 +21,13 @@ use super::sessions::Sessions;
 
 /// How long a node that does not confirm can delay a stop. A node that is merely busy confirms
 /// within this time.
-const PATIENCE: Duration = Duration::from_secs(10);
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 pub(super) struct Draining {
     tasks: BTreeMap<TaskId, Drain>,
     /// The log index up to which tasks have been checked.
-    looked_at: u64,
+    checked_index: u64,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -43,10 +43,10 @@ impl Draining {
     /// them from the backends.
     pub(super) fn note(&mut self, state: &State, stamp: Stamp) {
         let mut touched: BTreeSet<TaskId> = self.tasks.keys().copied().collect();
-        for service in state.touched().services_since(self.looked_at) {
+        for service in state.touched().services_since(self.checked_index) {
             touched.extend(state.tasks_of(service).map(|task| task.id));
         }
-        self.looked_at = state.index();
+        self.checked_index = state.index();
         for id in touched {
             let stopping = state.task(id).filter(|task| {
                 task.desired >= DesiredState::Shutdown && !task.has_ended() && task.node.is_some()
@@ -57,7 +57,7 @@ impl Draining {
             };
             self.tasks.entry(id).or_insert_with(|| Drain {
                 since: stamp,
-                deadline: Instant::now() + PATIENCE,
+                deadline: Instant::now() + CONFIRM_TIMEOUT,
                 // A task that never ran is in no load balancer.
                 done: task.status.state < TaskState::Running,
             });
@@ -88,11 +88,11 @@ impl Draining {
         for (task, drain) in self.tasks.iter_mut().filter(|(_, drain)| !drain.done) {
             let mut missing = waited_for
                 .iter()
-                .filter(|node| !sessions.has_in_force(**node, drain.since));
+                .filter(|node| !sessions.has_applied(**node, drain.since));
             let missing = missing.next();
             drain.done = missing.is_none() || now >= drain.deadline;
             if let Some(node) = missing.filter(|_| drain.done) {
-                tracing::warn!(%task, %node, "stops although a node may still send it connections");
+                tracing::warn!(%task, %node, "drain timed out; stopping a task that a node may still route to");
             }
             news |= drain.done;
         }

@@ -21,7 +21,7 @@ const PREPARE_DEADLINE: Duration = Duration::from_secs(60);
 
 pub(super) async fn run(store: Store, me: NodeId, over: CancellationToken) {
     let mut states = store.watch();
-    let mut told = String::new();
+    let mut last_error = String::new();
     loop {
         let state = states.borrow_and_update().clone();
         let Some(level) = state.next_level() else {
@@ -37,12 +37,12 @@ pub(super) async fn run(store: Store, me: NodeId, over: CancellationToken) {
         };
         match raised {
             Ok(()) => {
-                tracing::info!(%level, "the cluster's level rose: no node goes back to an older swarmr")
+                tracing::info!(%level, "raised the cluster level; nodes can no longer be downgraded")
             }
             Err(error) => {
-                if error != told {
-                    tracing::info!(%level, error, "the cluster's level does not rise yet");
-                    told = error;
+                if error != last_error {
+                    tracing::info!(%level, error, "cannot raise the cluster level yet");
+                    last_error = error;
                 }
                 tokio::select! {
                     () = over.cancelled() => return,
@@ -64,20 +64,20 @@ async fn raise(
     // because it then loses leadership.
     managers.sort_by_key(|manager| manager.id == me);
     for manager in managers {
-        let question = ControlRequest::PrepareLevel { level };
-        let asked = ask(
+        let request = ControlRequest::PrepareLevel { level };
+        let response = ask(
             store.pool(),
             manager.id,
             &manager.addr,
-            &question,
+            &request,
             PREPARE_DEADLINE,
         );
-        match asked.await {
+        match response.await {
             Ok(ControlResponse::Done) => {}
             Ok(ControlResponse::Refused(why)) => {
                 return Err(format!("manager {}: {why}", manager.name_text()));
             }
-            Ok(other) => return Err(format!("manager {}: {other:?}", manager.name_text())),
+            Ok(other) => return Err(format!("manager {}: unexpected response: {other:?}", manager.name_text())),
             Err(error) => return Err(error.to_string()),
         }
     }

@@ -22,7 +22,7 @@ use tokio::time::Instant;
 /// every 700 ms on the leader's own node.
 const MISSED_AFTER: Duration = Duration::from_millis(750);
 /// The time in which live agents connect to a new leader.
-const MET_WITHIN: Duration = Duration::from_millis(500);
+const CONNECT_WITHIN: Duration = Duration::from_millis(500);
 /// How long the previous leader is assumed to have been silent when this one is elected.
 const SILENT_BEFORE_ELECTION: Duration = Duration::from_millis(300);
 /// A node that has sent no heartbeat for this long is no longer counted as healthy.
@@ -34,7 +34,7 @@ const DOWN_AFTER: Duration = Duration::from_secs(5);
 /// How long a node has already been silent when its neighbours first suspect it.
 const SILENT_BEFORE_SUSPICION: Duration = Duration::from_secs(1);
 /// A node without a session is down after this long, even if its neighbours still reach it.
-const HEARD_ELSEWHERE: Duration = Duration::from_secs(20);
+const NO_SESSION_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The liveness of each node, as observed in this term.
 #[derive(Debug)]
@@ -42,12 +42,12 @@ pub(crate) struct Liveness {
     /// The gossip view of the leader's own node.
     view: watch::Receiver<Arc<View>>,
     /// The time of the last check, or the start of the term. An unknown node has joined since then.
-    looked: Instant,
-    nodes: BTreeMap<NodeId, Known>,
+    last_check: Instant,
+    nodes: BTreeMap<NodeId, NodeLiveness>,
 }
 
 #[derive(Debug)]
-struct Known {
+struct NodeLiveness {
     /// When its last message arrived, or since when this leader could have received one.
     heard: Instant,
     /// Whether it has sent a message in this term.
@@ -67,7 +67,7 @@ impl Liveness {
     pub(crate) fn new(view: watch::Receiver<Arc<View>>, former: Option<NodeId>) -> Self {
         let began = Instant::now();
         let silent = |node| {
-            let known = Known {
+            let known = NodeLiveness {
                 heard: began.checked_sub(SILENT_BEFORE_ELECTION).unwrap_or(began),
                 met: false,
                 missed_since: None,
@@ -79,13 +79,13 @@ impl Liveness {
         };
         Self {
             view,
-            looked: began,
+            last_check: began,
             nodes: former.into_iter().map(silent).collect(),
         }
     }
 
     /// Waits until the gossip view changes.
-    pub(super) async fn rumour(&mut self) {
+    pub(super) async fn gossip_changed(&mut self) {
         if self.view.changed().await.is_err() {
             // This node is shutting down.
             std::future::pending::<()>().await;
@@ -160,7 +160,7 @@ impl Liveness {
     }
 
     /// Requeues observations that were not committed.
-    pub(super) fn not_taken(&mut self, news: Vec<NodeObservation>) {
+    pub(super) fn requeue(&mut self, news: Vec<NodeObservation>) {
         for observation in news {
             if let Some(description) = observation.description {
                 let known = self.known(observation.node);
@@ -169,11 +169,11 @@ impl Liveness {
         }
     }
 
-    /// Returns the node observations to commit. `remark` gives the status message for a ready node.
-    pub(super) fn look(
+    /// Returns the node observations to commit. `status_message` gives the status message for a ready node.
+    pub(super) fn check(
         &mut self,
         state: &State,
-        remark: impl Fn(NodeId) -> String,
+        status_message: impl Fn(NodeId) -> String,
     ) -> Vec<NodeObservation> {
         self.nodes.retain(|id, _| state.node(*id).is_some());
         let view = self.view.borrow_and_update().clone();
@@ -195,19 +195,19 @@ impl Liveness {
                     && !node.goes_down()
                     && state.level() >= ClusterVersion::THIRD;
                 let grace = is_live.then(|| daemon_timeout.to_std());
-                self.look_at(node, (absence, grace), tolerated, remark(node.id))
+                self.check_node(node, (absence, grace), tolerated, status_message(node.id))
             })
             .collect();
-        self.looked = Instant::now();
+        self.last_check = Instant::now();
         news
     }
 
-    fn look_at(
+    fn check_node(
         &mut self,
         node: &Node,
         (absence, grace): (Option<Absence>, Option<Duration>),
         tolerated: Duration,
-        remark: String,
+        status_message: String,
     ) -> Option<NodeObservation> {
         let known = self.known(node.id);
         let mut observation = NodeObservation {
@@ -224,7 +224,7 @@ impl Liveness {
         let missed_for = known.missed_since.map(|since| since.elapsed());
         let absence = absence.zip(missed_for);
         let silence = known.heard.elapsed();
-        let verdict = with_grace(judge(silence, known.met, absence), silence, grace);
+        let verdict = with_grace(evaluate(silence, known.met, absence), silence, grace);
         let is = node.status.state;
         observation.state = match verdict {
             Verdict::Down(why) if is != NodeState::Down && silence >= tolerated => {
@@ -237,10 +237,10 @@ impl Liveness {
             }
             // Messages from a node that has left were sent before it left.
             Verdict::Ready
-                if (is != NodeState::Ready || known.given_up || node.status.message != remark)
+                if (is != NodeState::Ready || known.given_up || node.status.message != status_message)
                     && !node.status.has_left() =>
             {
-                Some((NodeState::Ready, remark))
+                Some((NodeState::Ready, status_message))
             }
             Verdict::Down(_) | Verdict::Unreachable | Verdict::Ready | Verdict::Unsure => None,
         };
@@ -250,10 +250,10 @@ impl Liveness {
         something.then_some(observation)
     }
 
-    fn known(&mut self, node: NodeId) -> &mut Known {
-        let looked = self.looked;
-        self.nodes.entry(node).or_insert_with(|| Known {
-            heard: looked,
+    fn known(&mut self, node: NodeId) -> &mut NodeLiveness {
+        let last_check = self.last_check;
+        self.nodes.entry(node).or_insert_with(|| NodeLiveness {
+            heard: last_check,
             met: false,
             missed_since: None,
             news: None,
@@ -284,20 +284,20 @@ fn with_grace(verdict: Verdict, silence: Duration, grace: Option<Duration>) -> V
 /// Evaluates a node's silence. `silence` counts from its last message, or from the start of the
 /// term if it has sent none (`met` is false). `absence` is its neighbours' report and that report's
 /// age.
-fn judge(silence: Duration, met: bool, absence: Option<(Absence, Duration)>) -> Verdict {
-    let missed = silence >= if met { MISSED_AFTER } else { MET_WITHIN };
+fn evaluate(silence: Duration, met: bool, absence: Option<(Absence, Duration)>) -> Verdict {
+    let missed = silence >= if met { MISSED_AFTER } else { CONNECT_WITHIN };
     match absence.map(|(absence, _)| absence) {
         Some(Absence::Silent) if missed => {
-            return Verdict::Down("no answer from the node or its kernel");
+            return Verdict::Down("no response from the node or its kernel");
         }
         // Its neighbours already waited out the grace period before this leader was elected.
         Some(Absence::Unresponsive) if missed && !met => return Verdict::Down(HEARTBEAT_FAILURE),
         _ => {}
     }
-    let missed_by_all = absence.map_or(Duration::ZERO, |(_, told)| {
-        silence.min(told + SILENT_BEFORE_SUSPICION)
+    let missed_by_all = absence.map_or(Duration::ZERO, |(_, age)| {
+        silence.min(age + SILENT_BEFORE_SUSPICION)
     });
-    if missed_by_all >= DOWN_AFTER || silence >= HEARD_ELSEWHERE {
+    if missed_by_all >= DOWN_AFTER || silence >= NO_SESSION_TIMEOUT {
         return Verdict::Down(HEARTBEAT_FAILURE);
     }
     match met && silence < SILENT_AFTER {
@@ -314,15 +314,15 @@ mod tests {
 
     fn verdict(milliseconds: u64, met: bool, absence: Option<Absence>) -> Verdict {
         let silence = Duration::from_millis(milliseconds);
-        judge(silence, met, absence.map(|it| (it, silence)))
+        evaluate(silence, met, absence.map(|it| (it, silence)))
     }
 
     #[test]
     fn a_node_was_not_silent_before_it_joined() {
         let mut liveness = Liveness::new(watch::channel(Arc::default()).1, None);
-        liveness.looked -= HEARD_ELSEWHERE;
+        liveness.last_check -= NO_SESSION_TIMEOUT;
         let without_it = Instant::now();
-        liveness.look(&State::default(), |_| String::new());
+        liveness.check(&State::default(), |_| String::new());
         assert!(liveness.known(NodeId::from_bits(1)).heard >= without_it);
     }
 
@@ -372,7 +372,7 @@ mod tests {
         let moment = Duration::from_millis(10);
         for met in [true, false] {
             let silence = Duration::from_secs(7);
-            let verdict = judge(silence, met, Some((Absence::Suspected, moment)));
+            let verdict = evaluate(silence, met, Some((Absence::Suspected, moment)));
             assert_eq!(verdict, Verdict::Unsure);
         }
     }

@@ -8,8 +8,8 @@ mod autopilot;
 mod clones;
 mod disk_pressure;
 mod draining;
-mod former;
-mod hearing;
+mod previous_managers;
+mod events;
 mod level;
 mod liveness;
 mod members;
@@ -36,15 +36,15 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use self::clones::Twins;
+use self::clones::CloneTracker;
 use self::draining::Draining;
 use self::reporter::Reporter;
-use self::scaling::Calls;
+use self::scaling::WakeRequests;
 use self::sessions::Sessions;
 use self::transfers::TransferReporter;
 use crate::loads::LoadReader;
 use crate::metrics::Stage;
-use crate::store::{HereError, Store};
+use crate::store::{LocalProposeError, Store};
 
 pub(crate) use self::liveness::Liveness;
 pub(crate) use self::sessions::{Outbox, SessionId};
@@ -64,7 +64,7 @@ pub(crate) enum Event {
         session: SessionId,
         outbox: Outbox,
     },
-    Said {
+    Message {
         node: NodeId,
         session: SessionId,
         message: Box<ToManager>,
@@ -93,7 +93,7 @@ pub(crate) struct Leader {
     term: u64,
     agenda: WorkQueue,
     sessions: Sessions,
-    twins: Twins,
+    clones: CloneTracker,
     draining: Draining,
     liveness: Liveness,
     reporter: Reporter,
@@ -101,7 +101,7 @@ pub(crate) struct Leader {
     /// Pending lease requests for strict services, with each node's send time.
     asking: BTreeMap<NodeId, u64>,
     /// Services to wake from zero replicas.
-    calls: Calls,
+    calls: WakeRequests,
     /// The log index from which assignments were last computed.
     assigned_at: u64,
     /// Number of assignment passes in this term.
@@ -127,7 +127,7 @@ pub(crate) fn lead(
     let transfers = TransferReporter::start(store.clone(), tracker, over.clone());
     tracker.spawn(members::run(store.clone(), me, over.clone()));
     tracker.spawn(autopilot::run(store.clone(), over.clone()));
-    tracker.spawn(former::run(store.clone(), term, over.clone()));
+    tracker.spawn(previous_managers::run(store.clone(), term, over.clone()));
     tracker.spawn(rotation::run(store.clone(), over.clone()));
     tracker.spawn(disk_pressure::run(store.clone(), me, over.clone()));
     tracker.spawn(level::run(store.clone(), me, over.clone()));
@@ -138,7 +138,7 @@ pub(crate) fn lead(
         term,
         agenda: WorkQueue::new_leader(),
         sessions: Sessions::default(),
-        twins: Twins::default(),
+        clones: CloneTracker::default(),
         draining: Draining::default(),
         liveness,
         reporter,
@@ -175,15 +175,15 @@ impl Leader {
                 () = over.cancelled() => break,
                 changed = published.changed() => if changed.is_err() { break },
                 event = events.recv() => match event {
-                    Some(event) => self.hear(&mut events, event),
+                    Some(event) => self.handle_events(&mut events, event),
                     None => break,
                 },
-                () = self.liveness.rumour() => self.watch_nodes(&mut events, &state).await,
+                () = self.liveness.gossip_changed() => self.watch_nodes(&mut events, &state).await,
                 _ = liveness.tick() => self.watch_nodes(&mut events, &state).await,
                 () = sleep_until(wake) => {}
             }
         }
-        tracing::info!(term = self.term, "leading no more");
+        tracing::info!(term = self.term, "no longer the leader");
     }
 
     /// Grants the pending lease requests of nodes that this leader has not declared down.
@@ -197,7 +197,7 @@ impl Leader {
         let state = self.store.state();
         for (node, sent) in std::mem::take(&mut self.asking) {
             if state.node(node).is_some_and(|it| self.liveness.may_run(it)) {
-                self.sessions.let_run(node, sent);
+                self.sessions.grant_lease(node, sent);
             }
         }
     }
@@ -209,7 +209,7 @@ impl Leader {
         let plan = self.agenda.pass(state, now);
         let is_change = !plan.changes.is_empty();
         if is_change {
-            self.store.tally().worked(Stage::Plan, begun.elapsed());
+            self.store.counters().worked(Stage::Plan, begun.elapsed());
             tracing::debug!(
                 changes = plan.changes.len(),
                 index = state.index(),
@@ -220,21 +220,21 @@ impl Leader {
             let begun = Instant::now();
             match self.store.propose_here(Op::Plan(plan.changes)).await {
                 Ok((Reply::Planned { taken, skipped }, _)) => {
-                    self.store.tally().planned(taken, skipped);
+                    self.store.counters().planned(taken, skipped);
                 }
                 Ok(_) => {}
                 Err(error) => {
-                    tracing::debug!(?error, "a plan was not taken");
+                    tracing::debug!(?error, "cannot commit a plan");
                     return Some(Instant::now() + RETRY_AFTER);
                 }
             }
-            self.store.tally().worked(Stage::Propose, begun.elapsed());
+            self.store.counters().worked(Stage::Propose, begun.elapsed());
             // The next pass sees the result, but assignments are sent right away.
         }
         let (state, begun) = (self.store.state(), Instant::now());
         self.assign(&state);
         if is_change {
-            self.store.tally().worked(Stage::Assign, begun.elapsed());
+            self.store.counters().worked(Stage::Assign, begun.elapsed());
         }
         let planned = plan.wake_at.map(|at| Instant::now() + (at - now).to_std());
         planned
@@ -248,16 +248,16 @@ impl Leader {
         // Handle messages that were queued during a proposal first, so that the delay does not
         // count as silence.
         if let Ok(event) = events.try_recv() {
-            self.hear(events, event);
+            self.handle_events(events, event);
         }
         for op in self.liveness.fenced(state) {
             if let Err(error) = self.store.propose_here(op).await {
-                tracing::debug!(?error, "that a node has had its time was not taken");
+                tracing::debug!(?error, "cannot record that a node is fenced");
             }
         }
         let now = Instant::now();
-        let remark = |node| self.twins.remark(state, node, now).unwrap_or_default();
-        let news: Vec<NodeObservation> = self.liveness.look(state, remark);
+        let status_message = |node| self.clones.status_message(state, node, now).unwrap_or_default();
+        let news: Vec<NodeObservation> = self.liveness.check(state, status_message);
         if news.is_empty() {
             return;
         }
@@ -277,20 +277,20 @@ impl Leader {
                     self.liveness.taken(&news);
                     self.note_silences(state, &news).await;
                 }
-                Ok((Reply::Rejected(why), _)) => tracing::warn!(%why, "news of nodes was refused"),
+                Ok((Reply::Rejected(why), _)) => tracing::warn!(%why, "node status update rejected"),
                 // Too large for one log entry.
-                Err(HereError::TooLarge(_)) if news.len() > 1 => {
+                Err(LocalProposeError::TooLarge(_)) if news.len() > 1 => {
                     let rest = news.split_off(news.len() / 2);
                     waiting.extend([rest, news]);
                 }
                 Err(
-                    HereError::Unknown(why) | HereError::Refused(why) | HereError::TooLarge(why),
+                    LocalProposeError::Unknown(why) | LocalProposeError::Refused(why) | LocalProposeError::TooLarge(why),
                 ) => {
-                    tracing::debug!(why, "news of nodes was not taken");
-                    self.liveness.not_taken(news);
+                    tracing::debug!(why, "cannot commit a node status update");
+                    self.liveness.requeue(news);
                 }
-                Err(HereError::NoQuorum) => self.liveness.not_taken(news),
-                Err(HereError::NotLeader) => {}
+                Err(LocalProposeError::NoQuorum) => self.liveness.requeue(news),
+                Err(LocalProposeError::NotLeader) => {}
             }
         }
     }
@@ -303,7 +303,7 @@ impl Leader {
             return;
         }
         if let Err(error) = self.store.propose_here(Op::NoteSilences(silences)).await {
-            tracing::debug!(?error, "cannot record how long nodes were silent");
+            tracing::debug!(?error, "cannot record how long nodes were unresponsive");
         }
     }
 

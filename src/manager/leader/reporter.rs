@@ -6,7 +6,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::HereError;
+use super::LocalProposeError;
 use crate::store::Store;
 
 /// Capacity of the report queue. Reports that do not fit are dropped, and the agent resends them on
@@ -33,7 +33,7 @@ impl Reporter {
             return;
         }
         if self.queue.try_send(reports).is_err() && !self.over.is_cancelled() {
-            tracing::warn!("reports of tasks come faster than they can be written");
+            tracing::warn!("task status reports arrive faster than they can be committed");
         }
     }
 }
@@ -57,14 +57,14 @@ async fn run(store: Store, mut queue: mpsc::Receiver<Vec<TaskReport>>, over: Can
             let Err(error) = store.propose_here(Op::Report(batch.clone())).await else {
                 continue;
             };
-            if matches!(error, HereError::TooLarge(_)) && batch.len() > 1 {
+            if matches!(error, LocalProposeError::TooLarge(_)) && batch.len() > 1 {
                 let rest = batch.split_off(batch.len() / 2);
                 waiting.extend([rest, batch]);
                 continue;
             }
             // Retry for the rest of the term, because the agents consider these reports delivered.
-            tracing::debug!(?error, "reports were not taken");
-            if matches!(error, HereError::NotLeader) || over.is_cancelled() {
+            tracing::debug!(?error, "cannot commit task status reports");
+            if matches!(error, LocalProposeError::NotLeader) || over.is_cancelled() {
                 return;
             }
             tokio::time::sleep(super::RETRY_AFTER).await;

@@ -15,7 +15,7 @@ use crate::store::Store;
 /// Delay before retrying a failed proposal.
 const RETRY_AFTER: Duration = Duration::from_millis(300);
 /// Interval between checks of whether an emergency rotation has waited long enough.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(store: Store, over: CancellationToken) {
     let mut states = store.watch();
@@ -28,9 +28,9 @@ pub(super) async fn run(store: Store, over: CancellationToken) {
                 proposed = store.propose_here(end) => proposed,
             };
             match proposed {
-                Ok(_) => tracing::info!("the cluster's former root has gone"),
+                Ok(_) => tracing::info!("root CA rotation completed; the previous root is no longer trusted"),
                 Err(error) => {
-                    tracing::debug!(?error, "the end of a rotation was not taken");
+                    tracing::debug!(?error, "cannot commit the end of the root CA rotation");
                     tokio::select! {
                         () = over.cancelled() => return,
                         () = tokio::time::sleep(RETRY_AFTER) => continue,
@@ -43,7 +43,7 @@ pub(super) async fn run(store: Store, over: CancellationToken) {
         tokio::select! {
             () = over.cancelled() => return,
             changed = states.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(LOOK_EVERY), if is_emergency => {}
+            () = tokio::time::sleep(CHECK_INTERVAL), if is_emergency => {}
         }
     }
 }
@@ -56,7 +56,7 @@ fn end_of_rotation(state: &State, now: Timestamp) -> Option<Op> {
     }
     let next = &rotation.next.authority;
     let root = Ca::from_pem(&next.root_pem, &next.key_pem)
-        .inspect_err(|error| tracing::error!(%error, "the new root cannot be read"))
+        .inspect_err(|error| tracing::error!(%error, "cannot load the new root CA"))
         .ok()?;
     Some(Op::EndRotation {
         since: rotation.since,

@@ -18,15 +18,15 @@ use crate::loads::LoadReader;
 use crate::store::Store;
 
 /// Polling interval, equal to the nodes' sampling interval.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Capacity of the wake-up queue. Nodes repeat their requests every second.
-const CALLS: usize = 64;
+const WAKE_QUEUE: usize = 64;
 
 /// Wake-up requests: services without tasks for which a node has waiting clients.
-pub(super) type Calls = mpsc::Sender<BTreeSet<ServiceId>>;
+pub(super) type WakeRequests = mpsc::Sender<BTreeSet<ServiceId>>;
 
-pub(super) fn calls() -> (Calls, mpsc::Receiver<BTreeSet<ServiceId>>) {
-    mpsc::channel(CALLS)
+pub(super) fn calls() -> (WakeRequests, mpsc::Receiver<BTreeSet<ServiceId>>) {
+    mpsc::channel(WAKE_QUEUE)
 }
 
 pub(super) async fn run(
@@ -36,15 +36,15 @@ pub(super) async fn run(
     over: CancellationToken,
 ) {
     // Run both concurrently, so that a wake-up does not wait for the polling of nodes.
-    let working = async { tokio::join!(look_again(&store, &loads), wake_called(&store, called)) };
+    let working = async { tokio::join!(recheck(&store, &loads), wake_called(&store, called)) };
     tokio::select! {
         () = over.cancelled() => {}
         _ = working => {}
     }
 }
 
-async fn look_again(store: &Store, loads: &LoadReader) {
-    let mut looks = tokio::time::interval(LOOK_EVERY);
+async fn recheck(store: &Store, loads: &LoadReader) {
+    let mut looks = tokio::time::interval(CHECK_INTERVAL);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         looks.tick().await;
@@ -81,13 +81,13 @@ async fn propose(store: &Store, found: Vec<ServiceScaling>) {
     }
     for ServiceScaling { service, scale, .. } in &found {
         if let Some((replicas, why)) = scale {
-            tracing::info!(%service, replicas, why, "a service scales");
+            tracing::info!(%service, replicas, why, "scaling service");
         }
     }
     match store.propose_here(Op::ScaleServices(found)).await {
-        Ok((Reply::Rejected(refusal), _)) => tracing::warn!(%refusal, "no service was scaled"),
+        Ok((Reply::Rejected(refusal), _)) => tracing::warn!(%refusal, "autoscaling rejected"),
         Ok(_) => {}
         // The next pass reaches the same decision.
-        Err(error) => tracing::debug!(?error, "no service was scaled"),
+        Err(error) => tracing::debug!(?error, "cannot commit an autoscaling decision"),
     }
 }

@@ -97,12 +97,12 @@ impl Sessions {
                     .assignment
                     .send_replace(Some(Bytes::from(frame)));
             }
-            Err(error) => tracing::error!(%node, %error, "an assignment cannot be encoded"),
+            Err(error) => tracing::error!(%node, %error, "cannot encode an assignment"),
         }
     }
 
     /// Grants a node's lease request for strict services.
-    pub(super) fn let_run(&self, node: NodeId, sent: u64) {
+    pub(super) fn grant_lease(&self, node: NodeId, sent: u64) {
         if let Some(session) = self.sessions.get(&node) {
             session.outbox.may_run.send_replace(Some(sent));
         }
@@ -110,7 +110,7 @@ impl Sessions {
 
     /// Returns whether `node` is up to date as of the stamp `at`: it has applied an assignment at
     /// least that new, or has not needed one since.
-    pub(super) fn has_in_force(&self, node: NodeId, at: Stamp) -> bool {
+    pub(super) fn has_applied(&self, node: NodeId, at: Stamp) -> bool {
         self.sessions.get(&node).is_some_and(|session| {
             session
                 .sent

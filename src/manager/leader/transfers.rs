@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::HereError;
+use super::LocalProposeError;
 use crate::store::Store;
 
 /// The longest error text that is replicated.
@@ -62,7 +62,7 @@ async fn run(store: Store, pending: watch::Sender<Pending>) {
                     .await
                 {
                     Ok(_) => break,
-                    Err(HereError::NotLeader) => return,
+                    Err(LocalProposeError::NotLeader) => return,
                     Err(error) => tracing::debug!(?error, "cannot record a volume transfer"),
                 }
                 tokio::time::sleep(super::RETRY_AFTER).await;

@@ -19,28 +19,28 @@ use swarmr_state::State;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::metrics::Tally;
+use crate::metrics::Counters;
 use crate::peers::ask;
 use crate::unresponsive::Missing;
 
-pub(crate) use self::propose::{HereError, Proposal};
+pub(crate) use self::propose::{LocalProposeError, Proposal};
 
 /// Total time that a request may wait for a leader and its response. Well below the clients' own
 /// timeouts, so that they get an error message instead.
-const PATIENCE: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a request waits for a leader to accept it. Elections take a fraction of a second, but
 /// several may fail on a host that is short of CPU. The wait is shorter if no majority is left
 /// ([`Missing::refuse_at`]).
-const LEADER_PATIENCE: Duration = Duration::from_secs(5);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Delay between attempts during a leader change.
 const RETRY_AFTER: Duration = Duration::from_millis(20);
 
 /// Raft contact within this time overrides gossip, whose pings are answered late on a busy host.
 /// Raft sends a heartbeat every 50 ms.
-const HEARD_LATELY: Duration = Duration::from_secs(1);
+const RECENT_CONTACT: Duration = Duration::from_secs(1);
 /// Interval between checks while Raft and gossip disagree.
-const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(100);
+const RECHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A handle to the replicated state. Clones share it.
 #[derive(Clone)]
@@ -51,7 +51,7 @@ pub struct Store {
     pool: Pool,
     clock: Arc<dyn Clock>,
     missing: watch::Receiver<Missing>,
-    tally: Arc<Tally>,
+    counters: Arc<Counters>,
 }
 
 impl std::fmt::Debug for Store {
@@ -76,7 +76,7 @@ impl Store {
             pool,
             clock,
             missing,
-            tally: Arc::default(),
+            counters: Arc::default(),
         }
     }
 
@@ -93,8 +93,8 @@ impl Store {
         &self.raft
     }
 
-    pub(crate) fn tally(&self) -> &Tally {
-        &self.tally
+    pub(crate) fn counters(&self) -> &Counters {
+        &self.counters
     }
 
     pub fn pool(&self) -> &Pool {
@@ -120,30 +120,30 @@ impl Store {
         self.state.clone()
     }
 
-    /// Returns whether a request made at `asked` may keep waiting.
-    fn may_wait(&self, asked: Instant, patience: Duration) -> bool {
-        let refuse_at = self.missing.borrow().refuse_at(asked, || self.voters());
-        let is_in_vain = refuse_at.is_some_and(|at| at <= Instant::now()) && !self.hears_majority();
-        asked.elapsed() < patience && !is_in_vain
+    /// Returns whether a request made at `requested_at` may keep waiting.
+    fn may_wait(&self, requested_at: Instant, timeout_after: Duration) -> bool {
+        let refuse_at = self.missing.borrow().refuse_at(requested_at, || self.voters());
+        let is_in_vain = refuse_at.is_some_and(|at| at <= Instant::now()) && !self.has_majority_contact();
+        requested_at.elapsed() < timeout_after && !is_in_vain
     }
 
-    /// Resolves when a request made at `asked` should fail because the majority is missing.
-    async fn majority_lost(&self, asked: Instant) {
+    /// Resolves when a request made at `requested_at` should fail because the majority is missing.
+    async fn majority_lost(&self, requested_at: Instant) {
         let mut missing = self.missing.clone();
         loop {
             let refuse_at = missing
                 .borrow_and_update()
-                .refuse_at(asked, || self.voters());
+                .refuse_at(requested_at, || self.voters());
             tokio::select! {
                 biased;
                 // An error means that this manager is stopping, which the caller detects
                 // separately.
                 Ok(()) = missing.changed() => {}
-                () = sleep_until(refuse_at.unwrap_or(asked)), if refuse_at.is_some() => {
-                    if !self.hears_majority() {
+                () = sleep_until(refuse_at.unwrap_or(requested_at)), if refuse_at.is_some() => {
+                    if !self.has_majority_contact() {
                         return;
                     }
-                    tokio::time::sleep(LOOK_AGAIN_AFTER).await;
+                    tokio::time::sleep(RECHECK_INTERVAL).await;
                 }
                 else => std::future::pending::<()>().await,
             }
@@ -152,20 +152,20 @@ impl Store {
 
     /// Returns whether Raft has had recent contact with a leader or, on the leader, with a
     /// majority.
-    fn hears_raft(&self) -> bool {
+    fn has_raft_contact(&self) -> bool {
         let contact = self.raft.last_contact();
-        contact.is_some_and(|at| at.elapsed() < HEARD_LATELY)
+        contact.is_some_and(|at| at.elapsed() < RECENT_CONTACT)
     }
 
-    fn hears_majority(&self) -> bool {
+    fn has_majority_contact(&self) -> bool {
         let status = self.raft.status();
         // With more than three voters, a follower and its leader are not a majority.
-        (status.is_leader() || status.members.len() <= 3) && self.hears_raft()
+        (status.is_leader() || status.members.len() <= 3) && self.has_raft_contact()
     }
 
     /// Returns whether the presumed leader has stopped responding.
     fn is_silent(&self, leader: NodeId) -> bool {
-        self.missing.borrow().since(leader).is_some() && !self.hears_raft()
+        self.missing.borrow().since(leader).is_some() && !self.has_raft_contact()
     }
 
     fn voters(&self) -> Vec<NodeId> {
@@ -185,7 +185,7 @@ impl Store {
     }
 
     /// Resolves when `node` is no longer this manager's leader.
-    async fn leads_no_more(&self, node: NodeId) {
+    async fn leader_changed(&self, node: NodeId) {
         let label = node.to_string();
         let mut status = self.raft.watch();
         let follows = |status: &Status| {
@@ -211,16 +211,16 @@ impl Store {
     /// Returns the fatal error that stopped this manager, if any.
     fn failure(&self) -> Option<String> {
         let failed = self.status().failed?;
-        Some(format!("this manager takes no part any more: {failed}"))
+        Some(format!("this manager has stopped after a fatal error: {failed}"))
     }
 
     /// Performs a linearizable read: the state includes every write acknowledged before the call.
     pub async fn read(&self) -> Result<Arc<State>, Unavailable> {
-        let asked = Instant::now();
+        let requested_at = Instant::now();
         tokio::select! {
             biased;
-            read = self.read_until(asked + LEADER_PATIENCE) => read,
-            () = self.majority_lost(asked) => Err(Unavailable::NoQuorum(self.no_leader())),
+            read = self.read_until(requested_at + LEADER_TIMEOUT) => read,
+            () = self.majority_lost(requested_at) => Err(Unavailable::NoQuorum(self.no_leader())),
         }
     }
 
@@ -244,9 +244,9 @@ impl Store {
 
     /// Transfers leadership to `to`. Works on any manager.
     pub async fn hand_over(&self, to: NodeId) -> Result<(), Unavailable> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
         let failed =
-            |why: String| Unavailable::NoQuorum(format!("leadership was not handed over: {why}"));
+            |why: String| Unavailable::NoQuorum(format!("leadership transfer failed: {why}"));
         match self.leader_elsewhere(deadline).await? {
             None => self.hand_over_from_here(to).await.map_err(failed),
             Some(leader) if leader.node == to => Ok(()),
@@ -256,7 +256,7 @@ impl Store {
                 match ask(&self.pool, leader.node, &leader.addr, &question, left).await {
                     Ok(ControlResponse::Done) => Ok(()),
                     Ok(ControlResponse::Refused(why)) => Err(failed(why)),
-                    Ok(other) => Err(failed(format!("the leader answered {other:?}"))),
+                    Ok(other) => Err(failed(format!("unexpected response from the leader: {other:?}"))),
                     Err(error) => Err(failed(error.to_string())),
                 }
             }
@@ -266,7 +266,7 @@ impl Store {
     pub(crate) async fn hand_over_from_here(&self, to: NodeId) -> Result<(), String> {
         let (status, label) = (self.raft.status(), to.to_string());
         let member = status.members.iter().find(|member| member.label == label);
-        let member = member.ok_or_else(|| format!("node {to} has no vote"))?;
+        let member = member.ok_or_else(|| format!("node {to} is not a voting manager"))?;
         if status.is_leader() && member.id == status.id {
             return Ok(());
         }
@@ -276,7 +276,7 @@ impl Store {
 
     /// Waits for a leader. Returns `None` if it is this manager.
     async fn leader_elsewhere(&self, deadline: Instant) -> Result<Option<Leader>, Unavailable> {
-        let deadline = deadline.min(Instant::now() + LEADER_PATIENCE);
+        let deadline = deadline.min(Instant::now() + LEADER_TIMEOUT);
         let mut status = self.raft.watch();
         let found = timeout_at(deadline, async {
             loop {
@@ -327,13 +327,13 @@ impl Store {
             "The swarm does not have a leader. It's possible that too few managers are online";
         match absent.is_empty() {
             true => format!(
-                "{problem}: {majority} of {all} must answer, and this one misses none. They may be choosing a \
-                 leader: retry in a moment"
+                "{problem}: {majority} of {all} must be reachable, and none is known to be missing. An election \
+                 may be in progress: retry in a moment"
             ),
             false => format!(
-                "{problem}: {majority} of {all} must answer. Missing: {}. Start them (systemctl start swarmr); if \
-                 they are lost for good, run swarmr recover here. swarmr --stale service ls shows what this manager \
-                 knows",
+                "{problem}: {majority} of {all} must be reachable. Missing: {}. Start them \
+                 (systemctl start swarmr); if they are permanently lost, run swarmr recover here. \
+                 swarmr --stale service ls shows this manager's last known state",
                 absent.join("; ")
             ),
         }

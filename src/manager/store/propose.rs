@@ -11,12 +11,12 @@ use swarmr_state::encoding::codec;
 use swarmr_state::{Command, Op, Origin, Rejected, Reply};
 use tokio::time::{Instant, sleep_until};
 
-use super::{LEADER_PATIENCE, Leader, PATIENCE, Store};
+use super::{LEADER_TIMEOUT, Leader, REQUEST_TIMEOUT, Store};
 use crate::peers::{PeerCallError, ask, connect};
 
 /// A proposal that Raft has not refused within this time has been appended. Slightly more than the
 /// longest election timeout.
-const UNTAKEN: Duration = Duration::from_millis(700);
+const ASSUME_APPENDED_AFTER: Duration = Duration::from_millis(700);
 
 /// An operation and the client request that it came from.
 #[derive(Debug, Clone)]
@@ -27,7 +27,7 @@ pub(crate) struct Proposal {
 
 /// An error proposing on the local Raft member.
 #[derive(Debug)]
-pub(crate) enum HereError {
+pub(crate) enum LocalProposeError {
     /// Not applied.
     NotLeader,
     /// Not applied: this leader has no contact with a majority.
@@ -38,7 +38,7 @@ pub(crate) enum HereError {
 }
 
 /// The outcome of one attempt.
-enum Once {
+enum Attempt {
     Replied(Reply),
     /// Not applied; a retry may succeed.
     NotTaken(String),
@@ -59,85 +59,85 @@ impl Store {
         };
         // Managers of older releases do not deduplicate by origin.
         let is_named = proposal.origin.is_some() && self.state().level() >= Origin::LEVEL;
-        let (asked, mut lost) = (Instant::now(), None);
+        let (requested_at, mut lost) = (Instant::now(), None);
         loop {
-            let patience = if lost.is_some() {
-                PATIENCE
+            let timeout_after = if lost.is_some() {
+                REQUEST_TIMEOUT
             } else {
-                LEADER_PATIENCE
+                LEADER_TIMEOUT
             };
-            let failed = match self.propose_once(&proposal, asked).await {
-                Once::Replied(reply) => {
+            let failed = match self.propose_once(&proposal, requested_at).await {
+                Attempt::Replied(reply) => {
                     return match lost {
                         Some(lost) if !is_named => settle(&proposal.op, reply, lost),
                         _ => Ok(reply),
                     };
                 }
-                Once::Failed(error) => error,
-                Once::NotTaken(_) if self.may_wait(asked, patience) => {
+                Attempt::Failed(error) => error,
+                Attempt::NotTaken(_) if self.may_wait(requested_at, timeout_after) => {
                     self.leadership_moves().await;
                     continue;
                 }
-                Once::NotTaken(why) => {
+                Attempt::NotTaken(why) => {
                     Unavailable::NoQuorum(format!("{}. {why}", self.no_leader())).into()
                 }
-                Once::Lost(why) if self.may_wait(asked, PATIENCE) => {
+                Attempt::Lost(why) if self.may_wait(requested_at, REQUEST_TIMEOUT) => {
                     lost = Some(why);
                     continue;
                 }
-                Once::Lost(why) => ProposeError::Unknown(why),
+                Attempt::Lost(why) => ProposeError::Unknown(why),
             };
             // An earlier attempt may have been applied, regardless of the last one's result.
             return Err(lost.map_or(failed, ProposeError::Unknown));
         }
     }
 
-    async fn propose_once(&self, proposal: &Proposal, asked: Instant) -> Once {
+    async fn propose_once(&self, proposal: &Proposal, requested_at: Instant) -> Attempt {
         // Skip the local Raft member on a follower, which would refuse only after a round trip to
         // its thread.
         if !self.follows()
-            && let Some(outcome) = self.propose_as_leader(proposal, asked).await
+            && let Some(outcome) = self.propose_as_leader(proposal, requested_at).await
         {
             return outcome;
         }
-        let deadline = asked + PATIENCE;
+        let deadline = requested_at + REQUEST_TIMEOUT;
         // Nothing is sent until there is a connection, so a failure here is safe to retry.
         let found = tokio::select! {
             biased;
             found = self.reach_leader(deadline) => found,
-            () = self.majority_lost(asked) => Err("the leader does not answer".to_owned()),
+            () = self.majority_lost(requested_at) => Err("the leader is not responding".to_owned()),
         };
         match found {
-            Ok(Some(leader)) => self.propose_there(&leader, proposal, asked).await,
-            Ok(None) => Once::NotTaken("leadership just moved here".to_owned()),
-            Err(why) => Once::NotTaken(why),
+            Ok(Some(leader)) => self.propose_remote(&leader, proposal, requested_at).await,
+            Ok(None) => Attempt::NotTaken("this manager just became the leader".to_owned()),
+            Err(why) => Attempt::NotTaken(why),
         }
     }
 
     /// Proposes locally. Returns `None` if this manager is not the leader.
-    async fn propose_as_leader(&self, proposal: &Proposal, asked: Instant) -> Option<Once> {
+    async fn propose_as_leader(&self, proposal: &Proposal, requested_at: Instant) -> Option<Attempt> {
         let begun = Instant::now();
         let in_vain = async {
-            sleep_until(begun + UNTAKEN).await;
-            self.majority_lost(asked).await;
+            sleep_until(begun + ASSUME_APPENDED_AFTER).await;
+            self.majority_lost(requested_at).await;
         };
         let here = tokio::select! {
             biased;
             here = self.propose_for(proposal.clone()) => here,
             () = in_vain => {
-                let why = "too few managers answer this one, which leads".to_owned();
-                return Some(Once::Lost(why));
+                let why = "this manager is the leader but lost contact with a majority of managers".to_owned();
+                return Some(Attempt::Lost(why));
             }
         };
         Some(match here {
-            Ok((reply, _)) => Once::Replied(reply),
-            Err(HereError::TooLarge(why)) => Once::Failed(ProposeError::TooLarge(why)),
-            Err(HereError::Unknown(why)) => Once::Lost(why),
-            Err(HereError::Refused(why)) => Once::Failed(Unavailable::NoQuorum(why).into()),
-            Err(HereError::NoQuorum) => {
-                Once::NotTaken("This manager leads, but does not hear from a majority".to_owned())
+            Ok((reply, _)) => Attempt::Replied(reply),
+            Err(LocalProposeError::TooLarge(why)) => Attempt::Failed(ProposeError::TooLarge(why)),
+            Err(LocalProposeError::Unknown(why)) => Attempt::Lost(why),
+            Err(LocalProposeError::Refused(why)) => Attempt::Failed(Unavailable::NoQuorum(why).into()),
+            Err(LocalProposeError::NoQuorum) => {
+                Attempt::NotTaken("This manager is the leader but cannot reach a majority of managers".to_owned())
             }
-            Err(HereError::NotLeader) => return None,
+            Err(LocalProposeError::NotLeader) => return None,
         })
     }
 
@@ -149,19 +149,19 @@ impl Store {
         };
         // A stale connection would accept the request without delivering it.
         if self.is_silent(leader.node) {
-            return Err(format!("the leader, node {}, does not answer", leader.node));
+            return Err(format!("the leader, node {}, is not responding", leader.node));
         }
         let left = deadline.saturating_duration_since(Instant::now());
         let connected = tokio::select! {
             connected = connect(&self.pool, leader.node, &leader.addr, left) => connected,
-            () = self.leads_no_more(leader.node) => return Err("the leader just changed".to_owned()),
+            () = self.leader_changed(leader.node) => return Err("the leader just changed".to_owned()),
         };
         connected
             .map(|()| Some(leader))
             .map_err(|error| error.to_string())
     }
 
-    async fn propose_there(&self, leader: &Leader, proposal: &Proposal, asked: Instant) -> Once {
+    async fn propose_remote(&self, leader: &Leader, proposal: &Proposal, requested_at: Instant) -> Attempt {
         let Proposal { op, origin } = proposal.clone();
         let op = Box::new(op);
         let question = match origin {
@@ -170,46 +170,46 @@ impl Store {
             }
             _ => ControlRequest::Propose(op),
         };
-        let deadline = asked + PATIENCE;
+        let deadline = requested_at + REQUEST_TIMEOUT;
         let left = deadline.saturating_duration_since(Instant::now());
         let lost = || {
             let node = leader.node;
-            Once::Lost(format!(
-                "the leader, node {node}, was lost before it answered"
+            Attempt::Lost(format!(
+                "lost contact with the leader, node {node}, before it responded"
             ))
         };
         let answer = tokio::select! {
             biased;
             answer = ask(&self.pool, leader.node, &leader.addr, &question, left) => answer,
-            () = self.leads_no_more(leader.node) => return lost(),
-            () = self.majority_lost(asked) => return lost(),
+            () = self.leader_changed(leader.node) => return lost(),
+            () = self.majority_lost(requested_at) => return lost(),
         };
         match answer {
             Ok(ControlResponse::Proposed { reply, index }) => {
                 let left = deadline.saturating_duration_since(Instant::now());
                 // The write is durable even if this manager lags behind.
                 let _ = self.raft.wait_applied(index, left).await;
-                Once::Replied(reply)
+                Attempt::Replied(reply)
             }
             Ok(ControlResponse::NotLeader { .. }) => {
-                Once::NotTaken("the leader just changed".to_owned())
+                Attempt::NotTaken("the leader just changed".to_owned())
             }
-            Err(error @ PeerCallError::Unreachable { .. }) => Once::NotTaken(error.to_string()),
+            Err(error @ PeerCallError::Unreachable { .. }) => Attempt::NotTaken(error.to_string()),
             // A leader of an older release cannot decode the operation.
             Ok(ControlResponse::Refused(why)) => match self.state().permits(&proposal.op) {
-                Ok(()) => Once::Failed(Unavailable::NoQuorum(why).into()),
-                Err(why) => Once::Replied(Reply::Rejected(why)),
+                Ok(()) => Attempt::Failed(Unavailable::NoQuorum(why).into()),
+                Err(why) => Attempt::Replied(Reply::Rejected(why)),
             },
-            Ok(ControlResponse::Unknown(why)) => Once::Lost(why),
-            Ok(other) => Once::Failed(ProposeError::Unknown(format!(
-                "the leader answered {other:?}"
+            Ok(ControlResponse::Unknown(why)) => Attempt::Lost(why),
+            Ok(other) => Attempt::Failed(ProposeError::Unknown(format!(
+                "unexpected response from the leader: {other:?}"
             ))),
-            Err(error @ PeerCallError::Silent { .. }) => Once::Lost(error.to_string()),
+            Err(error @ PeerCallError::Silent { .. }) => Attempt::Lost(error.to_string()),
         }
     }
 
     /// Proposes an internal operation. Works only on the leader.
-    pub(crate) async fn propose_here(&self, op: Op) -> Result<(Reply, u64), HereError> {
+    pub(crate) async fn propose_here(&self, op: Op) -> Result<(Reply, u64), LocalProposeError> {
         self.propose_for(Proposal { op, origin: None }).await
     }
 
@@ -218,13 +218,13 @@ impl Store {
     pub(crate) async fn propose_for(
         &self,
         mut proposal: Proposal,
-    ) -> Result<(Reply, u64), HereError> {
+    ) -> Result<(Reply, u64), LocalProposeError> {
         if self.state().permits(&proposal.op).is_err() {
             // A new leader may not yet have applied the entry that permits it.
             let caught_up = self.raft.read_barrier().await;
             caught_up.map_err(|error| match error {
-                ReadError::NotLeader { .. } | ReadError::Stopped => HereError::NotLeader,
-                ReadError::NoQuorum | ReadError::TimedOut => HereError::NoQuorum,
+                ReadError::NotLeader { .. } | ReadError::Stopped => LocalProposeError::NotLeader,
+                ReadError::NoQuorum | ReadError::TimedOut => LocalProposeError::NoQuorum,
             })?;
             let state = self.state();
             if let Err(why) = state.permits(&proposal.op) {
@@ -235,7 +235,7 @@ impl Store {
             && let Some(why) = self.state().no_room()
             && self.status().is_leader()
         {
-            return Err(HereError::Refused(why.to_string()));
+            return Err(LocalProposeError::Refused(why.to_string()));
         }
         if self.state().level() < Origin::LEVEL {
             proposal.origin = None;
@@ -246,30 +246,30 @@ impl Store {
             origin: proposal.origin,
         };
         let bytes =
-            codec::encode(&command).map_err(|error| HereError::Refused(error.to_string()))?;
+            codec::encode(&command).map_err(|error| LocalProposeError::Refused(error.to_string()))?;
         let begun = Instant::now();
         let proposed = self.raft.propose(Bytes::from(bytes)).await;
-        self.tally.proposed(begun.elapsed(), &proposed);
+        self.counters.proposed(begun.elapsed(), &proposed);
         let applied = proposed.map_err(|error| {
             use swarmr_raft::ProposeError as Raft;
             match error {
-                Raft::NotLeader { .. } => HereError::NotLeader,
-                Raft::NoQuorum => HereError::NoQuorum,
-                Raft::Busy => HereError::Refused(
-                    "too many writes are waiting: slow down and retry".to_owned(),
+                Raft::NotLeader { .. } => LocalProposeError::NotLeader,
+                Raft::NoQuorum => LocalProposeError::NoQuorum,
+                Raft::Busy => LocalProposeError::Refused(
+                    "too many pending writes: slow down and retry".to_owned(),
                 ),
                 Raft::Unknown => {
-                    HereError::Unknown("no answer from a majority of managers in time".to_owned())
+                    LocalProposeError::Unknown("timed out waiting for a majority of managers".to_owned())
                 }
-                Raft::TooLarge { .. } => HereError::TooLarge(error.to_string()),
-                Raft::Stopped => HereError::Refused(
+                Raft::TooLarge { .. } => LocalProposeError::TooLarge(error.to_string()),
+                Raft::Stopped => LocalProposeError::Refused(
                     self.failure()
-                        .unwrap_or_else(|| "this manager is stopping".to_owned()),
+                        .unwrap_or_else(|| "this manager is shutting down".to_owned()),
                 ),
             }
         })?;
         let reply = codec::decode(&applied.reply).map_err(|error| {
-            HereError::Unknown(format!("applied, but its reply cannot be read: {error}"))
+            LocalProposeError::Unknown(format!("the write was applied, but its reply cannot be decoded: {error}"))
         })?;
         Ok((reply, applied.index))
     }

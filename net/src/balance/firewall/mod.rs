@@ -16,7 +16,7 @@ use std::time::Duration;
 use thiserror::Error;
 
 pub(crate) use self::engine::EngineRules;
-use self::rules::{Bridges, CHAINS, Standing, bridges, change, differences, read, rules};
+use self::rules::{Bridges, CHAINS, ObservedRules, bridges, change, differences, read, rules};
 use super::Family;
 use super::obstruction::{self, Obstruction};
 use crate::command::{self, CommandError};
@@ -26,7 +26,7 @@ pub(super) const DEADLINE: Duration = Duration::from_secs(10);
 
 /// Another firewall's rules could not be read or changed.
 #[derive(Debug, Error)]
-#[error("the host's packet filter was not opened for containers")]
+#[error("cannot add the host firewall rules for containers")]
 pub struct FirewallError(#[from] CommandError);
 
 /// Manages swarmr's rules in other firewalls' chains.
@@ -103,9 +103,9 @@ impl Filter {
         self.known = None;
         let bridges = bridges(family, overlay);
         if let Some(standing) = look(family).await? {
-            let want = rules(&bridges, &standing);
-            if standing.own != want {
-                restore(family, &change(&standing.own, &want)).await?;
+            let desired = rules(&bridges, &standing);
+            if standing.own != desired {
+                restore(family, &change(&standing.own, &desired)).await?;
             }
         }
         self.known = Some(bridges);
@@ -129,7 +129,7 @@ impl Filter {
 }
 
 /// Reads the current rules. Returns `None` if iptables is not installed.
-async fn look(family: Family) -> Result<Option<Standing>, FirewallError> {
+async fn look(family: Family) -> Result<Option<ObservedRules>, FirewallError> {
     let program = match family {
         Family::V4 => "iptables",
         Family::V6 => "ip6tables",

@@ -8,9 +8,9 @@ use crate::balance::marks::OWN_SERVICE;
 use crate::overlay::{DesiredNetwork, DesiredOverlay};
 
 /// The engine's chain for third-party rules.
-pub(super) const ENGINES: &str = "DOCKER-USER";
+pub(super) const ENGINE_CHAIN: &str = "DOCKER-USER";
 /// The chains that may contain swarmr's rules.
-pub(super) const CHAINS: [&str; 3] = ["INPUT", "FORWARD", ENGINES];
+pub(super) const CHAINS: [&str; 3] = ["INPUT", "FORWARD", ENGINE_CHAIN];
 /// The comment that identifies swarmr's rules in a chain.
 pub(super) const COMMENT: &str = "swarmr";
 
@@ -19,7 +19,7 @@ pub(super) type Bridges = BTreeSet<String>;
 
 /// The current iptables state of one address family.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Standing {
+pub(super) struct ObservedRules {
     /// swarmr's rules, each prefixed with the name of its chain.
     pub(super) own: Vec<String>,
     /// The first chain that filters forwarded packets, if any does.
@@ -36,7 +36,7 @@ pub(super) fn bridges(family: Family, overlay: &DesiredOverlay) -> Bridges {
 
 /// Returns the rules for `bridges`, each prefixed with the name of its chain, in the order and
 /// syntax in which iptables lists them.
-pub(super) fn rules(bridges: &Bridges, standing: &Standing) -> Vec<String> {
+pub(super) fn rules(bridges: &Bridges, standing: &ObservedRules) -> Vec<String> {
     let end = format!("-m comment --comment {COMMENT} -j ACCEPT");
     let mut rules = Vec::new();
     let all = || bridges.iter();
@@ -45,14 +45,14 @@ pub(super) fn rules(bridges: &Bridges, standing: &Standing) -> Vec<String> {
         let marked = format!("-m mark --mark {OWN_SERVICE:#x}/{OWN_SERVICE:#x}");
         rules.extend(all().map(|bridge| format!("INPUT -i {bridge} {marked} {end}")));
     }
-    if standing.forward == Some(ENGINES) {
+    if standing.forward == Some(ENGINE_CHAIN) {
         // Traffic between containers of one network, on this host or another.
-        rules.extend(all().map(|bridge| format!("{ENGINES} -i {bridge} -o {bridge} {end}")));
+        rules.extend(all().map(|bridge| format!("{ENGINE_CHAIN} -i {bridge} -o {bridge} {end}")));
         for bridge in all() {
             // Load-balanced packets and their replies. The engine filters the rest.
             for way in ["-o", "-i"] {
                 let state = "-m conntrack --ctstate DNAT";
-                rules.push(format!("{ENGINES} {way} {bridge} {state} {end}"));
+                rules.push(format!("{ENGINE_CHAIN} {way} {bridge} {state} {end}"));
             }
         }
     } else if let Some(chain) = standing.forward {
@@ -65,24 +65,24 @@ pub(super) fn rules(bridges: &Bridges, standing: &Standing) -> Vec<String> {
     rules
 }
 
-pub(super) fn differences(have: &[String], want: &[String]) -> Vec<String> {
+pub(super) fn differences(observed: &[String], desired: &[String]) -> Vec<String> {
     let told = |verb: &str, rule: &String| {
         let (chain, rule) = rule.split_once(' ').unwrap_or(("", rule));
         format!("{verb} {chain}: {rule}")
     };
-    let lacking = want.iter().filter(|rule| !have.contains(rule));
-    let lacking = lacking.map(|rule| told("put back into", rule));
-    let strange = have.iter().filter(|rule| !want.contains(rule));
-    let strange = strange.map(|rule| told("take out of", rule));
-    let mut found: Vec<String> = lacking.chain(strange).collect();
-    if found.is_empty() && have != want {
-        found.push(format!("put the rules of {ENGINES} in order"));
+    let lacking = desired.iter().filter(|rule| !observed.contains(rule));
+    let lacking = lacking.map(|rule| told("restore rule in", rule));
+    let unexpected = observed.iter().filter(|rule| !desired.contains(rule));
+    let unexpected = unexpected.map(|rule| told("remove rule from", rule));
+    let mut found: Vec<String> = lacking.chain(unexpected).collect();
+    if found.is_empty() && observed != desired {
+        found.push(format!("reorder the rules in {ENGINE_CHAIN}"));
     }
     found
 }
 
 /// Parses the listings of `CHAINS`.
-pub(super) fn read(listings: [&str; 3]) -> Standing {
+pub(super) fn read(listings: [&str; 3]) -> ObservedRules {
     let own = |line: &str| {
         let rule = line.strip_prefix("-A ")?;
         let ours = format!("--comment {COMMENT} ");
@@ -96,15 +96,15 @@ pub(super) fn read(listings: [&str; 3]) -> Standing {
         })
     };
     let [input, forward, _] = listings;
-    let calls = format!(" -j {ENGINES}");
-    Standing {
+    let calls = format!(" -j {ENGINE_CHAIN}");
+    ObservedRules {
         own: listings
             .iter()
             .flat_map(|it| it.lines())
             .filter_map(own)
             .collect(),
         forward: if forward.lines().any(|line| line.ends_with(&calls)) {
-            Some(ENGINES)
+            Some(ENGINE_CHAIN)
         } else {
             filters(forward).then_some("FORWARD")
         },
@@ -112,14 +112,14 @@ pub(super) fn read(listings: [&str; 3]) -> Standing {
     }
 }
 
-/// Returns the `iptables-restore` input that atomically replaces `have` with `want`.
-pub(super) fn change(have: &[String], want: &[String]) -> String {
+/// Returns the `iptables-restore` input that atomically replaces `observed` with `desired`.
+pub(super) fn change(observed: &[String], desired: &[String]) -> String {
     let mut script = String::from("*filter\n");
-    for rule in have {
+    for rule in observed {
         script.push_str(&format!("-D {rule}\n"));
     }
     for chain in CHAINS {
-        let rules = want.iter().filter_map(|rule| rule.split_once(' '));
+        let rules = desired.iter().filter_map(|rule| rule.split_once(' '));
         let rules = rules.filter(|(its, _)| *its == chain);
         for (position, (_, rule)) in (1..).zip(rules) {
             script.push_str(&format!("-I {chain} {position} {rule}\n"));
@@ -155,8 +155,8 @@ mod tests {
         }
     }
 
-    fn standing(forward: Option<&'static str>, input: bool) -> Standing {
-        Standing {
+    fn standing(forward: Option<&'static str>, input: bool) -> ObservedRules {
+        ObservedRules {
             own: Vec::new(),
             forward,
             input,
@@ -165,15 +165,15 @@ mod tests {
 
     #[test]
     fn every_bridge_is_open_to_itself_and_to_translated_connections() {
-        let mut want = DesiredOverlay {
+        let mut desired = DesiredOverlay {
             networks: vec![network("b", false), network("a", true)],
         };
         let end = "-m comment --comment swarmr -j ACCEPT";
-        let engine = standing(Some(ENGINES), false);
-        assert_eq!(rules(&bridges(Family::V6, &want), &engine), [""; 0]);
-        want.networks[1].subnet6 = Some("fd00::/64".parse().unwrap());
+        let engine = standing(Some(ENGINE_CHAIN), false);
+        assert_eq!(rules(&bridges(Family::V6, &desired), &engine), [""; 0]);
+        desired.networks[1].subnet6 = Some("fd00::/64".parse().unwrap());
         assert_eq!(
-            rules(&bridges(Family::V6, &want), &engine),
+            rules(&bridges(Family::V6, &desired), &engine),
             [
                 format!("DOCKER-USER -i a -o a {end}"),
                 format!("DOCKER-USER -o a -m conntrack --ctstate DNAT {end}"),
@@ -181,7 +181,7 @@ mod tests {
             ]
         );
         assert_eq!(
-            rules(&bridges(Family::V4, &want), &engine),
+            rules(&bridges(Family::V4, &desired), &engine),
             [
                 format!("DOCKER-USER -i a -o a {end}"),
                 format!("DOCKER-USER -i b -o b {end}"),
@@ -220,7 +220,7 @@ mod tests {
         let seen = read(["-P INPUT DROP\n", firewall, "-N DOCKER-USER\n"]);
         assert_eq!(seen, standing(Some("FORWARD"), true));
         let engine = format!("{firewall}-A FORWARD -j DOCKER-USER\n");
-        assert_eq!(read(["", &engine, ""]), standing(Some(ENGINES), false));
+        assert_eq!(read(["", &engine, ""]), standing(Some(ENGINE_CHAIN), false));
     }
 
     #[test]
@@ -229,15 +229,15 @@ mod tests {
             let named = names.iter().map(|name| format!("DOCKER-USER {name}"));
             named.collect::<Vec<_>>()
         };
-        let compare = |have: &[&str], want: &[&str]| differences(&rules(have), &rules(want));
+        let compare = |observed: &[&str], desired: &[&str]| differences(&rules(observed), &rules(desired));
         assert!(compare(&["a", "b"], &["a", "b"]).is_empty());
         assert_eq!(
             compare(&["a", "c"], &["a", "b"]),
-            ["put back into DOCKER-USER: b", "take out of DOCKER-USER: c"]
+            ["restore rule in DOCKER-USER: b", "remove rule from DOCKER-USER: c"]
         );
         assert_eq!(
             compare(&["b", "a"], &["a", "b"]),
-            ["put the rules of DOCKER-USER in order"]
+            ["reorder the rules in DOCKER-USER"]
         );
     }
 
@@ -247,10 +247,10 @@ mod tests {
                        -A DOCKER-USER -s 192.0.2.0/24 -j DROP\n\
                        -A DOCKER-USER -i old -o old -m comment --comment swarmr -j ACCEPT\n\
                        -A DOCKER-USER -j RETURN\n";
-        let have = read(["", "", listing]).own;
-        let want = ["INPUT -i new", "DOCKER-USER -i new", "DOCKER-USER -o new"];
+        let observed = read(["", "", listing]).own;
+        let desired = ["INPUT -i new", "DOCKER-USER -i new", "DOCKER-USER -o new"];
         assert_eq!(
-            change(&have, &want.map(str::to_owned)),
+            change(&observed, &desired.map(str::to_owned)),
             "*filter\n\
              -D DOCKER-USER -i old -o old -m comment --comment swarmr -j ACCEPT\n\
              -I INPUT 1 -i new\n\

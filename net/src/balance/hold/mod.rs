@@ -25,20 +25,20 @@ use tokio_util::task::AbortOnDropHandle;
 use self::socket::{addresses, bind, is_impossible};
 use super::holder::holder_of;
 use super::relay::{Relays, serve};
-use super::sleep::{DOOR, asked_port};
+use super::activator::{ACTIVATION_PORT, original_port};
 use super::{DesiredActivation, DesiredRelay, Holder, PortBinding, Protocol};
 
 /// A port cannot be bound, so it is not published on this host.
 #[derive(Debug, Clone, PartialEq, Eq, Error, Serialize, Deserialize)]
 pub enum HoldProblem {
     /// Another process uses the port.
-    #[error("port {binding} is held by {holder}")]
+    #[error("port {binding} is in use by {holder}")]
     Held {
         binding: PortBinding,
         holder: Holder,
     },
     /// Binding failed for another reason, or the process that uses the port is not visible.
-    #[error("port {binding} cannot be bound: {reason}")]
+    #[error("cannot bind port {binding}: {reason}")]
     Bind {
         binding: PortBinding,
         reason: String,
@@ -50,13 +50,13 @@ pub enum HoldProblem {
 pub struct Holds {
     held: BTreeMap<PortBinding, PortHold>,
     /// Scale-to-zero listeners, by address.
-    doors: BTreeMap<IpAddr, Door>,
+    doors: BTreeMap<IpAddr, ActivationListener>,
     relays: Relays,
 }
 
 /// The listener that accepts connections to a service's VIP while the service has no task.
 #[derive(Debug)]
-struct Door {
+struct ActivationListener {
     service: Ipv4Addr,
     _task: AbortOnDropHandle<()>,
 }
@@ -114,25 +114,25 @@ impl Holds {
     }
 
     /// Updates the listeners that hold connections for services that are scaled to zero.
-    pub fn sleep(&mut self, want: &DesiredActivation) {
-        let is_wanted = |at: &IpAddr, door: &Door| want.doors.get(at) == Some(&door.service);
+    pub fn sleep(&mut self, desired: &DesiredActivation) {
+        let is_wanted = |at: &IpAddr, door: &ActivationListener| desired.doors.get(at) == Some(&door.service);
         self.doors.retain(|at, door| is_wanted(at, door));
-        for (&at, &service) in &want.doors {
+        for (&at, &service) in &desired.doors {
             if let Entry::Vacant(place) = self.doors.entry(at) {
-                match Door::open(at, service, &self.relays) {
+                match ActivationListener::open(at, service, &self.relays) {
                     Ok(door) => {
                         place.insert(door);
                     }
-                    Err(error) => tracing::warn!(%error, %service, "no caller can wake it"),
+                    Err(error) => tracing::warn!(%error, %service, "cannot open the scale-to-zero listener"),
                 }
             }
         }
-        self.relays.sleepers.set_asleep(&want.asleep);
+        self.relays.activator.set_asleep(&desired.asleep);
     }
 
     /// Returns the scaled-to-zero services that have a waiting connection.
     pub fn called(&self) -> BTreeSet<Ipv4Addr> {
-        self.relays.sleepers.called()
+        self.relays.activator.called()
     }
 
     /// The ports that are held.
@@ -151,7 +151,7 @@ impl Holds {
                 };
                 match socket.try_clone() {
                     Ok(copy) => copies.push((which, copy.into())),
-                    Err(error) => tracing::warn!(%error, %binding, "cannot be handed over"),
+                    Err(error) => tracing::warn!(%error, %binding, "cannot duplicate the port's socket for handover"),
                 }
             }
         }
@@ -181,18 +181,18 @@ impl Holds {
     }
 }
 
-impl Door {
+impl ActivationListener {
     fn open(at: IpAddr, service: Ipv4Addr, relays: &Relays) -> io::Result<Self> {
-        let socket = bind(Protocol::Tcp, SocketAddr::from((at, DOOR)))?;
+        let socket = bind(Protocol::Tcp, SocketAddr::from((at, ACTIVATION_PORT)))?;
         let listener = TcpListener::from_std(socket.into())?;
-        let want = move |client: &TcpStream| DesiredRelay {
-            to: asked_port(client)
+        let desired = move |client: &TcpStream| DesiredRelay {
+            to: original_port(client)
                 .ok()
                 .map(|port| SocketAddrV4::new(service, port)),
             proxy: None,
             wakes: true,
         };
-        let serving = serve(listener, want, relays.clone());
+        let serving = serve(listener, desired, relays.clone());
         Ok(Self {
             service,
             _task: AbortOnDropHandle::new(tokio::spawn(serving)),
@@ -218,7 +218,7 @@ impl PortHold {
                     task: None,
                 }),
                 Err(error) if is_impossible(&error, ip) => {
-                    tracing::debug!(%error, %binding, "nothing to hold");
+                    tracing::debug!(%error, %binding, "address is not available; not reserving the port on it");
                 }
                 Err(error) => return Err(problem(binding, &error)),
             }
@@ -227,10 +227,10 @@ impl PortHold {
     }
 
     /// Applies the relay settings to new connections.
-    fn relay(&mut self, binding: PortBinding, want: DesiredRelay, relays: &Relays) {
-        self.relay.send_replace(want);
+    fn relay(&mut self, binding: PortBinding, desired: DesiredRelay, relays: &Relays) {
+        self.relay.send_replace(desired);
         for socket in &mut self.sockets {
-            let is_relayed = socket.ipv6 || want.proxy.is_some() || want.wakes;
+            let is_relayed = socket.ipv6 || desired.proxy.is_some() || desired.wakes;
             let serves = binding.protocol == Protocol::Tcp && is_relayed;
             if !serves {
                 socket.task = None;
@@ -243,7 +243,7 @@ impl PortHold {
                         let serving = serve(listener, move |_| *relay.borrow(), relays.clone());
                         socket.task = Some(AbortOnDropHandle::new(tokio::spawn(serving)));
                     }
-                    Err(error) => tracing::warn!(%error, %binding, "cannot be relayed"),
+                    Err(error) => tracing::warn!(%error, %binding, "cannot relay connections on the port"),
                 }
             }
         }
@@ -310,7 +310,7 @@ mod tests {
         let problems = holds.take(&wants([PortBinding::everywhere(Protocol::Tcp, port)]));
         let text = problems[0].to_string();
         assert!(
-            text.starts_with(&format!("port {port}/tcp is held by ")),
+            text.starts_with(&format!("port {port}/tcp is in use by ")),
             "{text}"
         );
         assert!(text.contains(&std::process::id().to_string()), "{text}");
@@ -352,7 +352,7 @@ mod tests {
         assert!(std::net::TcpListener::bind(("127.0.0.2", port)).is_err());
         let free = std::net::TcpListener::bind(("127.0.0.4", port)).unwrap();
         let text = holds.take(&wants([at("127.0.0.4")]))[0].to_string();
-        let start = format!("port 127.0.0.4:{port}/tcp is held by ");
+        let start = format!("port 127.0.0.4:{port}/tcp is in use by ");
         assert!(text.starts_with(&start), "{text}");
         drop(free);
     }

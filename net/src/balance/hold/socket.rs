@@ -7,7 +7,7 @@ use nix::errno::Errno;
 use nix::sys::socket::{setsockopt, sockopt};
 use socket2::{Domain, Socket, Type};
 
-use crate::balance::sleep::DOOR;
+use crate::balance::activator::ACTIVATION_PORT;
 use crate::balance::{PortBinding, Protocol};
 use crate::dns::LISTEN_PORT;
 
@@ -43,7 +43,7 @@ pub(super) fn bind(protocol: Protocol, address: SocketAddr) -> io::Result<Socket
     // The DNS server uses its port on the gateways, and a service may publish the same port. The
     // previous data plane process keeps the scale-to-zero listeners for a while. Sharing any other
     // port would defeat holding it.
-    if matches!(address.port(), LISTEN_PORT | DOOR) {
+    if matches!(address.port(), LISTEN_PORT | ACTIVATION_PORT) {
         setsockopt(&socket, sockopt::ReusePort, &true)?;
     }
     socket.bind(&address.into())?;

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use super::element::{Class, Scope, Set};
 use super::guard::add_filters;
 use super::members::add_dispatch;
-use super::segment::{Segment, Side};
-use super::sleep::DOOR;
+use super::segment::{Segment, FamilyInputs};
+use super::activator::ACTIVATION_PORT;
 use super::tunnel_guard::{add_tunnel_ports, add_tunnels};
-use super::ways::{add_masqueraded, add_narrow, add_return_path, add_self_calls, add_way_out};
+use super::return_path::{add_masqueraded, add_mss_clamping, add_return_path, add_hairpin_nat, add_outbound_nat};
 use super::{Address, Chain, Collection, Family, PortBinding, Ruleset};
 use crate::dns::LISTEN_PORT;
 
@@ -21,9 +21,9 @@ const STICKY_SEED: u32 = 0x5357_524d;
 const OWN6: &str = "{ ::1, fe80::/10 }";
 
 /// Renders the table for one address family, without the elements that
-/// [`Places`](super::places::Places) manages. `services` and `ports` are the classes in use.
+/// [`BackendSlots`](super::slots::BackendSlots) manages. `services` and `ports` are the classes in use.
 pub(super) fn render<A: Address>(
-    side: &Side<'_, A>,
+    side: &FamilyInputs<'_, A>,
     (services, ports): (&BTreeSet<Class>, &BTreeSet<Class>),
 ) -> Ruleset {
     let mut ruleset = Ruleset {
@@ -37,11 +37,11 @@ pub(super) fn render<A: Address>(
     add_relayed(&side.relayed, &mut ruleset);
     add_asleep(&side.asleep, &side.segments, &mut ruleset);
     add_balancing(&side.segments, &mut ruleset);
-    add_self_calls(&mut ruleset);
+    add_hairpin_nat(&mut ruleset);
     add_masqueraded(&side.published, &mut ruleset);
     add_return_path(&side.segments, &mut ruleset);
-    add_narrow(&side.segments, &mut ruleset);
-    add_way_out(&side.segments, &mut ruleset);
+    add_mss_clamping(&side.segments, &mut ruleset);
+    add_outbound_nat(&side.segments, &mut ruleset);
     add_tunnel_ports(side, &mut ruleset);
     if A::FAMILY == Family::V4 {
         add_tunnels(side, &mut ruleset);
@@ -84,7 +84,7 @@ fn add_services(classes: &BTreeSet<Class>, ruleset: &mut Ruleset) {
     for class in with_prepared(classes) {
         let set = Set::Services(class);
         declare(set, ruleset);
-        let number = drawn(class, ip);
+        let number = slot_expression(class, ip);
         rules.push(format!(
             "{ip} daddr @{set} dnat to {ip} daddr . {number} map @{}",
             Set::Backends
@@ -103,7 +103,7 @@ fn add_ports(scope: Scope, classes: &BTreeSet<Class>, ruleset: &mut Ruleset) {
     for class in with_prepared(classes) {
         let set = Set::Ports(scope, class);
         declare(set, ruleset);
-        let number = drawn(class, ip);
+        let number = slot_expression(class, ip);
         rules.push(format!(
             "{key} @{set} meta l4proto {{ tcp, udp, sctp }} \
              dnat {ip} to {key} . {number} map @{}",
@@ -126,7 +126,7 @@ fn with_prepared(classes: &BTreeSet<Class>) -> BTreeSet<Class> {
 
 /// Returns the expression that picks a slot. It is not round robin, because a client that
 /// alternates between two services would always get the same slot of each.
-fn drawn(class: Class, ip: &str) -> String {
+fn slot_expression(class: Class, ip: &str) -> String {
     let places = class.places;
     match class.sticky {
         true => format!("jhash {ip} saddr mod {places} seed {STICKY_SEED:#x}"),
@@ -200,7 +200,7 @@ fn add_balancing<A: Address>(segments: &[Segment<A>], ruleset: &mut Ruleset) {
         format!("{ip} daddr @vip_addresses jump balance"),
         // Any port of a service that is scaled to zero. The host's own connections are refused
         // instead, because the relay's connections would loop back to it.
-        format!("iifname . {ip} daddr @asleep meta l4proto tcp dnat to :{DOOR}"),
+        format!("iifname . {ip} daddr @asleep meta l4proto tcp dnat to :{ACTIVATION_PORT}"),
     ]);
     let overlay = [
         add_dispatch("member_nat", segments, ruleset),
@@ -210,8 +210,8 @@ fn add_balancing<A: Address>(segments: &[Segment<A>], ruleset: &mut Ruleset) {
     ];
     // Do not balance another host's packet to a loopback address. The kernel drops it unless it is
     // translated.
-    let strange = (ruleset.family == Family::V4).then(|| "ip daddr 127.0.0.0/8 accept".to_owned());
-    let prerouting = strange.into_iter().chain([
+    let unexpected = (ruleset.family == Family::V4).then(|| "ip daddr 127.0.0.0/8 accept".to_owned());
+    let prerouting = unexpected.into_iter().chain([
         format!("{ip} daddr @vip_addresses goto overlay_nat"),
         format!("{ip} daddr @gateways goto overlay_nat"),
         "iifname != @internal goto balance".to_owned(),

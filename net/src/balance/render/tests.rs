@@ -56,7 +56,7 @@ pub(in crate::balance) fn overlay() -> DesiredOverlay {
 fn rendered() -> Ruleset {
     let (overlay, balance) = (overlay(), DesiredBalancing::default());
     let (services, ports) = classes();
-    render(&Side::v4(&overlay, &balance), (&services, &ports))
+    render(&FamilyInputs::v4(&overlay, &balance), (&services, &ports))
 }
 
 fn rendered6() -> Ruleset {
@@ -65,7 +65,7 @@ fn rendered6() -> Ruleset {
         network.subnet6 = Some(format!("fd00:{number}::/64").parse().unwrap());
     }
     let (services, ports) = classes();
-    render(&Side::v6(&overlay, &balance), (&services, &ports))
+    render(&FamilyInputs::v6(&overlay, &balance), (&services, &ports))
 }
 
 fn classes() -> (BTreeSet<Class>, BTreeSet<Class>) {
@@ -140,7 +140,7 @@ fn callers_wait_at_a_door_of_their_own_network() {
         ..DesiredBalancing::default()
     };
     let (services, ports) = classes();
-    let ruleset = render(&Side::v4(&overlay, &balance), (&services, &ports));
+    let ruleset = render(&FamilyInputs::v4(&overlay, &balance), (&services, &ports));
     let asleep = ruleset.collections["asleep"].elements.keys();
     assert_eq!(asleep.collect::<Vec<_>>(), ["\"br-app\" . 10.0.1.100"]);
 }

@@ -16,45 +16,45 @@ pub(super) struct Change {
 }
 
 impl Worker {
-    /// Applies `want`, and returns the problems and the remaining cleanup.
-    pub(super) async fn apply(&mut self, want: DesiredState) -> (Vec<Problem>, Change) {
+    /// Applies `desired`, and returns the problems and the remaining cleanup.
+    pub(super) async fn apply(&mut self, desired: DesiredState) -> (Vec<Problem>, Change) {
         let mut problems = Vec::new();
         let is_first = !std::mem::replace(&mut self.has_applied, true);
-        if want.tunnel.is_some() {
-            self.tunnel(&want, &mut problems).await;
+        if desired.tunnel.is_some() {
+            self.tunnel(&desired, &mut problems).await;
         }
-        let plan = self.build(&want.overlay, &mut problems).await;
-        let ready = in_place(&want.overlay, plan.as_ref());
+        let plan = self.build(&desired.overlay, &mut problems).await;
+        let ready = in_place(&desired.overlay, plan.as_ref());
         let outcome = if is_first {
             // The rules in the kernel may be those of a release whose resolver
             // listened on port 53. No lookup is lost if the resolver listens before
             // lookups are redirected, and they are marked before the host's
             // firewall requires the mark.
             self.foreign_generation = self.tables.foreign_generation().await;
-            self.name(&want, &mut problems).await;
-            let outcome = self.balance(&want, &ready, &mut problems).await;
+            self.name(&desired, &mut problems).await;
+            let outcome = self.balance(&desired, &ready, &mut problems).await;
             self.open_firewall(&ready, &mut problems).await;
             outcome
         } else {
             self.open_firewall(&ready, &mut problems).await;
-            let outcome = self.balance(&want, &ready, &mut problems).await;
-            self.name(&want, &mut problems).await;
+            let outcome = self.balance(&desired, &ready, &mut problems).await;
+            self.name(&desired, &mut problems).await;
             outcome
         };
-        self.engine_rules.follow(want.restore_engine_rules, &ready);
+        self.engine_rules.follow(desired.restore_engine_rules, &ready);
         if let Some(plan) = plan {
-            let shrunk = self.overlay.shrink(&want.overlay, &plan).await;
+            let shrunk = self.overlay.shrink(&desired.overlay, &plan).await;
             problems.extend(shrunk.into_iter().map(Problem::from));
         }
-        self.whole = self.overlay.has_done(&want.overlay);
-        if want.tunnel.is_none() {
-            self.tunnel(&want, &mut problems).await;
+        self.whole = self.overlay.has_done(&desired.overlay);
+        if desired.tunnel.is_none() {
+            self.tunnel(&desired, &mut problems).await;
         }
-        let before = self.want.replace(want);
+        let before = self.desired.replace(desired);
         if is_first {
             self.forget_unredirected_lookups().await;
         }
-        self.tell(&problems);
+        self.publish_problems(&problems);
         (problems, Change { before, outcome })
     }
 
@@ -62,8 +62,8 @@ impl Worker {
     /// several times while a container starts. The backends are unchanged, so this skips the
     /// conntrack dump, which would take a CPU from the container.
     pub(super) async fn follow_devices(&mut self) {
-        if let Some(want) = self.want.take() {
-            drop(self.apply(want).await);
+        if let Some(desired) = self.desired.take() {
+            drop(self.apply(desired).await);
             self.copy_engine_rules().await;
         }
     }
@@ -71,11 +71,11 @@ impl Worker {
     /// Deletes the connections that the change made stale. The conntrack dump takes longer than the
     /// whole change did.
     pub(super) async fn settle(&mut self, change: Change) {
-        let Some(want) = &self.want else {
+        let Some(desired) = &self.desired else {
             return;
         };
         let before = change.before.as_ref();
-        self.leftovers.end(before, want, change.outcome).await;
+        self.leftovers.end(before, desired, change.outcome).await;
         // Dropping a large state is slow, so do it in the background.
         drop(tokio::task::spawn_blocking(|| drop(change.before)));
         self.copy_engine_rules().await;
@@ -90,15 +90,15 @@ impl Worker {
     }
 
     /// Applies the additive half of the overlay changes.
-    async fn build(&mut self, want: &DesiredOverlay, problems: &mut Vec<Problem>) -> Option<Plan> {
+    async fn build(&mut self, desired: &DesiredOverlay, problems: &mut Vec<Problem>) -> Option<Plan> {
         let mut found = Vec::new();
-        let mut plan = self.overlay.plan(want, &mut found).await?;
-        let mut failed = self.overlay.grow(want, &plan).await;
+        let mut plan = self.overlay.plan(desired, &mut found).await?;
+        let mut failed = self.overlay.grow(desired, &plan).await;
         if !failed.is_empty() {
             // The devices may have changed since they were read. Retry once.
             found.clear();
-            plan = self.overlay.plan(want, &mut found).await?;
-            failed = self.overlay.grow(want, &plan).await;
+            plan = self.overlay.plan(desired, &mut found).await?;
+            failed = self.overlay.grow(desired, &plan).await;
         }
         let all = found.into_iter().chain(failed);
         problems.extend(all.map(Problem::from));
@@ -107,12 +107,12 @@ impl Worker {
 
     async fn balance(
         &mut self,
-        want: &DesiredState,
+        desired: &DesiredState,
         ready: &DesiredOverlay,
         problems: &mut Vec<Problem>,
     ) -> Outcome {
-        let mut balance = Cow::Borrowed(&want.balance);
-        let reserved: BTreeSet<u16> = want
+        let mut balance = Cow::Borrowed(&desired.balance);
+        let reserved: BTreeSet<u16> = desired
             .overlay
             .networks
             .iter()
@@ -154,13 +154,13 @@ impl Worker {
 
     /// Updates the scale-to-zero state. This comes last, so that waiting connections are not
     /// released before the rules are in place.
-    async fn sleep(&mut self, want: &DesiredActivation, problems: &mut Vec<Problem>) {
-        if let Err(error) = self.services.sleep(want).await {
+    async fn sleep(&mut self, desired: &DesiredActivation, problems: &mut Vec<Problem>) {
+        if let Err(error) = self.services.sleep(desired).await {
             problems.push(error.into());
         }
-        self.is_any_asleep = !want.asleep.is_empty();
+        self.is_any_asleep = !desired.asleep.is_empty();
         if !self.is_any_asleep {
-            self.hear(BTreeSet::new());
+            self.on_activation(BTreeSet::new());
         }
     }
 
@@ -175,21 +175,21 @@ impl Worker {
             .collect();
         for port in served.difference(&self.balanced_udp) {
             if let Err(error) = Flows::Before(Protocol::Udp, *port).forget().await {
-                tracing::warn!(%error, port, "older UDP senders are not balanced");
+                tracing::warn!(%error, port, "cannot delete conntrack entries; existing UDP flows are not load-balanced");
             }
         }
         self.balanced_udp = served;
     }
 
-    async fn tunnel(&mut self, want: &DesiredState, problems: &mut Vec<Problem>) {
-        let want = want.tunnel.as_ref();
-        if let Err(error) = self.carrier.put(want, &mut self.services).await {
+    async fn tunnel(&mut self, desired: &DesiredState, problems: &mut Vec<Problem>) {
+        let desired = desired.tunnel.as_ref();
+        if let Err(error) = self.carrier.put(desired, &mut self.services).await {
             problems.push(error.into());
         }
     }
 
-    async fn name(&mut self, want: &DesiredState, problems: &mut Vec<Problem>) {
-        match self.services.name(&want.dns).await {
+    async fn name(&mut self, desired: &DesiredState, problems: &mut Vec<Problem>) {
+        match self.services.name(&desired.dns).await {
             Ok(unheard) => problems.extend(unheard.into_iter().map(Problem::from)),
             Err(error) => problems.push(error.into()),
         }
@@ -211,16 +211,16 @@ fn publish_only(
     published.retain(|_| kept.next().unwrap_or(true));
 }
 
-/// Returns `want` without the networks whose bridge does not exist yet.
+/// Returns `desired` without the networks whose bridge does not exist yet.
 pub(super) fn in_place<'a>(
-    want: &'a DesiredOverlay,
+    desired: &'a DesiredOverlay,
     plan: Option<&Plan>,
 ) -> Cow<'a, DesiredOverlay> {
     let missing = plan.map_or(&[][..], |plan| &plan.missing);
     if missing.is_empty() {
-        return Cow::Borrowed(want);
+        return Cow::Borrowed(desired);
     }
-    let networks = want.networks.iter().enumerate();
+    let networks = desired.networks.iter().enumerate();
     let present = networks.filter(|(position, _)| !missing.contains(position));
     Cow::Owned(DesiredOverlay {
         networks: present.map(|(_, network)| network.clone()).collect(),

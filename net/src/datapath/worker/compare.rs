@@ -17,14 +17,14 @@ impl Worker {
             ..Comparison::default()
         };
         let plan = self.compare_overlay(&mut comparison).await;
-        let Some(want) = &self.want else {
+        let Some(desired) = &self.desired else {
             return comparison;
         };
         let Comparison {
             found, problems, ..
         } = &mut comparison;
         found.extend(drifts(Part::Rules, self.tables.compare().await));
-        let ready = in_place(&want.overlay, plan.as_ref());
+        let ready = in_place(&desired.overlay, plan.as_ref());
         match self.firewall.compare(&ready).await {
             Ok(firewall) => found.extend(drifts(Part::Firewall, firewall)),
             Err(error) => problems.push(in_words(&error)),
@@ -33,30 +33,30 @@ impl Worker {
         let obstructions = obstructions.map(ToString::to_string);
         found.extend(drifts(Part::HostFirewall, obstructions));
         let unheld = self.unheld.iter();
-        let unheld = unheld.map(|problem| format!("publish it once that is free: {problem}"));
+        let unheld = unheld.map(|problem| format!("publish the port once it is free: {problem}"));
         found.extend(drifts(Part::Port, unheld));
-        if !self.services.are_there().await {
-            let what = "start the process for names and published ports";
+        if !self.services.is_responsive().await {
+            let what = "start the data plane process (DNS and published ports)";
             found.push(Drift::new(Part::DataPlane, what));
         }
         comparison
     }
 
     async fn compare_overlay(&mut self, comparison: &mut Comparison) -> Option<Plan> {
-        let want = self.want.as_ref()?;
-        let mut told = Vec::new();
-        let compared = self.overlay.compare(&want.overlay, &mut told).await;
+        let desired = self.desired.as_ref()?;
+        let mut reported = Vec::new();
+        let compared = self.overlay.compare(&desired.overlay, &mut reported).await;
         let (plan, switches) = compared.unzip();
         // The container engine is responsible for bridges.
-        told.retain(|it| !matches!(it, OverlayProblem::BridgeMissing { .. }));
+        reported.retain(|it| !matches!(it, OverlayProblem::BridgeMissing { .. }));
         comparison
             .problems
-            .extend(told.iter().map(|it| in_words(it)));
+            .extend(reported.iter().map(|it| in_words(it)));
         let repairs = plan.iter().flat_map(Plan::repairs);
         let repairs = repairs.chain(switches.into_iter().flatten());
         comparison.found.extend(drifts(Part::Overlay, repairs));
-        if plan.is_some() && want.tunnel.is_some() && !self.overlay.knows_device(tunnel::DEVICE) {
-            let what = format!("make the device {}", tunnel::DEVICE);
+        if plan.is_some() && desired.tunnel.is_some() && !self.overlay.knows_device(tunnel::DEVICE) {
+            let what = format!("create the device {}", tunnel::DEVICE);
             comparison.found.push(Drift::new(Part::Tunnel, what));
         } else {
             match self.carrier.compare().await {
@@ -71,7 +71,7 @@ impl Worker {
         // Metrics that are unavailable are left out.
         let plane = self.services.figures().await.unwrap_or_default();
         Stats {
-            backends: self.want.as_ref().map_or(0, backends),
+            backends: self.desired.as_ref().map_or(0, backends),
             changes: self.changes,
             mended: self.memory.counts(),
             answered: plane.answered,

@@ -11,9 +11,9 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval, interval_at};
 
-use super::carrier::Carrier;
-use super::drift::Memory;
-use super::leftovers::Leftovers;
+use super::tunnel_backend::TunnelBackend;
+use super::drift::RepairHistory;
+use super::conntrack_cleanup::ConntrackCleanup;
 use super::{Comparison, DesiredState, Problem, StartError, Stats};
 use crate::balance::{EngineRules, Firewall, Tables};
 use crate::dataplane::Services;
@@ -29,14 +29,14 @@ const EVENTS_SETTLE: Duration = Duration::from_millis(5);
 
 /// Idle time before the whole table is listed. Listing a large table is slow, and the next change
 /// cancels it.
-const QUIET: Duration = Duration::from_millis(200);
+const IDLE_BEFORE_LISTING: Duration = Duration::from_millis(200);
 
 /// Pause that lets the caller of an apply continue first. The conntrack dump does not yield, and
 /// may run on the CPU that the caller needs.
-const HEARD: Duration = Duration::from_millis(1);
+const AFTER_APPLY_PAUSE: Duration = Duration::from_millis(1);
 
 /// Interval for polling for waiting connections while a service is scaled to zero.
-const LISTEN_EVERY: Duration = Duration::from_millis(100);
+const ACTIVATION_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Delay before a dead data plane process is restarted.
 const RESTART_PAUSE: Duration = Duration::from_millis(100);
@@ -64,11 +64,11 @@ pub(super) struct Worker {
     foreign_generation: Option<u32>,
     /// DNS and held ports.
     services: Services,
-    carrier: Carrier,
-    leftovers: Leftovers,
+    carrier: TunnelBackend,
+    leftovers: ConntrackCleanup,
     /// The latest desired state. Nothing is touched before the first one.
-    want: Option<DesiredState>,
-    /// Whether any desired state was applied. `want` is empty while it is reapplied.
+    desired: Option<DesiredState>,
+    /// Whether any desired state was applied. `desired` is empty while it is reapplied.
     has_applied: bool,
     /// UDP ports that the balancer serves.
     balanced_udp: BTreeSet<u16>,
@@ -79,7 +79,7 @@ pub(super) struct Worker {
     /// Whether the last apply of the overlays succeeded completely.
     whole: bool,
     /// The history of repaired drift.
-    memory: Memory,
+    memory: RepairHistory,
     /// Number of desired states applied.
     changes: u64,
     /// Scaled-to-zero services that have a waiting connection.
@@ -102,15 +102,15 @@ impl Worker {
             engine_rules: EngineRules::default(),
             foreign_generation: None,
             services,
-            carrier: Carrier::default(),
-            leftovers: Leftovers::default(),
-            want: None,
+            carrier: TunnelBackend::default(),
+            leftovers: ConntrackCleanup::default(),
+            desired: None,
             has_applied: false,
             balanced_udp: BTreeSet::new(),
             unheld: Vec::new(),
             problems,
             whole: false,
-            memory: Memory::default(),
+            memory: RepairHistory::default(),
             changes: 0,
             called,
             is_any_asleep: false,
@@ -122,31 +122,31 @@ impl Worker {
         compare.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut poll = interval_at(Instant::now() + POLL_RULESET_EVERY, POLL_RULESET_EVERY);
         poll.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut listen = interval(LISTEN_EVERY);
+        let mut listen = interval(ACTIVATION_POLL_INTERVAL);
         listen.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut quiet = Instant::now() + QUIET;
+        let mut quiet = Instant::now() + IDLE_BEFORE_LISTING;
         loop {
             // Pause polling while the table is listed, because each poll would cancel the listing.
-            let looks = self.tables.is_unseen() && Instant::now() + LISTEN_EVERY >= quiet;
+            let looks = self.tables.is_unseen() && Instant::now() + ACTIVATION_POLL_INTERVAL >= quiet;
             tokio::select! {
                 // Requests take priority over background work.
                 biased;
                 request = inbox.recv() => match request {
-                    Some(Request::Apply(want, answer)) => {
-                        let (problems, change) = self.apply(*want).await;
+                    Some(Request::Apply(desired, answer)) => {
+                        let (problems, change) = self.apply(*desired).await;
                         self.changes += 1;
                         // The caller may have stopped waiting.
                         let _ = answer.send(problems);
-                        tokio::time::sleep(HEARD).await;
+                        tokio::time::sleep(AFTER_APPLY_PAUSE).await;
                         self.settle(change).await;
                     }
                     Some(Request::Settle(answer)) => {
                         // All earlier requests are complete.
                         let _ = answer.send(());
                     }
-                    Some(Request::Fence(want, answer)) => {
-                        let told = self.services.fence(want).await;
-                        let _ = answer.send(told.err().map(Problem::from));
+                    Some(Request::Fence(desired, answer)) => {
+                        let reported = self.services.fence(desired).await;
+                        let _ = answer.send(reported.err().map(Problem::from));
                     }
                     Some(Request::Reconcile(answer)) => {
                         let _ = answer.send(self.reconcile().await);
@@ -180,7 +180,7 @@ impl Worker {
                 _ = compare.tick() => {
                     self.reconcile().await;
                 }
-                _ = poll.tick(), if self.want.is_some() => {
+                _ = poll.tick(), if self.desired.is_some() => {
                     if !self.has_ruleset_changed().await {
                         continue;
                     }
@@ -199,18 +199,18 @@ impl Worker {
                 () = self.leftovers.due() => self.leftovers.end_unanswered().await,
                 () = look(&mut self.tables, quiet), if self.tables.is_unseen() => {}
             }
-            quiet = Instant::now() + QUIET;
+            quiet = Instant::now() + IDLE_BEFORE_LISTING;
         }
     }
 
     async fn listen(&mut self) {
         match self.services.called().await {
-            Ok(called) => self.hear(called),
-            Err(error) => tracing::debug!(%error, "callers are not heard"),
+            Ok(called) => self.on_activation(called),
+            Err(error) => tracing::debug!(%error, "cannot poll for connections to services scaled to zero"),
         }
     }
 
-    fn hear(&self, called: BTreeSet<Ipv4Addr>) {
+    fn on_activation(&self, called: BTreeSet<Ipv4Addr>) {
         self.called.send_if_modified(|known| {
             let news = *known != called;
             if news {
@@ -238,17 +238,17 @@ impl Worker {
         problems
     }
 
-    /// Applies `want` and cleans up stale connections.
-    async fn change(&mut self, want: DesiredState) -> Vec<Problem> {
-        let (problems, change) = self.apply(want).await;
+    /// Applies `desired` and cleans up stale connections.
+    async fn change(&mut self, desired: DesiredState) -> Vec<Problem> {
+        let (problems, change) = self.apply(desired).await;
         self.settle(change).await;
         problems
     }
 
     /// Reapplies the latest desired state.
     async fn again(&mut self) -> Vec<Problem> {
-        match self.want.take() {
-            Some(want) => self.change(want).await,
+        match self.desired.take() {
+            Some(desired) => self.change(desired).await,
             None => Vec::new(),
         }
     }
@@ -266,7 +266,7 @@ impl Worker {
     }
 
     /// Publishes the problems if they changed, and logs the new ones.
-    fn tell(&self, problems: &[Problem]) {
+    fn publish_problems(&self, problems: &[Problem]) {
         let texts: Vec<String> = problems.iter().map(Problem::explain).collect();
         self.problems.send_if_modified(|before| {
             let changed = *before != texts;

@@ -48,10 +48,10 @@ impl Worker {
     /// Removes the conntrack entries of lookups that were made while port 53 was
     /// not redirected.
     pub(super) async fn forget_unredirected_lookups(&mut self) {
-        let Some(want) = self.want.as_ref() else {
+        let Some(desired) = self.desired.as_ref() else {
             return;
         };
-        let networks = &want.overlay.networks;
+        let networks = &desired.overlay.networks;
         if networks.is_empty() {
             return;
         }

@@ -12,10 +12,10 @@ use std::path::PathBuf;
 use thiserror::Error;
 use tokio::net::UnixStream;
 
-use super::message::{Answer, Ask, GENERATION, PlaneFigures};
+use super::message::{PlaneResponse, PlaneRequest, GENERATION, PlaneStats};
 use super::server::{others_in, socket_in};
-use super::talk::{talk, yield_all};
-use super::wanted::Wanted;
+use super::client::{exchange, yield_all};
+use super::desired::DesiredPlane;
 use crate::balance::{DesiredActivation, DesiredRelay, HoldProblem, PortBinding};
 use crate::dns::{ListenProblem, Table};
 use crate::fence::DesiredFence;
@@ -35,18 +35,18 @@ pub struct Launch {
 /// A request to the data plane process failed.
 #[derive(Debug, Error)]
 pub enum RemoteError {
-    #[error("{} cannot be started for names and published ports", program.display())]
+    #[error("cannot start {} as the data plane process (DNS and published ports)", program.display())]
     Start {
         program: PathBuf,
         #[source]
         source: io::Error,
     },
-    #[error("the process for names and published ports does not answer")]
+    #[error("the data plane process (DNS and published ports) is not responding")]
     Silent(#[source] io::Error),
-    #[error("the process for names and published ports says: {0}")]
+    #[error("the data plane process (DNS and published ports) returned an error: {0}")]
     Refused(String),
     /// No traffic of encrypted networks can leave or enter this host.
-    #[error("encrypted networks are cut off: {0}")]
+    #[error("encrypted networks are unavailable: {0}")]
     Tunnel(String),
 }
 
@@ -56,7 +56,7 @@ pub struct Remote {
     launch: Launch,
     upstreams: Vec<SocketAddr>,
     stream: Option<UnixStream>,
-    wanted: Wanted,
+    desired_state: DesiredPlane,
     /// Sockets of processes of other generations, which keep serving what this daemon has not
     /// configured yet.
     former: Vec<PathBuf>,
@@ -75,7 +75,7 @@ impl Remote {
             launch,
             upstreams,
             stream: None,
-            wanted: Wanted::default(),
+            desired_state: DesiredPlane::default(),
             former: Vec::new(),
             has_sent_ports: false,
             named: false,
@@ -87,15 +87,15 @@ impl Remote {
         &mut self,
         ports: &BTreeMap<PortBinding, DesiredRelay>,
     ) -> Result<(BTreeSet<PortBinding>, Vec<HoldProblem>), RemoteError> {
-        self.wanted.ports.extend(ports);
-        if !self.wanted.needs_process() {
+        self.desired_state.ports.extend(ports);
+        if !self.desired_state.needs_process() {
             self.has_sent_ports = true;
             return Ok((BTreeSet::new(), Vec::new()));
         }
-        let answer = self.ask(Ask::Hold(ports.clone())).await;
+        let answer = self.ask(PlaneRequest::Hold(ports.clone())).await;
         self.has_sent_ports = true;
         match answer? {
-            Answer::Held { held, problems } => Ok((held, problems)),
+            PlaneResponse::Held { held, problems } => Ok((held, problems)),
             other => Err(unexpected(&other)),
         }
     }
@@ -104,95 +104,95 @@ impl Remote {
         &mut self,
         ports: &BTreeSet<PortBinding>,
     ) -> Result<(), RemoteError> {
-        let unchanged = self.wanted.ports.keys().eq(ports);
-        self.wanted.ports.retain(|port, _| ports.contains(port));
-        let said = self.wanted.only.replace(ports.clone()).is_some();
-        if unchanged && said && self.stream.is_some() {
+        let unchanged = self.desired_state.ports.keys().eq(ports);
+        self.desired_state.ports.retain(|port, _| ports.contains(port));
+        let response = self.desired_state.only.replace(ports.clone()).is_some();
+        if unchanged && response && self.stream.is_some() {
             return Ok(());
         }
-        if !self.wanted.needs_process() {
-            return self.end_if_nothing().await;
+        if !self.desired_state.needs_process() {
+            return self.stop_if_idle().await;
         }
-        match self.ask(Ask::Release(ports.clone())).await? {
-            Answer::Done => Ok(()),
+        match self.ask(PlaneRequest::Release(ports.clone())).await? {
+            PlaneResponse::Done => Ok(()),
             other => Err(unexpected(&other)),
         }
     }
 
     pub(super) async fn name(&mut self, table: &Table) -> Result<Vec<ListenProblem>, RemoteError> {
-        if self.wanted.table.as_ref() != Some(table) {
-            self.wanted.table = Some(table.clone());
+        if self.desired_state.table.as_ref() != Some(table) {
+            self.desired_state.table = Some(table.clone());
             self.named = false;
         }
-        if !self.wanted.needs_process() {
-            self.end_if_nothing().await?;
+        if !self.desired_state.needs_process() {
+            self.stop_if_idle().await?;
             return Ok(Vec::new());
         }
         if self.stream.is_some() && self.named {
-            self.retire_former().await;
+            self.retire_previous().await;
             return Ok(Vec::new());
         }
-        let naming = Ask::Name {
+        let naming = PlaneRequest::Name {
             upstreams: self.upstreams.clone(),
             table: table.clone(),
         };
         match self.ask(naming).await? {
-            Answer::Named { problems } => {
+            PlaneResponse::Named { problems } => {
                 self.named = problems.is_empty();
-                self.retire_former().await;
+                self.retire_previous().await;
                 Ok(problems)
             }
             other => Err(unexpected(&other)),
         }
     }
 
-    pub(super) async fn tunnel(&mut self, want: Option<&DesiredTunnel>) -> Result<(), RemoteError> {
-        let want = want.cloned().map(Box::new);
-        if self.wanted.tunnel.as_ref() != Some(&want) {
-            self.wanted.tunnel = Some(want.clone());
+    pub(super) async fn tunnel(&mut self, desired: Option<&DesiredTunnel>) -> Result<(), RemoteError> {
+        let desired = desired.cloned().map(Box::new);
+        if self.desired_state.tunnel.as_ref() != Some(&desired) {
+            self.desired_state.tunnel = Some(desired.clone());
             self.tunneled = false;
         }
-        if !self.wanted.needs_process() {
-            return self.end_if_nothing().await;
+        if !self.desired_state.needs_process() {
+            return self.stop_if_idle().await;
         }
         if self.stream.is_some() && self.tunneled {
             return Ok(());
         }
         yield_all(&self.former).await;
-        match self.ask(Ask::Tunnel(want)).await? {
-            Answer::Tunneled { problem: None } => {
+        match self.ask(PlaneRequest::Tunnel(desired)).await? {
+            PlaneResponse::Tunneled { problem: None } => {
                 self.tunneled = true;
                 Ok(())
             }
-            Answer::Tunneled {
+            PlaneResponse::Tunneled {
                 problem: Some(problem),
             } => Err(RemoteError::Tunnel(problem)),
             other => Err(unexpected(&other)),
         }
     }
 
-    pub(super) async fn fence(&mut self, want: DesiredFence) -> Result<(), RemoteError> {
-        self.wanted.fence = Some(want.clone());
-        if !self.wanted.needs_process() {
-            return self.end_if_nothing().await;
+    pub(super) async fn fence(&mut self, desired: DesiredFence) -> Result<(), RemoteError> {
+        self.desired_state.fence = Some(desired.clone());
+        if !self.desired_state.needs_process() {
+            return self.stop_if_idle().await;
         }
-        match self.ask(Ask::Fence(want)).await? {
-            Answer::Done => Ok(()),
+        match self.ask(PlaneRequest::Fence(desired)).await? {
+            PlaneResponse::Done => Ok(()),
             other => Err(unexpected(&other)),
         }
     }
 
-    pub(super) async fn sleep(&mut self, want: &DesiredActivation) -> Result<(), RemoteError> {
-        let former = self.wanted.sleep.replace(want.clone());
-        if !self.wanted.needs_process() {
-            return self.end_if_nothing().await;
+    pub(super) async fn sleep(&mut self, desired: &DesiredActivation) -> Result<(), RemoteError> {
+        let former = self.desired_state.sleep.replace(desired.clone());
+        if !self.desired_state.needs_process() {
+            return self.stop_if_idle().await;
         }
-        if former.as_ref() == Some(want) && self.stream.is_some() {
+        if former.as_ref() == Some(desired) && self.stream.is_some() {
             return Ok(());
         }
-        match self.ask(Ask::Sleep(want.clone())).await? {
-            Answer::Done => {
-                self.retire_former().await;
+        match self.ask(PlaneRequest::Sleep(desired.clone())).await? {
+            PlaneResponse::Done => {
+                self.retire_previous().await;
                 Ok(())
             }
             other => Err(unexpected(&other)),
@@ -200,19 +200,19 @@ impl Remote {
     }
 
     pub(super) async fn called(&mut self) -> Result<BTreeSet<Ipv4Addr>, RemoteError> {
-        match self.ask(Ask::Callers).await? {
-            Answer::Called(services) => Ok(services),
+        match self.ask(PlaneRequest::Callers).await? {
+            PlaneResponse::Called(services) => Ok(services),
             other => Err(unexpected(&other)),
         }
     }
 
     /// Returns the process's metrics, without starting a process for that.
-    pub(super) async fn figures(&mut self) -> Result<PlaneFigures, RemoteError> {
-        if !self.wanted.needs_process() || self.stream.is_none() {
-            return Ok(PlaneFigures::default());
+    pub(super) async fn figures(&mut self) -> Result<PlaneStats, RemoteError> {
+        if !self.desired_state.needs_process() || self.stream.is_none() {
+            return Ok(PlaneStats::default());
         }
-        match self.ask(Ask::Count).await? {
-            Answer::Counted(figures) => Ok(figures),
+        match self.ask(PlaneRequest::Count).await? {
+            PlaneResponse::Counted(figures) => Ok(figures),
             other => Err(unexpected(&other)),
         }
     }
@@ -220,7 +220,7 @@ impl Remote {
     /// Makes every running process, including a previous daemon's, remove its tunnel. No process is
     /// started or stopped, and their other services continue.
     pub(super) async fn yield_tunnel(&mut self) {
-        self.wanted.tunnel = Some(None);
+        self.desired_state.tunnel = Some(None);
         self.tunneled = false;
         let folder = &self.launch.folder;
         let mut sockets = others_in(folder, GENERATION);
@@ -229,29 +229,29 @@ impl Remote {
         yield_all(&sockets).await;
     }
 
-    pub(super) fn doubt_tunnel(&mut self) {
+    pub(super) fn invalidate_tunnel(&mut self) {
         self.tunneled = false;
     }
 
     /// Checks that the process is running. If not, starts it and sends it the desired state.
     pub(super) async fn reconcile(&mut self) -> Result<(), RemoteError> {
-        if !self.wanted.needs_process() {
+        if !self.desired_state.needs_process() {
             return Ok(());
         }
         self.named = false;
         self.tunneled = false;
-        self.ask(Ask::Hello).await.map(drop)
+        self.ask(PlaneRequest::Hello).await.map(drop)
     }
 
     /// Returns whether the process responds, or none is needed.
-    pub(super) async fn is_there(&mut self) -> bool {
-        if !self.wanted.needs_process() {
+    pub(super) async fn is_responsive(&mut self) -> bool {
+        if !self.desired_state.needs_process() {
             return true;
         }
         let Some(stream) = &mut self.stream else {
             return false;
         };
-        match talk(stream, &Ask::Hello).await {
+        match exchange(stream, &PlaneRequest::Hello).await {
             Ok(_) => true,
             Err(error) => {
                 // A late response would be mistaken for the next one.
@@ -279,6 +279,6 @@ impl Remote {
     }
 }
 
-fn unexpected(answer: &Answer) -> RemoteError {
-    RemoteError::Refused(format!("an answer to another question: {answer:?}"))
+fn unexpected(answer: &PlaneResponse) -> RemoteError {
+    RemoteError::Refused(format!("unexpected response: {answer:?}"))
 }

@@ -13,10 +13,10 @@ use tokio::process::Command;
 use tokio::time::Instant;
 
 use super::{Launch, Remote, RemoteError};
-use crate::dataplane::message::{Answer, Ask, GENERATION};
+use crate::dataplane::message::{PlaneResponse, PlaneRequest, GENERATION};
 use crate::dataplane::port_53;
 use crate::dataplane::server::{others_in, socket_in};
-use crate::dataplane::talk::{greet, talk, tell, yield_all};
+use crate::dataplane::client::{greet, exchange, send_one, yield_all};
 
 /// Deadline for the first response of a newly started process.
 const START_DEADLINE: Duration = Duration::from_secs(10);
@@ -24,18 +24,18 @@ const START_POLL: Duration = Duration::from_millis(5);
 
 impl Remote {
     /// Sends a request. If the process has died, restarts it and retries once.
-    pub(super) async fn ask(&mut self, ask: Ask) -> Result<Answer, RemoteError> {
+    pub(super) async fn ask(&mut self, ask: PlaneRequest) -> Result<PlaneResponse, RemoteError> {
         if let Some(stream) = &mut self.stream {
-            match talk(stream, &ask).await {
+            match exchange(stream, &ask).await {
                 Ok(answer) => return accept(answer),
                 Err(error) => {
-                    tracing::warn!(%error, "the process for names and published ports is gone");
+                    tracing::warn!(%error, "lost the connection to the data plane process");
                     self.give_up();
                 }
             }
         }
         let mut stream = self.open().await?;
-        let answer = talk(&mut stream, &ask).await;
+        let answer = exchange(&mut stream, &ask).await;
         self.stream = Some(stream);
         match answer {
             Ok(answer) => accept(answer),
@@ -54,14 +54,14 @@ impl Remote {
             Err(_) => self.start(&path).await?,
         };
         self.former = others_in(&self.launch.folder, GENERATION);
-        if self.wanted.tunnel.is_some() {
+        if self.desired_state.tunnel.is_some() {
             yield_all(&self.former).await;
         }
-        for ask in self.wanted.asks(&self.upstreams) {
-            let told = talk(&mut stream, &ask).await;
+        for ask in self.desired_state.requests(&self.upstreams) {
+            let told = exchange(&mut stream, &ask).await;
             accept(told.map_err(RemoteError::Silent)?)?;
         }
-        self.retire_former().await;
+        self.retire_previous().await;
         Ok(stream)
     }
 
@@ -86,7 +86,7 @@ impl Remote {
                 Err(_) => {}
             }
             if let Ok(Some(status)) = child.try_wait() {
-                let how = io::Error::other(format!("it ended with {status}"));
+                let how = io::Error::other(format!("it exited with {status}"));
                 return Err(problem(how));
             }
             tokio::time::sleep(START_POLL).await;
@@ -112,22 +112,22 @@ impl Remote {
     /// Retires the processes of other generations once the current one has the DNS table and the
     /// ports. A daemon sends its first table before it writes the rules that redirect queries to
     /// the new resolver, and the predecessor has to answer until then.
-    pub(super) async fn retire_former(&mut self) {
-        let Some(table) = self.wanted.table.as_ref().filter(|_| self.has_sent_ports) else {
+    pub(super) async fn retire_previous(&mut self) {
+        let Some(table) = self.desired_state.table.as_ref().filter(|_| self.has_sent_ports) else {
             return;
         };
-        if self.wanted.has_names() && port_53::is_bound_by_any(&self.former) {
+        if self.desired_state.has_names() && port_53::is_bound_by_any(&self.former) {
             port_53::flush_flows(table).await;
         }
         for former in std::mem::take(&mut self.former) {
-            tell(&former, &Ask::Retire).await;
+            send_one(&former, &PlaneRequest::Retire).await;
         }
     }
 
     /// Stops the process if nothing is left to serve. It keeps running until this daemon has
     /// configured every part, because it may still serve the others.
-    pub(super) async fn end_if_nothing(&mut self) -> Result<(), RemoteError> {
-        if !self.wanted.is_nothing() {
+    pub(super) async fn stop_if_idle(&mut self) -> Result<(), RemoteError> {
+        if !self.desired_state.is_nothing() {
             return Ok(());
         }
         self.named = false;
@@ -139,11 +139,11 @@ impl Remote {
         };
         match stream {
             Ok(mut stream) => {
-                if let Some(fence) = self.wanted.fence.clone() {
-                    let told = talk(&mut stream, &Ask::Fence(fence)).await;
+                if let Some(fence) = self.desired_state.fence.clone() {
+                    let told = exchange(&mut stream, &PlaneRequest::Fence(fence)).await;
                     told.map_err(RemoteError::Silent)?;
                 }
-                let ended = talk(&mut stream, &Ask::End).await;
+                let ended = exchange(&mut stream, &PlaneRequest::End).await;
                 ended.map(drop).map_err(RemoteError::Silent)
             }
             Err(_) => Ok(()),
@@ -159,9 +159,9 @@ fn is_launched(launch: &Launch, pid: i32) -> bool {
     first.is_some_and(|first| words.next() == Some(first.as_encoded_bytes()))
 }
 
-fn accept(answer: Answer) -> Result<Answer, RemoteError> {
+fn accept(answer: PlaneResponse) -> Result<PlaneResponse, RemoteError> {
     match answer {
-        Answer::Failed(why) => Err(RemoteError::Refused(why)),
+        PlaneResponse::Failed(why) => Err(RemoteError::Refused(why)),
         answer => Ok(answer),
     }
 }

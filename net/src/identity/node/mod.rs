@@ -35,7 +35,7 @@ pub struct NodeIdentity {
 /// An identity could not be assembled, loaded or saved.
 #[derive(Debug, Error)]
 pub enum IdentityError {
-    #[error("{what} holds no certificate")]
+    #[error("{what} contains no certificate")]
     Empty { what: &'static str },
     #[error("{what} is not valid PEM: {reason}")]
     Pem { what: &'static str, reason: String },
@@ -43,11 +43,11 @@ pub enum IdentityError {
     Certificate(#[from] CertificateError),
     #[error(transparent)]
     Key(#[from] KeyError),
-    #[error("the key is not the one the certificate was issued for")]
+    #[error("the key does not match the certificate")]
     KeyOfAnother,
     #[error("the certificate was not issued by a root that this node trusts: {reason}")]
     Untrusted { reason: String },
-    #[error("the private key beside the certificate cannot be opened: {reason}")]
+    #[error("cannot decrypt the node's private key: {reason}")]
     Closed { reason: String },
     #[error("{path} cannot be {action}")]
     File {
@@ -223,7 +223,7 @@ fn certificates(
 
 #[expect(
     clippy::needless_pass_by_value,
-    reason = "the signature that map_err wants"
+    reason = "map_err requires this signature"
 )]
 fn untrusted(error: rustls::Error) -> IdentityError {
     IdentityError::Untrusted {

@@ -114,32 +114,32 @@ impl Plan {
     }
 }
 
-/// Returns the steps from `have` to `want`.
+/// Returns the steps from `observed` to `desired`.
 ///
-/// A bridge in `have` that no network needs was used by swarmr earlier, so swarmr's configuration
+/// A bridge in `observed` that no network needs was used by swarmr earlier, so swarmr's configuration
 /// is removed from it.
-pub fn diff(want: &DesiredOverlay, have: &ObservedOverlay) -> Plan {
+pub fn diff(desired: &DesiredOverlay, observed: &ObservedOverlay) -> Plan {
     let mut plan = Plan::default();
-    let mut wanted_bridges = BTreeSet::new();
-    let mut wanted_tunnels = BTreeSet::new();
-    for (position, network) in want.networks.iter().enumerate() {
-        wanted_bridges.insert(&network.bridge);
-        wanted_tunnels.insert(tunnel_name(network.vni));
-        match have.bridges.get(&network.bridge) {
+    let mut desired_bridges = BTreeSet::new();
+    let mut desired_tunnels = BTreeSet::new();
+    for (position, network) in desired.networks.iter().enumerate() {
+        desired_bridges.insert(&network.bridge);
+        desired_tunnels.insert(tunnel_name(network.vni));
+        match observed.bridges.get(&network.bridge) {
             Some(bridge) if is_made(network, bridge) => {
                 diff_bridge(network, bridge, &mut plan);
-                diff_tunnel(network, have, &mut plan);
+                diff_tunnel(network, observed, &mut plan);
             }
             _ => plan.missing.push(position),
         }
     }
-    for (name, bridge) in &have.bridges {
-        if !wanted_bridges.contains(name) {
+    for (name, bridge) in &observed.bridges {
+        if !desired_bridges.contains(name) {
             clear_bridge(name, bridge, &mut plan);
         }
     }
-    for name in have.tunnels.keys() {
-        if !wanted_tunnels.contains(name) {
+    for name in observed.tunnels.keys() {
+        if !desired_tunnels.contains(name) {
             plan.shrink.push(Step::DeleteTunnel { name: name.clone() });
         }
     }
@@ -148,27 +148,27 @@ pub fn diff(want: &DesiredOverlay, have: &ObservedOverlay) -> Plan {
 
 /// Returns whether the engine has finished creating the bridge. It adds the gateway address last,
 /// and fails if another process gets there first.
-pub(super) fn is_made(want: &DesiredNetwork, have: &ObservedBridge) -> bool {
-    let gateway = (want.gateway.into(), want.subnet.prefix());
-    let twin = want.twin(want.gateway).zip(want.subnet6);
+pub(super) fn is_made(desired: &DesiredNetwork, observed: &ObservedBridge) -> bool {
+    let gateway = (desired.gateway.into(), desired.subnet.prefix());
+    let twin = desired.twin(desired.gateway).zip(desired.subnet6);
     let twin = twin.map(|(address, subnet)| (address.into(), subnet.prefix()));
     let mut gateways = std::iter::once(gateway).chain(twin);
-    gateways.all(|gateway| have.addresses.contains(&gateway))
+    gateways.all(|gateway| observed.addresses.contains(&gateway))
 }
 
-fn diff_bridge(want: &DesiredNetwork, have: &ObservedBridge, plan: &mut Plan) {
-    let bridge = || want.bridge.clone();
-    let mac = mac_of(want.gateway);
-    if have.mac != mac || have.mtu != want.mtu || !have.up {
+fn diff_bridge(desired: &DesiredNetwork, observed: &ObservedBridge, plan: &mut Plan) {
+    let bridge = || desired.bridge.clone();
+    let mac = mac_of(desired.gateway);
+    if observed.mac != mac || observed.mtu != desired.mtu || !observed.up {
         plan.grow.push(Step::SetBridge {
             bridge: bridge(),
-            mac: (have.mac != mac).then_some(mac),
-            mtu: want.mtu,
+            mac: (observed.mac != mac).then_some(mac),
+            mtu: desired.mtu,
         });
     }
-    let addresses = want.vips.iter().flat_map(|vip| want.both(*vip));
+    let addresses = desired.vips.iter().flat_map(|vip| desired.both(*vip));
     let addresses: BTreeSet<_> = addresses.map(|it| (it, whole(it))).collect();
-    for &(address, prefix) in addresses.difference(&have.addresses) {
+    for &(address, prefix) in addresses.difference(&observed.addresses) {
         plan.grow.push(Step::AddAddress {
             bridge: bridge(),
             address,
@@ -176,7 +176,7 @@ fn diff_bridge(want: &DesiredNetwork, have: &ObservedBridge, plan: &mut Plan) {
         });
     }
     // Addresses with a shorter prefix belong to the engine.
-    for &(address, prefix) in have.addresses.difference(&addresses) {
+    for &(address, prefix) in observed.addresses.difference(&addresses) {
         if prefix == whole(address) {
             plan.shrink.push(Step::DeleteAddress {
                 bridge: bridge(),
@@ -185,19 +185,19 @@ fn diff_bridge(want: &DesiredNetwork, have: &ObservedBridge, plan: &mut Plan) {
             });
         }
     }
-    for (port, _) in have.ports.iter().filter(|(_, hairpin)| !**hairpin) {
+    for (port, _) in observed.ports.iter().filter(|(_, hairpin)| !**hairpin) {
         plan.grow.push(Step::SetHairpin {
             bridge: bridge(),
             port: port.clone(),
             on: true,
         });
     }
-    let neighbours: BTreeMap<_, _> = want
+    let neighbours: BTreeMap<_, _> = desired
         .stations()
-        .flat_map(|it| want.both(it.ip).map(move |ip| (ip, it.mac)))
+        .flat_map(|it| desired.both(it.ip).map(move |ip| (ip, it.mac)))
         .collect();
     for (&ip, &mac) in &neighbours {
-        if have.neighbours.get(&ip) != Some(&mac) {
+        if observed.neighbours.get(&ip) != Some(&mac) {
             plan.grow.push(Step::SetNeighbour {
                 bridge: bridge(),
                 ip,
@@ -205,7 +205,7 @@ fn diff_bridge(want: &DesiredNetwork, have: &ObservedBridge, plan: &mut Plan) {
             });
         }
     }
-    for &ip in have.neighbours.keys() {
+    for &ip in observed.neighbours.keys() {
         if !neighbours.contains_key(&ip) {
             plan.shrink.push(Step::DeleteNeighbour {
                 bridge: bridge(),
@@ -215,23 +215,23 @@ fn diff_bridge(want: &DesiredNetwork, have: &ObservedBridge, plan: &mut Plan) {
     }
 }
 
-fn diff_tunnel(want: &DesiredNetwork, have: &ObservedOverlay, plan: &mut Plan) {
-    let name = tunnel_name(want.vni);
+fn diff_tunnel(desired: &DesiredNetwork, observed: &ObservedOverlay, plan: &mut Plan) {
+    let name = tunnel_name(desired.vni);
     let fresh = ObservedTunnel {
-        vni: want.vni,
-        port: want.port,
+        vni: desired.vni,
+        port: desired.port,
         // The kernel reports no local address for a device that has `0.0.0.0`.
-        local_vtep: Some(want.local_vtep).filter(|address| !address.is_unspecified()),
-        mtu: want.mtu,
+        local_vtep: Some(desired.local_vtep).filter(|address| !address.is_unspecified()),
+        mtu: desired.mtu,
         up: true,
         learning: false,
-        bridge: Some(want.bridge.clone()),
+        bridge: Some(desired.bridge.clone()),
         suppresses: true,
         floods: BTreeSet::new(),
         forwards: BTreeMap::new(),
         entries: BTreeSet::new(),
     };
-    let existing = have.tunnels.get(&name);
+    let existing = observed.tunnels.get(&name);
     let kept = existing.filter(|it| is_like(it, &fresh));
     if kept.is_none() {
         if existing.is_some() {
@@ -239,56 +239,56 @@ fn diff_tunnel(want: &DesiredNetwork, have: &ObservedOverlay, plan: &mut Plan) {
         }
         plan.grow.push(Step::AddTunnel {
             name: name.clone(),
-            bridge: want.bridge.clone(),
+            bridge: desired.bridge.clone(),
             tunnel: fresh.clone(),
         });
     }
-    diff_entries(want, &name, kept.unwrap_or(&fresh), plan);
+    diff_entries(desired, &name, kept.unwrap_or(&fresh), plan);
 }
 
 /// Returns whether the device's settings match, ignoring its entries.
-fn is_like(have: &ObservedTunnel, fresh: &ObservedTunnel) -> bool {
+fn is_like(observed: &ObservedTunnel, fresh: &ObservedTunnel) -> bool {
     let bare = ObservedTunnel {
         floods: BTreeSet::new(),
         forwards: BTreeMap::new(),
         entries: BTreeSet::new(),
-        ..have.clone()
+        ..observed.clone()
     };
     bare == *fresh
 }
 
-fn diff_entries(want: &DesiredNetwork, name: &str, have: &ObservedTunnel, plan: &mut Plan) {
+fn diff_entries(desired: &DesiredNetwork, name: &str, observed: &ObservedTunnel, plan: &mut Plan) {
     let tunnel = || name.to_owned();
-    let floods: BTreeSet<_> = want.peers.iter().map(|peer| peer.vtep).collect();
-    for &vtep in floods.difference(&have.floods) {
+    let floods: BTreeSet<_> = desired.peers.iter().map(|peer| peer.vtep).collect();
+    for &vtep in floods.difference(&observed.floods) {
         plan.grow.push(Step::AddFlood {
             tunnel: tunnel(),
             vtep,
         });
     }
-    for &vtep in have.floods.difference(&floods) {
+    for &vtep in observed.floods.difference(&floods) {
         plan.shrink.push(Step::DeleteFlood {
             tunnel: tunnel(),
             vtep,
         });
     }
-    let forwards: BTreeMap<_, _> = want.stations().map(|it| (it.mac, it.vtep)).collect();
+    let forwards: BTreeMap<_, _> = desired.stations().map(|it| (it.mac, it.vtep)).collect();
     for (&mac, &vtep) in &forwards {
-        if have.forwards.get(&mac) != Some(&vtep) {
+        if observed.forwards.get(&mac) != Some(&vtep) {
             plan.grow.push(Step::SetForward {
                 tunnel: tunnel(),
                 mac,
                 vtep,
             });
         }
-        if !have.entries.contains(&mac) {
+        if !observed.entries.contains(&mac) {
             plan.grow.push(Step::AddEntry {
                 tunnel: tunnel(),
                 mac,
             });
         }
     }
-    for (&mac, &vtep) in &have.forwards {
+    for (&mac, &vtep) in &observed.forwards {
         if !forwards.contains_key(&mac) {
             plan.shrink.push(Step::DeleteForward {
                 tunnel: tunnel(),
@@ -297,7 +297,7 @@ fn diff_entries(want: &DesiredNetwork, name: &str, have: &ObservedTunnel, plan: 
             });
         }
     }
-    for &mac in &have.entries {
+    for &mac in &observed.entries {
         if !forwards.contains_key(&mac) {
             plan.shrink.push(Step::DeleteEntry {
                 tunnel: tunnel(),
@@ -316,22 +316,22 @@ const fn whole(address: IpAddr) -> u8 {
 }
 
 /// Removes swarmr's configuration from a bridge that it no longer uses.
-fn clear_bridge(name: &str, have: &ObservedBridge, plan: &mut Plan) {
+fn clear_bridge(name: &str, observed: &ObservedBridge, plan: &mut Plan) {
     let ours = |(address, prefix): &&(IpAddr, u8)| *prefix == whole(*address);
-    for &(address, prefix) in have.addresses.iter().filter(ours) {
+    for &(address, prefix) in observed.addresses.iter().filter(ours) {
         plan.shrink.push(Step::DeleteAddress {
             bridge: name.to_owned(),
             address,
             prefix,
         });
     }
-    for &ip in have.neighbours.keys() {
+    for &ip in observed.neighbours.keys() {
         plan.shrink.push(Step::DeleteNeighbour {
             bridge: name.to_owned(),
             ip,
         });
     }
-    for (port, _) in have.ports.iter().filter(|(_, hairpin)| **hairpin) {
+    for (port, _) in observed.ports.iter().filter(|(_, hairpin)| **hairpin) {
         plan.shrink.push(Step::SetHairpin {
             bridge: name.to_owned(),
             port: port.clone(),
@@ -346,8 +346,8 @@ impl fmt::Display for Step {
             Self::AddTunnel { name, bridge, .. } => write!(f, "add tunnel {name} to {bridge}"),
             Self::DeleteTunnel { name } => write!(f, "delete tunnel {name}"),
             Self::SetBridge { bridge, mac, mtu } => match mac {
-                Some(mac) => write!(f, "give {bridge} the MAC {mac} and an MTU of {mtu}"),
-                None => write!(f, "give {bridge} an MTU of {mtu} and bring it up"),
+                Some(mac) => write!(f, "set MAC {mac} and MTU {mtu} on {bridge}"),
+                None => write!(f, "set MTU {mtu} on {bridge} and bring it up"),
             },
             Self::AddAddress {
                 bridge,
@@ -377,8 +377,8 @@ impl fmt::Display for Step {
             Self::DeleteForward { tunnel, mac, vtep } => {
                 write!(f, "stop forwarding {mac} on {tunnel} to {vtep}")
             }
-            Self::AddEntry { tunnel, mac } => write!(f, "put {mac} behind {tunnel}"),
-            Self::DeleteEntry { tunnel, mac } => write!(f, "forget {mac} behind {tunnel}"),
+            Self::AddEntry { tunnel, mac } => write!(f, "add bridge FDB entry {mac} on {tunnel}"),
+            Self::DeleteEntry { tunnel, mac } => write!(f, "delete bridge FDB entry {mac} on {tunnel}"),
         }
     }
 }

@@ -43,19 +43,19 @@ fn network() -> DesiredNetwork {
 }
 
 fn settled() -> (DesiredOverlay, ObservedOverlay) {
-    let want = DesiredOverlay {
+    let desired = DesiredOverlay {
         networks: vec![network()],
     };
-    let mut have = ObservedOverlay::default();
-    have.bridges.insert("br-app".to_owned(), bridge());
-    let plan = diff(&want, &have);
-    run(&plan, &mut have);
-    (want, have)
+    let mut observed = ObservedOverlay::default();
+    observed.bridges.insert("br-app".to_owned(), bridge());
+    let plan = diff(&desired, &observed);
+    run(&plan, &mut observed);
+    (desired, observed)
 }
 
-fn run(plan: &Plan, have: &mut ObservedOverlay) {
+fn run(plan: &Plan, observed: &mut ObservedOverlay) {
     for step in plan.grow.iter().chain(&plan.shrink) {
-        have.take(step);
+        observed.take(step);
     }
 }
 
@@ -65,16 +65,16 @@ fn lines(steps: &[Step]) -> Vec<String> {
 
 #[test]
 fn a_new_network_is_built_whole_in_the_growing_half() {
-    let want = DesiredOverlay {
+    let desired = DesiredOverlay {
         networks: vec![network()],
     };
-    let mut have = ObservedOverlay::default();
-    have.bridges.insert("br-app".to_owned(), bridge());
-    let plan = diff(&want, &have);
+    let mut observed = ObservedOverlay::default();
+    observed.bridges.insert("br-app".to_owned(), bridge());
+    let plan = diff(&desired, &observed);
     assert_eq!(
         lines(&plan.grow),
         [
-            "give br-app the MAC 02:42:0a:00:01:01 and an MTU of 1450",
+            "set MAC 02:42:0a:00:01:01 and MTU 1450 on br-app",
             "add 10.0.1.100/32 to br-app",
             "turn hairpin on at port veth1 of br-app",
             "set neighbour 10.0.1.2 at 02:42:0a:00:01:02 on br-app",
@@ -82,9 +82,9 @@ fn a_new_network_is_built_whole_in_the_growing_half() {
             "add tunnel swx-4097 to br-app",
             "flood swx-4097 to 192.0.2.2",
             "forward 02:42:0a:00:01:02 on swx-4097 to 192.0.2.2",
-            "put 02:42:0a:00:01:02 behind swx-4097",
+            "add bridge FDB entry 02:42:0a:00:01:02 on swx-4097",
             "forward 02:42:0a:00:01:15 on swx-4097 to 192.0.2.2",
-            "put 02:42:0a:00:01:15 behind swx-4097",
+            "add bridge FDB entry 02:42:0a:00:01:15 on swx-4097",
         ]
     );
     assert!(plan.shrink.is_empty());
@@ -94,18 +94,18 @@ fn a_new_network_is_built_whole_in_the_growing_half() {
 fn a_network_with_ipv6_has_every_address_twice_and_every_station_once() {
     let mut both = network();
     both.subnet6 = Some("fd00:1::/64".parse().unwrap());
-    let want = DesiredOverlay {
+    let desired = DesiredOverlay {
         networks: vec![both],
     };
-    let (_, mut have) = settled();
+    let (_, mut observed) = settled();
     assert_eq!(
-        diff(&want, &have).missing,
+        diff(&desired, &observed).missing,
         [0],
         "the engine is not done with the bridge"
     );
-    let made = have.bridges.get_mut("br-app").unwrap();
+    let made = observed.bridges.get_mut("br-app").unwrap();
     made.addresses.insert(("fd00:1::1".parse().unwrap(), 64));
-    let plan = diff(&want, &have);
+    let plan = diff(&desired, &observed);
     assert_eq!(
         lines(&plan.grow),
         [
@@ -119,37 +119,37 @@ fn a_network_with_ipv6_has_every_address_twice_and_every_station_once() {
 
 #[test]
 fn nothing_is_done_where_nothing_changed() {
-    let (want, have) = settled();
-    assert!(diff(&want, &have).is_empty());
+    let (desired, observed) = settled();
+    assert!(diff(&desired, &observed).is_empty());
 }
 
 #[test]
 fn a_network_without_its_bridge_is_left_out_and_named() {
-    let want = DesiredOverlay {
+    let desired = DesiredOverlay {
         networks: vec![network()],
     };
-    let plan = diff(&want, &ObservedOverlay::default());
+    let plan = diff(&desired, &ObservedOverlay::default());
     assert!(plan.is_empty());
     assert_eq!(plan.missing, [0]);
 }
 
 #[test]
 fn a_bridge_that_the_engine_is_still_making_is_left_alone() {
-    let (want, mut have) = settled();
+    let (desired, mut observed) = settled();
     let gateway = (IpAddr::from([10, 0, 1, 1]), 24);
-    let half_made = have.bridges.get_mut("br-app").unwrap();
+    let half_made = observed.bridges.get_mut("br-app").unwrap();
     half_made.addresses.remove(&gateway);
     half_made.neighbours.clear();
-    let plan = diff(&want, &have);
+    let plan = diff(&desired, &observed);
     assert!(plan.is_empty());
     assert_eq!(plan.missing, [0]);
 }
 
 #[test]
 fn a_moved_container_is_forwarded_to_its_new_host_in_one_step() {
-    let (mut want, have) = settled();
-    want.networks[0].remotes[0].vtep = Ipv4Addr::new(192, 0, 2, 3);
-    let plan = diff(&want, &have);
+    let (mut desired, observed) = settled();
+    desired.networks[0].remotes[0].vtep = Ipv4Addr::new(192, 0, 2, 3);
+    let plan = diff(&desired, &observed);
     assert_eq!(
         lines(&plan.grow),
         ["forward 02:42:0a:00:01:15 on swx-4097 to 192.0.2.3"]
@@ -159,25 +159,25 @@ fn a_moved_container_is_forwarded_to_its_new_host_in_one_step() {
 
 #[test]
 fn a_container_that_is_gone_is_forgotten_in_the_shrinking_half() {
-    let (mut want, have) = settled();
-    want.networks[0].remotes.clear();
-    let plan = diff(&want, &have);
+    let (mut desired, observed) = settled();
+    desired.networks[0].remotes.clear();
+    let plan = diff(&desired, &observed);
     assert!(plan.grow.is_empty());
     assert_eq!(
         lines(&plan.shrink),
         [
             "delete neighbour 10.0.1.21 from br-app",
             "stop forwarding 02:42:0a:00:01:15 on swx-4097 to 192.0.2.2",
-            "forget 02:42:0a:00:01:15 behind swx-4097",
+            "delete bridge FDB entry 02:42:0a:00:01:15 on swx-4097",
         ]
     );
 }
 
 #[test]
 fn a_tunnel_with_the_wrong_port_is_made_anew_with_all_its_entries() {
-    let (mut want, have) = settled();
-    want.networks[0].port = 4790;
-    let plan = diff(&want, &have);
+    let (mut desired, observed) = settled();
+    desired.networks[0].port = 4790;
+    let plan = diff(&desired, &observed);
     let lines = lines(&plan.grow);
     assert_eq!(lines[0], "delete tunnel swx-4097");
     assert_eq!(lines[1], "add tunnel swx-4097 to br-app");
@@ -186,36 +186,36 @@ fn a_tunnel_with_the_wrong_port_is_made_anew_with_all_its_entries() {
 
 #[test]
 fn a_network_that_is_gone_leaves_the_engines_own_address_only() {
-    let (_, mut have) = settled();
-    let plan = diff(&DesiredOverlay::default(), &have);
+    let (_, mut observed) = settled();
+    let plan = diff(&DesiredOverlay::default(), &observed);
     assert!(plan.grow.is_empty());
-    run(&plan, &mut have);
-    let left = &have.bridges["br-app"];
+    run(&plan, &mut observed);
+    let left = &observed.bridges["br-app"];
     assert_eq!(
         left.addresses,
         BTreeSet::from([(IpAddr::from([10, 0, 1, 1]), 24)])
     );
     assert!(left.neighbours.is_empty());
     assert!(!left.ports["veth1"]);
-    assert!(have.tunnels.is_empty());
+    assert!(observed.tunnels.is_empty());
 }
 
 #[test]
 fn damage_from_outside_is_repaired() {
-    let (want, whole) = settled();
-    let mut have = whole.clone();
-    let tunnel = have.tunnels.get_mut("swx-4097").unwrap();
+    let (desired, whole) = settled();
+    let mut observed = whole.clone();
+    let tunnel = observed.tunnels.get_mut("swx-4097").unwrap();
     tunnel.forwards.clear();
     tunnel.bridge = None;
     let vip = (IpAddr::from([10, 0, 1, 100]), 32);
-    have.bridges
+    observed.bridges
         .get_mut("br-app")
         .unwrap()
         .addresses
         .remove(&vip);
-    let plan = diff(&want, &have);
-    run(&plan, &mut have);
-    assert_eq!(have, whole);
+    let plan = diff(&desired, &observed);
+    run(&plan, &mut observed);
+    assert_eq!(observed, whole);
 }
 
 prop_compose! {
@@ -245,7 +245,7 @@ prop_compose! {
     }
 }
 
-fn some_want() -> impl Strategy<Value = DesiredOverlay> {
+fn some_desired() -> impl Strategy<Value = DesiredOverlay> {
     let network = |position| prop::option::of(some_network(position));
     (network(1), network(2), network(3)).prop_map(|(a, b, c)| DesiredOverlay {
         networks: [a, b, c].into_iter().flatten().collect(),
@@ -255,13 +255,13 @@ fn some_want() -> impl Strategy<Value = DesiredOverlay> {
 proptest! {
     #[test]
     fn any_plan_leads_to_its_want_and_then_rests(
-        first in some_want(),
-        second in some_want(),
+        first in some_desired(),
+        second in some_desired(),
         absent in prop::option::of(1_u8..4),
     ) {
-        let mut have = ObservedOverlay::default();
+        let mut observed = ObservedOverlay::default();
         for position in (1..4).filter(|it| Some(*it) != absent) {
-            have.bridges.insert(format!("br-{position}"), ObservedBridge {
+            observed.bridges.insert(format!("br-{position}"), ObservedBridge {
                 addresses: BTreeSet::from([
                     (IpAddr::from([10, 0, position, 1]), 24),
                     (IpAddr::from([0xfd00, 0, 0, u16::from(position), 0, 0, 0, 1]), 64),
@@ -269,11 +269,11 @@ proptest! {
                 ..bridge()
             });
         }
-        for want in [&first, &second] {
-            run(&diff(want, &have), &mut have);
-            prop_assert!(diff(want, &have).is_empty());
+        for desired in [&first, &second] {
+            run(&diff(desired, &observed), &mut observed);
+            prop_assert!(diff(desired, &observed).is_empty());
         }
-        run(&diff(&DesiredOverlay::default(), &have), &mut have);
-        prop_assert!(have.tunnels.is_empty());
+        run(&diff(&DesiredOverlay::default(), &observed), &mut observed);
+        prop_assert!(observed.tunnels.is_empty());
     }
 }

@@ -6,7 +6,7 @@ use super::*;
 async fn a_node_reaches_the_node_that_it_names() {
     let cluster = Cluster::new("c1");
     let server = cluster.serving_manager("m1");
-    let client = cluster.door("w1", Role::Worker);
+    let client = cluster.endpoint("w1", Role::Worker);
     let connection = client
         .connect(address(&server), "m1", ECHO, PATIENCE)
         .await
@@ -21,7 +21,7 @@ async fn a_node_reaches_the_node_that_it_names() {
 #[tokio::test]
 async fn the_server_learns_who_calls() {
     let cluster = Cluster::new("c1");
-    let server = cluster.door("m1", Role::Manager);
+    let server = cluster.endpoint("m1", Role::Manager);
     let who = |peer: Arc<Peer>, _request| async move {
         Bytes::from(peer.node_id().unwrap_or("nobody").to_owned())
     };
@@ -29,7 +29,7 @@ async fn the_server_learns_who_calls() {
         serve_calls(connection, 4, 100, who).await;
     });
     server.serve(router).unwrap();
-    let client = cluster.door("w1", Role::Worker);
+    let client = cluster.endpoint("w1", Role::Worker);
     let known = client
         .connect(address(&server), "m1", ECHO, PATIENCE)
         .await
@@ -46,7 +46,7 @@ async fn the_server_learns_who_calls() {
 async fn another_node_than_the_named_one_is_refused() {
     let cluster = Cluster::new("c1");
     let server = cluster.serving_manager("m1");
-    let client = cluster.door("w1", Role::Worker);
+    let client = cluster.endpoint("w1", Role::Worker);
     let error = client
         .connect(address(&server), "m2", ECHO, PATIENCE)
         .await
@@ -64,11 +64,11 @@ async fn another_node_than_the_named_one_is_refused() {
 #[tokio::test]
 async fn a_worker_cannot_reach_a_manager_route_and_its_handler_never_runs() {
     let cluster = Cluster::new("c1");
-    let server = cluster.door("m1", Role::Manager);
+    let server = cluster.endpoint("m1", Role::Manager);
     let (router, runs) = counting(Router::new(), CONTROL, Access::Manager);
     server.serve(router).unwrap();
 
-    let worker = cluster.door("w1", Role::Worker);
+    let worker = cluster.endpoint("w1", Role::Worker);
     let error = worker
         .connect(address(&server), "m1", CONTROL, PATIENCE)
         .await
@@ -79,7 +79,7 @@ async fn a_worker_cannot_reach_a_manager_route_and_its_handler_never_runs() {
     );
     assert_eq!(runs.load(Ordering::SeqCst), 0);
 
-    let manager = cluster.door("m2", Role::Manager);
+    let manager = cluster.endpoint("m2", Role::Manager);
     let connection = manager
         .connect(address(&server), "m1", CONTROL, PATIENCE)
         .await
@@ -122,7 +122,7 @@ async fn without_a_certificate_only_anonymous_routes_are_open() {
 async fn nodes_of_two_clusters_refuse_each_other() {
     let (ours, theirs) = (Cluster::new("c1"), Cluster::new("c2"));
     let server = ours.serving_manager("m1");
-    let stranger = theirs.door("m1", Role::Manager);
+    let stranger = theirs.endpoint("m1", Role::Manager);
     let error = stranger
         .connect(address(&server), "m1", ECHO, PATIENCE)
         .await
@@ -132,7 +132,7 @@ async fn nodes_of_two_clusters_refuse_each_other() {
     // A client that trusts the server's root is still refused by the server.
     let both = format!("{}{}", theirs.ca.root_pem(), ours.ca.root_pem());
     let identity = theirs.identity_trusting("m1", Role::Manager, &both);
-    let careless = door_with(identity, Limits::default());
+    let careless = endpoint_with(identity, Limits::default());
     for alpn in [OPEN, ECHO, CONTROL] {
         let error = careless
             .connect(address(&server), "m1", alpn, PATIENCE)
@@ -155,7 +155,7 @@ async fn a_certificate_of_the_same_cluster_id_but_another_root_is_refused() {
     let server = ours.serving_manager("m1");
     let both = format!("{}{}", theirs.ca.root_pem(), ours.ca.root_pem());
     let identity = theirs.identity_trusting("m2", Role::Manager, &both);
-    let forger = door_with(identity, Limits::default());
+    let forger = endpoint_with(identity, Limits::default());
     let error = forger
         .connect(address(&server), "m1", OPEN, PATIENCE)
         .await
@@ -170,9 +170,9 @@ async fn a_certificate_of_the_same_cluster_id_but_another_root_is_refused() {
 async fn any_manager_will_do_but_no_worker() {
     let cluster = Cluster::new("c1");
     let manager = cluster.serving_manager("m1");
-    let worker = cluster.door("w1", Role::Worker);
+    let worker = cluster.endpoint("w1", Role::Worker);
     worker.serve(echo_routes()).unwrap();
-    let client = cluster.door("w2", Role::Worker);
+    let client = cluster.endpoint("w2", Role::Worker);
     let connection = client
         .connect_any_manager(address(&manager), ECHO, PATIENCE)
         .await
@@ -192,7 +192,7 @@ async fn any_manager_will_do_but_no_worker() {
 async fn a_protocol_that_the_peer_does_not_speak_is_named() {
     let cluster = Cluster::new("c1");
     let server = cluster.serving_manager("m1");
-    let client = cluster.door("w1", Role::Worker);
+    let client = cluster.endpoint("w1", Role::Worker);
     let error = client
         .connect(address(&server), "m1", "test-unknown/1", PATIENCE)
         .await
@@ -220,7 +220,7 @@ async fn an_expired_certificate_is_refused_in_both_directions() {
         )
         .unwrap();
     let expired = NodeIdentity::from_pem(&chain, key, cluster.ca.root_pem()).unwrap();
-    let old = door_with(expired, Limits::default());
+    let old = endpoint_with(expired, Limits::default());
     old.serve(echo_routes()).unwrap();
     let server = cluster.serving_manager("m1");
     let error = old

@@ -44,7 +44,7 @@ async fn half_open_handshakes_are_bounded_and_do_not_keep_a_node_out() {
         validate_above: 8,
         ..Limits::default()
     };
-    let server = door_with(cluster.identity("m1", Role::Manager), limits);
+    let server = endpoint_with(cluster.identity("m1", Role::Manager), limits);
     server.serve(echo_routes()).unwrap();
     let attacker = Endpoint::bind_anonymous(loopback()).unwrap();
     let mut tasks = JoinSet::new();
@@ -52,7 +52,7 @@ async fn half_open_handshakes_are_bounded_and_do_not_keep_a_node_out() {
     flood(&attacker, relay, cluster.ca.digest(), &mut tasks);
     eventually("the door asks for proof", || server.stats().validated > 50).await;
 
-    let client = cluster.door("w1", Role::Worker);
+    let client = cluster.endpoint("w1", Role::Worker);
     for _ in 0..5 {
         assert!(server.stats().pending <= 8 + 1);
         let connection = client
@@ -70,7 +70,7 @@ async fn half_open_handshakes_are_bounded_and_do_not_keep_a_node_out() {
 async fn packets_that_are_no_quic_are_ignored() {
     let cluster = Cluster::new("c1");
     let server = cluster.serving_manager("m1");
-    let client = cluster.door("w1", Role::Worker);
+    let client = cluster.endpoint("w1", Role::Worker);
     let before = client
         .connect(address(&server), "m1", ECHO, PATIENCE)
         .await
@@ -100,7 +100,7 @@ async fn connections_without_a_certificate_are_bounded_per_address() {
         max_anonymous_per_address: 2,
         ..Limits::default()
     };
-    let server = door_with(cluster.identity("m1", Role::Manager), limits);
+    let server = endpoint_with(cluster.identity("m1", Role::Manager), limits);
     server.serve(echo_routes()).unwrap();
     let stranger = Endpoint::bind_anonymous(loopback()).unwrap();
     let connect = || stranger.connect_pinned(address(&server), cluster.ca.digest(), OPEN, PATIENCE);
@@ -112,7 +112,7 @@ async fn connections_without_a_certificate_are_bounded_per_address() {
             ..
         }
     ));
-    let member = cluster.door("w1", Role::Worker);
+    let member = cluster.endpoint("w1", Role::Worker);
     assert!(
         member
             .connect(address(&server), "m1", ECHO, PATIENCE)
@@ -124,7 +124,7 @@ async fn connections_without_a_certificate_are_bounded_per_address() {
 #[tokio::test]
 async fn a_stranger_cannot_hold_more_streams_than_allowed() {
     let cluster = Cluster::new("c1");
-    let server = cluster.door("m1", Role::Manager);
+    let server = cluster.endpoint("m1", Role::Manager);
     let (router, _) = counting(Router::new(), OPEN, Access::Anonymous);
     server.serve(router).unwrap();
     let stranger = Endpoint::bind_anonymous(loopback()).unwrap();

@@ -8,7 +8,7 @@ const MAX: usize = 1 << 20;
 
 async fn sessions(max_frame: usize) -> (Endpoint, Endpoint, Connection) {
     let cluster = Cluster::new("c1");
-    let server = cluster.door("m1", Role::Manager);
+    let server = cluster.endpoint("m1", Role::Manager);
     let router = Router::new().route(
         ECHO,
         Access::Node,
@@ -26,7 +26,7 @@ async fn sessions(max_frame: usize) -> (Endpoint, Endpoint, Connection) {
         },
     );
     server.serve(router).unwrap();
-    let client = cluster.door("w1", Role::Worker);
+    let client = cluster.endpoint("w1", Role::Worker);
     let connection = client
         .connect(address(&server), "m1", ECHO, PATIENCE)
         .await
@@ -85,7 +85,7 @@ async fn an_announced_gigabyte_is_refused_before_it_is_sent() {
 #[tokio::test]
 async fn a_stream_that_ends_within_a_frame_is_torn() {
     let cluster = Cluster::new("c1");
-    let server = cluster.door("m1", Role::Manager);
+    let server = cluster.endpoint("m1", Role::Manager);
     let router = Router::new().route(ECHO, Access::Node, |connection: Connection| async move {
         let (mut send, _receive) = connection.accept_bi().await.unwrap();
         send.write_all(b"\0\0\0\x05abc").await.unwrap();
@@ -93,7 +93,7 @@ async fn a_stream_that_ends_within_a_frame_is_torn() {
         connection.closed().await;
     });
     server.serve(router).unwrap();
-    let client = cluster.door("w1", Role::Worker);
+    let client = cluster.endpoint("w1", Role::Worker);
     let connection = client
         .connect(address(&server), "m1", ECHO, PATIENCE)
         .await

@@ -23,7 +23,7 @@ async fn sign(cluster: &Cluster, token: &Token, request: Bytes) -> Bytes {
 async fn a_node_joins_with_a_token_and_is_a_member_at_once() {
     let cluster = Arc::new(Cluster::new("c1"));
     let token = Token::generate(cluster.ca.digest());
-    let server = cluster.door("m1", Role::Manager);
+    let server = cluster.endpoint("m1", Role::Manager);
     let (signer, secret) = (Arc::clone(&cluster), token.clone());
     let router = echo_routes().route(OPEN, Access::Anonymous, move |connection| {
         let (signer, secret) = (Arc::clone(&signer), secret.clone());
@@ -90,7 +90,7 @@ async fn showing_the_right_root_without_being_under_it_is_not_enough() {
     let chain = format!("{}{}", impostor.chain_pem(), real.ca.root_pem());
     let impostor =
         NodeIdentity::from_pem(&chain, impostor.key().clone(), fake.ca.root_pem()).unwrap();
-    let server = door_with(impostor, Limits::default());
+    let server = endpoint_with(impostor, Limits::default());
     server.serve(echo_routes()).unwrap();
     let joiner = Endpoint::bind_anonymous(loopback()).unwrap();
     let error = joiner
@@ -103,7 +103,7 @@ async fn showing_the_right_root_without_being_under_it_is_not_enough() {
 #[tokio::test]
 async fn a_worker_cannot_pass_for_a_manager_to_one_who_joins() {
     let cluster = Cluster::new("c1");
-    let worker = cluster.door("w1", Role::Worker);
+    let worker = cluster.endpoint("w1", Role::Worker);
     worker.serve(echo_routes()).unwrap();
     let joiner = Endpoint::bind_anonymous(loopback()).unwrap();
     let error = joiner

@@ -7,7 +7,7 @@ use crate::identity::PeerIdentity;
 async fn a_renewed_certificate_is_shown_next_while_old_connections_live_on() {
     let cluster = Cluster::new("c1");
     let server = cluster.serving_manager("m1");
-    let client = cluster.door("w1", Role::Worker);
+    let client = cluster.endpoint("w1", Role::Worker);
     let connect = || client.connect(address(&server), "m1", ECHO, PATIENCE);
     let before = connect().await.unwrap();
     let first = before.peer_certificate();
@@ -27,7 +27,7 @@ async fn a_root_that_is_added_is_trusted_from_the_next_handshake_on() {
     let (old, new) = (Cluster::new("c1"), Cluster::new("c1"));
     let server = old.serving_manager("m1");
     let both = format!("{}{}", old.ca.root_pem(), new.ca.root_pem());
-    let client = door_with(
+    let client = endpoint_with(
         new.identity_trusting("w1", Role::Worker, &both),
         Limits::default(),
     );
@@ -47,16 +47,16 @@ async fn who_came_under_a_root_that_was_given_up_can_be_sent_away() {
     server
         .adopt(new.identity_trusting("m1", Role::Manager, &both))
         .unwrap();
-    let door = |cluster: &Cluster, node| {
-        door_with(
+    let endpoint = |cluster: &Cluster, node| {
+        endpoint_with(
             cluster.identity_trusting(node, Role::Worker, &both),
             Limits::default(),
         )
     };
-    let (former, present) = (door(&old, "w1"), door(&new, "w2"));
-    let connect = |door: Endpoint| {
+    let (former, present) = (endpoint(&old, "w1"), endpoint(&new, "w2"));
+    let connect = |endpoint: Endpoint| {
         let server = address(&server);
-        async move { door.connect(server, "m1", ECHO, PATIENCE).await.unwrap() }
+        async move { endpoint.connect(server, "m1", ECHO, PATIENCE).await.unwrap() }
     };
     let (gone, kept) = (
         connect(former.clone()).await,
@@ -77,12 +77,12 @@ async fn disconnect_closes_live_connections_of_that_node_only() {
     let cluster = Cluster::new("c1");
     let server = cluster.serving_manager("m1");
     let (one, two) = (
-        cluster.door("w1", Role::Worker),
-        cluster.door("w2", Role::Worker),
+        cluster.endpoint("w1", Role::Worker),
+        cluster.endpoint("w2", Role::Worker),
     );
-    let connect = |door: Endpoint| {
+    let connect = |endpoint: Endpoint| {
         let server = address(&server);
-        async move { door.connect(server, "m1", ECHO, PATIENCE).await.unwrap() }
+        async move { endpoint.connect(server, "m1", ECHO, PATIENCE).await.unwrap() }
     };
     let gone = [connect(one.clone()).await, connect(one.clone()).await];
     let kept = connect(two.clone()).await;
@@ -104,7 +104,7 @@ async fn disconnect_closes_live_connections_of_that_node_only() {
 async fn disconnect_closes_connections_that_we_dialled_too() {
     let cluster = Cluster::new("c1");
     let server = cluster.serving_manager("m1");
-    let client = cluster.door("m2", Role::Manager);
+    let client = cluster.endpoint("m2", Role::Manager);
     let connection = client
         .connect(address(&server), "m1", ECHO, PATIENCE)
         .await
@@ -119,7 +119,7 @@ async fn disconnect_closes_connections_that_we_dialled_too() {
 async fn a_removed_node_is_refused_at_the_door_and_when_dialled() {
     let cluster = Cluster::new("c1");
     let server = cluster.serving_manager("m1");
-    let removed = cluster.door("w1", Role::Worker);
+    let removed = cluster.endpoint("w1", Role::Worker);
     removed.serve(echo_routes()).unwrap();
     server.set_admission(|peer: &PeerIdentity, _, _| match peer.node_id.as_str() {
         "w1" => Err(Refusal::not_admitted("w1 was removed")),
@@ -145,7 +145,7 @@ async fn a_removed_node_is_refused_at_the_door_and_when_dialled() {
 async fn a_demoted_manager_loses_manager_connections_and_keeps_the_others() {
     let cluster = Cluster::new("c1");
     let server = cluster.serving_manager("m1");
-    let demoted = cluster.door("m2", Role::Manager);
+    let demoted = cluster.endpoint("m2", Role::Manager);
     let connect = |alpn| demoted.connect(address(&server), "m1", alpn, PATIENCE);
     let control = connect(CONTROL).await.unwrap();
     let plain = connect(ECHO).await.unwrap();
@@ -174,9 +174,9 @@ async fn one_node_cannot_hold_more_connections_than_allowed() {
         max_connections_per_node: 2,
         ..Limits::default()
     };
-    let server = door_with(cluster.identity("m1", Role::Manager), limits);
+    let server = endpoint_with(cluster.identity("m1", Role::Manager), limits);
     server.serve(echo_routes()).unwrap();
-    let greedy = cluster.door("w1", Role::Worker);
+    let greedy = cluster.endpoint("w1", Role::Worker);
     let connect = || greedy.connect(address(&server), "m1", ECHO, PATIENCE);
     let mut held = vec![connect().await.unwrap(), connect().await.unwrap()];
     assert!(matches!(
@@ -186,7 +186,7 @@ async fn one_node_cannot_hold_more_connections_than_allowed() {
             ..
         }
     ));
-    let other = cluster.door("w2", Role::Worker);
+    let other = cluster.endpoint("w2", Role::Worker);
     assert!(
         other
             .connect(address(&server), "m1", ECHO, PATIENCE)
@@ -205,7 +205,7 @@ async fn a_connection_without_a_certificate_ends_after_its_lifetime() {
         anonymous_lifetime: Duration::from_millis(100),
         ..Limits::default()
     };
-    let server = door_with(cluster.identity("m1", Role::Manager), limits);
+    let server = endpoint_with(cluster.identity("m1", Role::Manager), limits);
     server.serve(echo_routes()).unwrap();
     let stranger = Endpoint::bind_anonymous(loopback()).unwrap();
     let connection = stranger
@@ -223,7 +223,7 @@ async fn a_connection_without_a_certificate_ends_after_its_lifetime() {
 #[tokio::test]
 async fn datagrams_pass_in_both_directions_and_too_large_ones_are_refused() {
     let cluster = Cluster::new("c1");
-    let server = cluster.door("m1", Role::Manager);
+    let server = cluster.endpoint("m1", Role::Manager);
     let router = Router::new().route(ECHO, Access::Node, |connection: Connection| async move {
         while let Ok(datagram) = connection.read_datagram().await {
             if connection.send_datagram(datagram).is_err() {
@@ -232,7 +232,7 @@ async fn datagrams_pass_in_both_directions_and_too_large_ones_are_refused() {
         }
     });
     server.serve(router).unwrap();
-    let client = cluster.door("w1", Role::Worker);
+    let client = cluster.endpoint("w1", Role::Worker);
     let connection = client
         .connect(address(&server), "m1", ECHO, PATIENCE)
         .await

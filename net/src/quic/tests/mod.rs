@@ -1,7 +1,7 @@
 //! Tests with QUIC endpoints on loopback.
 
 mod access;
-mod door;
+mod endpoint;
 mod flood;
 mod framed;
 mod join;
@@ -53,19 +53,19 @@ impl Cluster {
         NodeIdentity::from_pem(&chain, key, roots_pem).unwrap()
     }
 
-    fn door(&self, node: &str, role: Role) -> Endpoint {
-        door_with(self.identity(node, role), Limits::default())
+    fn endpoint(&self, node: &str, role: Role) -> Endpoint {
+        endpoint_with(self.identity(node, role), Limits::default())
     }
 
     /// Starts a manager that echoes calls on all three routes.
     fn serving_manager(&self, node: &str) -> Endpoint {
-        let door = self.door(node, Role::Manager);
-        door.serve(echo_routes()).unwrap();
-        door
+        let endpoint = self.endpoint(node, Role::Manager);
+        endpoint.serve(echo_routes()).unwrap();
+        endpoint
     }
 }
 
-fn door_with(identity: NodeIdentity, limits: Limits) -> Endpoint {
+fn endpoint_with(identity: NodeIdentity, limits: Limits) -> Endpoint {
     let credentials = Credentials::new(identity).unwrap();
     Endpoint::bind_with(loopback(), credentials, limits).unwrap()
 }
@@ -74,8 +74,8 @@ fn loopback() -> SocketAddr {
     "127.0.0.1:0".parse().unwrap()
 }
 
-fn address(door: &Endpoint) -> SocketAddr {
-    door.local_addr().unwrap()
+fn address(endpoint: &Endpoint) -> SocketAddr {
+    endpoint.local_addr().unwrap()
 }
 
 async fn echo(connection: Connection) {
@@ -89,10 +89,10 @@ fn echo_routes() -> Router {
         .route(CONTROL, Access::Manager, echo)
 }
 
-async fn ask(connection: &Connection, question: &'static str) -> Result<Bytes, CallError> {
+async fn ask(connection: &Connection, request: &'static str) -> Result<Bytes, CallError> {
     call(
         connection,
-        Bytes::from_static(question.as_bytes()),
+        Bytes::from_static(request.as_bytes()),
         PATIENCE,
         1 << 20,
     )
@@ -132,20 +132,20 @@ fn counting(router: Router, alpn: &'static str, access: Access) -> (Router, Arc<
 struct Killable {
     runtime: tokio::runtime::Runtime,
     address: SocketAddr,
-    door: Endpoint,
+    endpoint: Endpoint,
 }
 
 impl Killable {
     fn start(identity: NodeIdentity, limits: Limits) -> Self {
-        Self::run(|| door_with(identity, limits))
+        Self::run(|| endpoint_with(identity, limits))
     }
 
     /// Starts a manager that has no identity yet when its socket is bound.
     fn join(identity: NodeIdentity, limits: Limits) -> Self {
         Self::run(|| {
-            let door = Endpoint::bind_with(loopback(), Credentials::anonymous(), limits).unwrap();
-            door.adopt(identity).unwrap();
-            door
+            let endpoint = Endpoint::bind_with(loopback(), Credentials::anonymous(), limits).unwrap();
+            endpoint.adopt(identity).unwrap();
+            endpoint
         })
     }
 
@@ -155,16 +155,16 @@ impl Killable {
             .enable_all()
             .build()
             .unwrap();
-        let door = {
+        let endpoint = {
             let _inside = runtime.enter();
-            let door = open();
-            door.serve(echo_routes()).unwrap();
-            door
+            let endpoint = open();
+            endpoint.serve(echo_routes()).unwrap();
+            endpoint
         };
         Self {
             runtime,
-            address: address(&door),
-            door,
+            address: address(&endpoint),
+            endpoint,
         }
     }
 
@@ -173,6 +173,6 @@ impl Killable {
         let runtime = self.runtime;
         let ended = std::thread::spawn(move || runtime.shutdown_timeout(PATIENCE)).join();
         assert!(ended.is_ok());
-        drop(self.door);
+        drop(self.endpoint);
     }
 }

@@ -4,11 +4,11 @@ use super::*;
 
 const MAX: usize = 1 << 20;
 
-fn pool(door: &Endpoint) -> Pool {
-    Pool::new(door, PoolOptions::default())
+fn pool(endpoint: &Endpoint) -> Pool {
+    Pool::new(endpoint, PoolOptions::default())
 }
 
-async fn question(pool: &Pool, node: &str) -> Result<Bytes, CallError> {
+async fn request(pool: &Pool, node: &str) -> Result<Bytes, CallError> {
     let deadline = Duration::from_secs(2);
     pool.call(node, ECHO, Bytes::from_static(b"?"), deadline, MAX)
         .await
@@ -18,7 +18,7 @@ async fn question(pool: &Pool, node: &str) -> Result<Bytes, CallError> {
 async fn callers_share_one_connection_and_one_dial() {
     let cluster = Cluster::new("c1");
     let server = cluster.serving_manager("m1");
-    let client = cluster.door("w1", Role::Worker);
+    let client = cluster.endpoint("w1", Role::Worker);
     let pool = pool(&client);
     pool.set_address("m1", address(&server));
     let calls = (0..50).map(|_| pool.call("m1", ECHO, Bytes::from_static(b"?"), PATIENCE, MAX));
@@ -33,7 +33,7 @@ async fn callers_share_one_connection_and_one_dial() {
 async fn each_protocol_has_its_own_connection() {
     let cluster = Cluster::new("c1");
     let server = cluster.serving_manager("m1");
-    let client = cluster.door("m2", Role::Manager);
+    let client = cluster.endpoint("m2", Role::Manager);
     let pool = pool(&client);
     pool.set_address("m1", address(&server));
     let one = pool.get("m1", ECHO, PATIENCE).await.unwrap();
@@ -45,8 +45,8 @@ async fn each_protocol_has_its_own_connection() {
 #[tokio::test]
 async fn a_node_without_an_address_is_an_error_at_once() {
     let cluster = Cluster::new("c1");
-    let client = cluster.door("w1", Role::Worker);
-    let error = question(&pool(&client), "m1").await.unwrap_err();
+    let client = cluster.endpoint("w1", Role::Worker);
+    let error = request(&pool(&client), "m1").await.unwrap_err();
     let expected = DialError::NoAddress {
         node_id: "m1".to_owned(),
     };
@@ -57,7 +57,7 @@ async fn a_node_without_an_address_is_an_error_at_once() {
 async fn a_node_that_moved_is_called_at_its_new_address() {
     let cluster = Cluster::new("c1");
     let (old, new) = (cluster.serving_manager("m1"), cluster.serving_manager("m1"));
-    let client = cluster.door("w1", Role::Worker);
+    let client = cluster.endpoint("w1", Role::Worker);
     let pool = pool(&client);
     pool.set_address("m1", address(&old));
     let before = pool.get("m1", ECHO, PATIENCE).await.unwrap();
@@ -71,20 +71,20 @@ async fn a_node_that_moved_is_called_at_its_new_address() {
 async fn a_connection_that_was_closed_is_replaced() {
     let cluster = Cluster::new("c1");
     let server = cluster.serving_manager("m1");
-    let client = cluster.door("w1", Role::Worker);
+    let client = cluster.endpoint("w1", Role::Worker);
     let pool = pool(&client);
     pool.set_address("m1", address(&server));
     let first = pool.get("m1", ECHO, PATIENCE).await.unwrap();
     server.disconnect("w1");
     within("told of it", first.closed()).await;
-    assert_eq!(question(&pool, "m1").await.unwrap(), "?");
+    assert_eq!(request(&pool, "m1").await.unwrap(), "?");
 }
 
 #[tokio::test]
 async fn refusals_reach_every_caller() {
     let cluster = Cluster::new("c1");
     let server = cluster.serving_manager("m1");
-    let client = cluster.door("w1", Role::Worker);
+    let client = cluster.endpoint("w1", Role::Worker);
     let pool = pool(&client);
     pool.set_address("m1", address(&server));
     let gets = (0..10).map(|_| pool.get("m1", CONTROL, PATIENCE));
@@ -106,7 +106,7 @@ async fn refusals_reach_every_caller() {
 #[tokio::test]
 async fn a_dead_node_costs_each_caller_its_own_deadline() {
     let cluster = Cluster::new("c1");
-    let client = cluster.door("w1", Role::Worker);
+    let client = cluster.endpoint("w1", Role::Worker);
     let nobody = std::net::UdpSocket::bind(loopback()).unwrap();
     let pool = pool(&client);
     pool.set_address("m1", nobody.local_addr().unwrap());
@@ -137,17 +137,17 @@ async fn comes_back(start: fn(NodeIdentity, Limits) -> Killable) {
     let cluster = Cluster::new("c1");
     let identity = cluster.identity("m1", Role::Manager);
     let first = start(identity.clone(), patient_limits());
-    let client = door_with(cluster.identity("w1", Role::Worker), patient_limits());
+    let client = endpoint_with(cluster.identity("w1", Role::Worker), patient_limits());
     let pool = pool(&client);
     pool.set_address("m1", first.address);
     let old = pool.get("m1", ECHO, PATIENCE).await.unwrap();
     let address = first.address;
     first.kill();
-    assert!(question(&pool, "m1").await.is_err());
+    assert!(request(&pool, "m1").await.is_err());
 
     let _second = rebind(identity, address).await;
     let again = async {
-        while question(&pool, "m1").await.is_err() {
+        while request(&pool, "m1").await.is_err() {
             tokio::task::yield_now().await;
         }
     };
@@ -173,12 +173,12 @@ async fn rebind(identity: NodeIdentity, address: SocketAddr) -> Endpoint {
         loop {
             let credentials = Credentials::new(identity.clone()).unwrap();
             match Endpoint::bind_with(address, credentials, patient_limits()) {
-                Ok(door) => return door,
+                Ok(endpoint) => return endpoint,
                 Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
             }
         }
     };
-    let door = within("the port is free", binding).await;
-    door.serve(echo_routes()).unwrap();
-    door
+    let endpoint = within("the port is free", binding).await;
+    endpoint.serve(echo_routes()).unwrap();
+    endpoint
 }

@@ -6,9 +6,9 @@ use super::*;
 
 async fn pair(router: Router) -> (Endpoint, Endpoint, Connection) {
     let cluster = Cluster::new("c1");
-    let server = cluster.door("m1", Role::Manager);
+    let server = cluster.endpoint("m1", Role::Manager);
     server.serve(router).unwrap();
-    let client = cluster.door("w1", Role::Worker);
+    let client = cluster.endpoint("w1", Role::Worker);
     let connection = client
         .connect(address(&server), "m1", ECHO, PATIENCE)
         .await
@@ -60,7 +60,7 @@ async fn a_silent_peer_costs_the_caller_its_deadline_and_no_more() {
 async fn a_peer_that_was_killed_costs_the_caller_its_deadline_and_no_more() {
     let cluster = Cluster::new("c1");
     let server = Killable::start(cluster.identity("m1", Role::Manager), Limits::default());
-    let client = cluster.door("w1", Role::Worker);
+    let client = cluster.endpoint("w1", Role::Worker);
     let connection = client
         .connect(server.address, "m1", ECHO, PATIENCE)
         .await

@@ -1,10 +1,10 @@
 //! The tunnel on the kernel's WireGuard. It needs no process, so it keeps running across restarts.
 //!
 //! `state` computes the changes, and `wireguard` applies them. A device has one private key and
-//! reaches an address through one key of its peer, so `greetings` detects when a peer switches
+//! reaches an address through one key of its peer, so `handshakes` detects when a peer switches
 //! keys.
 
-mod greetings;
+mod handshakes;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -18,12 +18,12 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::{DesiredTunnel, Traffic, TunnelError, device};
 use crate::overlay::NetlinkError;
-use greetings::Greetings;
+use handshakes::HandshakeCapture;
 use state::diff;
 use wireguard::Wireguard;
 
 /// Delays between the checks for a new session after a handshake message.
-const LOOKS_AFTER: [Duration; 6] = {
+const CHECK_DELAYS: [Duration; 6] = {
     let ms = Duration::from_millis;
     [ms(0), ms(1), ms(2), ms(5), ms(20), ms(100)]
 };
@@ -33,8 +33,8 @@ const LOOKS_AFTER: [Duration; 6] = {
 pub struct KernelTunnel {
     wireguard: Arc<Wireguard>,
     /// The last desired state.
-    want: Option<DesiredTunnel>,
-    /// Whether the device is believed to match `want`.
+    desired: Option<DesiredTunnel>,
+    /// Whether the device is believed to match `desired`.
     is_settled: bool,
     follower: Option<AbortOnDropHandle<()>>,
 }
@@ -45,27 +45,27 @@ impl KernelTunnel {
         let wireguard = Wireguard::open().await?;
         Ok(wireguard.map(|wireguard| Self {
             wireguard: Arc::new(wireguard),
-            want: None,
+            desired: None,
             is_settled: false,
             follower: None,
         }))
     }
 
-    /// Applies `want`. Sessions with remaining peers continue.
-    pub async fn put(&mut self, want: &DesiredTunnel) -> Result<(), TunnelError> {
-        if self.is_settled && self.want.as_ref() == Some(want) {
+    /// Applies `desired`. Sessions with remaining peers continue.
+    pub async fn put(&mut self, desired: &DesiredTunnel) -> Result<(), TunnelError> {
+        if self.is_settled && self.desired.as_ref() == Some(desired) {
             return Ok(());
         }
         self.is_settled = false;
         self.follower = None;
-        let made = device::make_kernels().await;
+        let made = device::create_kernel_device().await;
         made.map_err(|error| TunnelError::Device(std::io::Error::other(error)))?;
-        device::set_up(want).await.map_err(TunnelError::SetUp)?;
-        let before = self.want.replace(want.clone());
-        let mended = mend(&self.wireguard, want, before.as_ref()).await;
-        mended.map_err(|error| explain(error, want.port))?;
-        if want.peers.iter().any(|peer| peer.keys.len() > 1) {
-            let followed = follow(Arc::clone(&self.wireguard), want.clone());
+        device::set_up(desired).await.map_err(TunnelError::SetUp)?;
+        let before = self.desired.replace(desired.clone());
+        let mended = reconcile_device(&self.wireguard, desired, before.as_ref()).await;
+        mended.map_err(|error| explain(error, desired.port))?;
+        if desired.peers.iter().any(|peer| peer.keys.len() > 1) {
+            let followed = follow(Arc::clone(&self.wireguard), desired.clone());
             self.follower = Some(AbortOnDropHandle::new(tokio::spawn(followed)));
         }
         self.is_settled = true;
@@ -79,11 +79,11 @@ impl KernelTunnel {
 
     /// Describes the steps needed to restore the device to its desired state.
     pub async fn compare(&self) -> Result<Vec<String>, NetlinkError> {
-        let Some(want) = &self.want else {
+        let Some(desired) = &self.desired else {
             return Ok(Vec::new());
         };
         let state = self.wireguard.read().await?;
-        let steps = diff(want, Some(want), &state);
+        let steps = diff(desired, Some(desired), &state);
         Ok(steps.iter().map(ToString::to_string).collect())
     }
 
@@ -94,31 +94,31 @@ impl KernelTunnel {
 
     /// Removes the kernel device, whichever process created it.
     pub async fn remove() -> Result<(), NetlinkError> {
-        device::remove_kernels().await
+        device::remove_kernel_device().await
     }
 }
 
-/// Reconciles the device with `want`, and returns whether anything had to change.
-async fn mend(
+/// Reconciles the device with `desired`, and returns whether anything had to change.
+async fn reconcile_device(
     wireguard: &Wireguard,
-    want: &DesiredTunnel,
+    desired: &DesiredTunnel,
     before: Option<&DesiredTunnel>,
 ) -> Result<bool, NetlinkError> {
     let state = wireguard.read().await?;
-    let steps = diff(want, before, &state);
+    let steps = diff(desired, before, &state);
     wireguard.execute(&steps).await?;
     Ok(!steps.is_empty())
 }
 
 /// Switches to a peer's next key as soon as the peer uses it.
-async fn follow(wireguard: Arc<Wireguard>, want: DesiredTunnel) {
+async fn follow(wireguard: Arc<Wireguard>, desired: DesiredTunnel) {
     let followed = async {
-        let greetings = Greetings::open(want.port).map_err(NetlinkError::Socket)?;
+        let handshakes = HandshakeCapture::open(desired.port).map_err(NetlinkError::Socket)?;
         loop {
-            greetings.heard().await.map_err(NetlinkError::Socket)?;
-            for pause in LOOKS_AFTER {
+            handshakes.heard().await.map_err(NetlinkError::Socket)?;
+            for pause in CHECK_DELAYS {
                 tokio::time::sleep(pause).await;
-                if mend(&wireguard, &want, Some(&want)).await? {
+                if reconcile_device(&wireguard, &desired, Some(&desired)).await? {
                     break;
                 }
             }
@@ -127,7 +127,7 @@ async fn follow(wireguard: Arc<Wireguard>, want: DesiredTunnel) {
     let ended: Result<(), NetlinkError> = followed.await;
     if let Err(error) = ended {
         // The next drift check catches up.
-        tracing::warn!(%error, "new keys of peers are followed late");
+        tracing::warn!(%error, "cannot watch WireGuard handshakes; peer key changes will be applied late");
     }
 }
 

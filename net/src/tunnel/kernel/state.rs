@@ -31,13 +31,13 @@ pub(super) struct PeerState {
 pub(super) enum Step {
     Listen(u16),
     UseKey(PrivateKey),
-    Know(Acquaintance),
+    Know(DesiredPeerKey),
     Forget(PublicKey),
 }
 
 /// The desired entry for one key of a peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Acquaintance {
+pub(super) struct DesiredPeerKey {
     pub(super) key: PublicKey,
     /// `None` keeps the endpoint from which the peer last sent.
     pub(super) endpoint: Option<SocketAddrV4>,
@@ -47,29 +47,29 @@ pub(super) struct Acquaintance {
     pub(super) greet: bool,
 }
 
-/// Returns the steps to reach `want`, in an order that leaves no address without a key for longer
+/// Returns the steps to reach `desired`, in an order that leaves no address without a key for longer
 /// than necessary. `before` is the previous desired state.
 pub(super) fn diff(
-    want: &DesiredTunnel,
+    desired: &DesiredTunnel,
     before: Option<&DesiredTunnel>,
     state: &State,
 ) -> Vec<Step> {
     let mut steps = Vec::new();
-    if state.port != want.port {
-        steps.push(Step::Listen(want.port));
+    if state.port != desired.port {
+        steps.push(Step::Listen(desired.port));
     }
-    let another = want.key().filter(|key| Some(key.public()) != state.key);
+    let another = desired.key().filter(|key| Some(key.public()) != state.key);
     steps.extend(another.map(|key| Step::UseKey(key.clone())));
     let mut seen = BTreeSet::new();
     let mut known = Vec::new();
-    for peer in &want.peers {
+    for peer in &desired.peers {
         let has_met = |key: &PublicKey| state.peers.get(key).is_some_and(|it| it.has_met);
         let used = in_use(&peer.keys, has_met);
         let moved = has_moved(peer, before);
         for key in peer.keys.iter().filter(|key| seen.insert(**key)) {
             let address = (Some(key) == used).then_some(peer.address);
             let there = state.peers.get(key);
-            known.extend(acquaint(
+            known.extend(add_peer_key(
                 peer,
                 *key,
                 address,
@@ -95,20 +95,20 @@ fn has_moved(peer: &TunnelPeer, before: Option<&DesiredTunnel>) -> bool {
     before.is_some_and(|before| before.endpoint != peer.endpoint)
 }
 
-fn acquaint(
+fn add_peer_key(
     peer: &TunnelPeer,
     key: PublicKey,
     address: Option<Ipv4Addr>,
     there: Option<&PeerState>,
     moved: bool,
     greet: bool,
-) -> Option<Acquaintance> {
+) -> Option<DesiredPeerKey> {
     let ranges: BTreeSet<_> = address.iter().map(|it| (IpAddr::V4(*it), 32)).collect();
     let is_new = there.is_none();
     let is_lost = |it: &PeerState| !it.has_met && it.endpoint != Some(peer.endpoint.into());
     let relocate = moved || there.is_none_or(is_lost);
     let is_right = there.is_some_and(|it| it.ranges == ranges);
-    (is_new || relocate || greet || !is_right).then(|| Acquaintance {
+    (is_new || relocate || greet || !is_right).then(|| DesiredPeerKey {
         key,
         endpoint: relocate.then_some(peer.endpoint),
         address,
@@ -121,12 +121,12 @@ impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Listen(port) => write!(f, "listen on UDP port {port} with {DEVICE}"),
-            Self::UseKey(key) => write!(f, "give {DEVICE} the key {}", key.public().short()),
-            Self::Know(Acquaintance { key, address, .. }) => match address {
-                Some(address) => write!(f, "reach {address} by the key {}", key.short()),
-                None => write!(f, "know the key {}", key.short()),
+            Self::UseKey(key) => write!(f, "set the key of {DEVICE} to {}", key.public().short()),
+            Self::Know(DesiredPeerKey { key, address, .. }) => match address {
+                Some(address) => write!(f, "route {address} to WireGuard peer {}", key.short()),
+                None => write!(f, "add WireGuard peer {}", key.short()),
             },
-            Self::Forget(key) => write!(f, "forget the key {}", key.short()),
+            Self::Forget(key) => write!(f, "remove WireGuard peer {}", key.short()),
         }
     }
 }

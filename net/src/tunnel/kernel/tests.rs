@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use super::state::{Acquaintance, PeerState, State, Step, diff};
+use super::state::{DesiredPeerKey, PeerState, State, Step, diff};
 use crate::tunnel::{DesiredTunnel, PrivateKey, PublicKey, TunnelPeer};
 
 fn key(number: u8) -> PrivateKey {
@@ -24,7 +24,7 @@ fn peer(number: u8, keys: &[u8]) -> TunnelPeer {
     }
 }
 
-fn want(own: &[u8], peers: Vec<TunnelPeer>) -> DesiredTunnel {
+fn desired(own: &[u8], peers: Vec<TunnelPeer>) -> DesiredTunnel {
     DesiredTunnel {
         address: address(1),
         prefix: 16,
@@ -49,7 +49,7 @@ impl State {
         }
     }
 
-    fn know(&mut self, peer: &Acquaintance) {
+    fn know(&mut self, peer: &DesiredPeerKey) {
         let range = peer.address.map(|it| (IpAddr::V4(it), 32));
         for known in self.peers.values_mut() {
             known.ranges.retain(|it| Some(*it) != range);
@@ -61,8 +61,8 @@ impl State {
         }
     }
 
-    fn becomes(&mut self, want: &DesiredTunnel) {
-        let steps = diff(want, None, self);
+    fn becomes(&mut self, desired: &DesiredTunnel) {
+        let steps = diff(desired, None, self);
         self.follow(&steps);
     }
 
@@ -81,15 +81,15 @@ impl State {
 #[test]
 fn a_peer_is_reached_by_its_oldest_key_until_it_uses_the_next() {
     let mut state = State::default();
-    state.becomes(&want(&[1], vec![peer(2, &[20])]));
+    state.becomes(&desired(&[1], vec![peer(2, &[20])]));
     state.meet(20);
-    let both = want(&[1], vec![peer(2, &[21, 20])]);
+    let both = desired(&[1], vec![peer(2, &[21, 20])]);
     state.becomes(&both);
     assert_eq!(state.speaker(address(2)), Some(key(20).public()));
     state.meet(21);
     state.becomes(&both);
     assert_eq!(state.speaker(address(2)), Some(key(21).public()));
-    state.becomes(&want(&[1], vec![peer(2, &[21])]));
+    state.becomes(&desired(&[1], vec![peer(2, &[21])]));
     assert_eq!(state.peers.len(), 1);
     assert_eq!(state.speaker(address(2)), Some(key(21).public()));
 }
@@ -98,9 +98,9 @@ fn a_peer_is_reached_by_its_oldest_key_until_it_uses_the_next() {
 fn a_host_keeps_its_key_until_it_gives_it_up_and_then_greets_everybody() {
     let peers = || vec![peer(2, &[20]), peer(3, &[30])];
     let mut state = State::default();
-    state.becomes(&want(&[1], peers()));
-    assert_eq!(diff(&want(&[9, 1], peers()), None, &state), []);
-    let steps = diff(&want(&[9], peers()), None, &state);
+    state.becomes(&desired(&[1], peers()));
+    assert_eq!(diff(&desired(&[9, 1], peers()), None, &state), []);
+    let steps = diff(&desired(&[9], peers()), None, &state);
     assert_eq!(steps[0], Step::UseKey(key(9)));
     let greeted = steps.iter().filter(|step| match step {
         Step::Know(peer) => peer.greet,
@@ -112,7 +112,7 @@ fn a_host_keeps_its_key_until_it_gives_it_up_and_then_greets_everybody() {
 #[test]
 fn where_a_peer_was_heard_is_believed_until_it_is_said_to_have_moved() {
     let mut state = State::default();
-    let before = want(&[1], vec![peer(2, &[20])]);
+    let before = desired(&[1], vec![peer(2, &[20])]);
     state.becomes(&before);
     state.meet(20);
     let elsewhere = "198.51.100.1:7".parse().unwrap();
@@ -127,7 +127,7 @@ fn where_a_peer_was_heard_is_believed_until_it_is_said_to_have_moved() {
     assert_eq!(known.endpoint, Some(moved.peers[0].endpoint.into()));
 }
 
-fn any_want() -> impl Strategy<Value = DesiredTunnel> {
+fn any_desired() -> impl Strategy<Value = DesiredTunnel> {
     // Each key belongs to only one peer.
     let keys = |peer: u8| vec(0..4_u8, 0..3).prop_map(move |it| (peer, it));
     (vec(1..5_u8, 0..3), keys(1), keys(2), keys(3)).prop_map(|(own, a, b, c)| {
@@ -137,16 +137,16 @@ fn any_want() -> impl Strategy<Value = DesiredTunnel> {
             let keys: Vec<u8> = keys.iter().map(|it| 10 * number + it).collect();
             peer(number + 1, &keys)
         });
-        want(&own, peers.collect())
+        desired(&own, peers.collect())
     })
 }
 
 proptest! {
     #[test]
     fn one_change_is_enough_and_every_peer_has_its_address(
-        before in any_want(),
+        before in any_desired(),
         met in vec(any::<bool>(), 12),
-        after in any_want(),
+        after in any_desired(),
     ) {
         let mut state = State::default();
         state.becomes(&before);

@@ -21,7 +21,7 @@ use rtnetlink::sys::SocketAddr as NetlinkAddress;
 use rtnetlink::sys::protocols::NETLINK_GENERIC;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::state::{Acquaintance, State, Step};
+use super::state::{DesiredPeerKey, State, Step};
 use crate::overlay::NetlinkError;
 use crate::tunnel::{DEVICE, PublicKey, Traffic};
 
@@ -29,12 +29,12 @@ const FAMILY: &str = "wireguard";
 /// Deadline for one netlink request.
 const DEADLINE: Duration = Duration::from_secs(5);
 /// Peers per message. Their list is limited to 64 KiB.
-const AT_ONCE: usize = 256;
+const PEERS_PER_MESSAGE: usize = 256;
 
 /// A connection to the kernel's WireGuard, in the network namespace of the thread that opened it.
 #[derive(Debug)]
 pub(super) struct Wireguard {
-    line: Line<GenlMessage<WireguardMessage>>,
+    line: NetlinkSocket<GenlMessage<WireguardMessage>>,
     /// The generic netlink family ID.
     family: u16,
 }
@@ -47,7 +47,7 @@ impl Wireguard {
             nlas: vec![GenlCtrlAttrs::FamilyName(FAMILY.to_owned())],
         });
         question.finalize();
-        let control: Line<GenlMessage<GenlCtrl>> = Line::open()?;
+        let control: NetlinkSocket<GenlMessage<GenlCtrl>> = NetlinkSocket::open()?;
         // This request makes the kernel load the module.
         let answers = match control.ask(question, NLM_F_ACK).await {
             Err(NetlinkError::Refused(Errno::ENOENT)) => return Ok(None),
@@ -61,7 +61,7 @@ impl Wireguard {
         let Some(family) = family else {
             return Ok(None);
         };
-        let line = Line::open()?;
+        let line = NetlinkSocket::open()?;
         Ok(Some(Self { line, family }))
     }
 
@@ -130,7 +130,7 @@ impl Wireguard {
         if !device.is_empty() {
             self.set(device).await?;
         }
-        for some in peers.chunks(AT_ONCE).chain(greeted.chunks(AT_ONCE)) {
+        for some in peers.chunks(PEERS_PER_MESSAGE).chain(greeted.chunks(PEERS_PER_MESSAGE)) {
             self.set(vec![WireguardAttribute::Peers(some.to_vec())])
                 .await?;
         }
@@ -154,7 +154,7 @@ impl Wireguard {
     }
 }
 
-fn known(peer: &Acquaintance) -> WireguardPeer {
+fn known(peer: &DesiredPeerKey) -> WireguardPeer {
     let mut attributes = flagged(peer.key, WireguardPeerFlags::ReplaceAllowedIps).0;
     if let Some(endpoint) = peer.endpoint {
         let endpoint = SocketAddr::V4(endpoint);
@@ -225,12 +225,12 @@ fn read_range(range: &WireguardAllowedIp) -> Option<(IpAddr, u8)> {
 
 /// A netlink socket for one message type.
 #[derive(Debug)]
-struct Line<M: NetlinkDeserializable + std::fmt::Debug> {
+struct NetlinkSocket<M: NetlinkDeserializable + std::fmt::Debug> {
     handle: ConnectionHandle<M>,
     _connection: AbortOnDropHandle<()>,
 }
 
-impl<M> Line<M>
+impl<M> NetlinkSocket<M>
 where
     M: NetlinkDeserializable + NetlinkSerializable + std::fmt::Debug + Send + Unpin + 'static,
     NetlinkPayload<M>: From<M>,

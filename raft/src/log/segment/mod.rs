@@ -4,7 +4,7 @@
 
 mod torn;
 
-use self::torn::judge_tail;
+use self::torn::classify_tail;
 use super::record::{self, Fault, Stored};
 use crate::seal::{Seal, Sealing};
 
@@ -116,21 +116,21 @@ pub(super) fn scan(
             Err(Fault::Unknown(what)) => {
                 return Err(Damage {
                     offset: offset as u64,
-                    what: format!("{what} was written by a version that is newer, or wrong"),
+                    what: format!("{what} is invalid or was written by a newer version"),
                 });
             }
             // The checksum is valid, so this is not a torn write.
             Err(Fault::Closed(why)) => {
                 return Err(Damage {
                     offset: offset as u64,
-                    what: format!("a record is not this member's: {why}"),
+                    what: format!("cannot read a record with this member's key: {why}"),
                 });
             }
             Err(fault) if last => {
-                scan.torn = Some(judge_tail(number, bytes, offset, scan.next_batch, &fault)?);
+                scan.torn = Some(classify_tail(number, bytes, offset, scan.next_batch, &fault)?);
                 break;
             }
-            Err(fault) => return Err(damage(offset, &fault, "and the log goes on after it")),
+            Err(fault) => return Err(damage(offset, &fault, "and the log continues after it")),
         }
     }
     if whole_records < scan.records.len() {
@@ -140,12 +140,12 @@ pub(super) fn scan(
             // durable data.
             scan.records.truncate(whole_records);
             scan.good_bytes = whole_bytes;
-            let why = || "the last write lacks its end".into();
+            let why = || "the last write is incomplete".into();
             scan.torn.get_or_insert_with(why);
         } else if scan.good_bytes < FIRST_SEGMENT_BYTES {
             return Err(Damage {
                 offset: scan.good_bytes,
-                what: "a write lacks its end, and the log goes on after it".into(),
+                what: "a write is incomplete, and the log continues after it".into(),
             });
         } else {
             // Keeps the next batch from being mistaken for the rest of this one.
@@ -174,9 +174,9 @@ pub(super) fn reseal(number: u64, scan: &Scan, seal: &Seal) -> Vec<u8> {
 
 fn damage(offset: usize, fault: &Fault, why: &str) -> Damage {
     let what = match fault {
-        Fault::Short => "a record reaches beyond the end of the file",
+        Fault::Short => "a record extends past the end of the file",
         Fault::Checksum => "a record fails its checksum",
-        Fault::Unknown(_) | Fault::Closed(_) => "a record is unknown",
+        Fault::Unknown(_) | Fault::Closed(_) => "a record is not recognized",
     };
     Damage {
         offset: offset as u64,
@@ -191,16 +191,16 @@ fn read_header(number: u64, bytes: &[u8]) -> Result<u32, Damage> {
     };
     let header = bytes
         .get(..SEGMENT_HEADER_BYTES)
-        .ok_or_else(|| bad("the segment's header is cut off"))?;
+        .ok_or_else(|| bad("the segment header is truncated"))?;
     let field = |at: usize| u32::from_le_bytes(header[at..at + 4].try_into().expect("four bytes"));
     if field(24) != crc32c::crc32c(&header[..24]) || &header[..8] != MAGIC || field(28) != 0 {
-        return Err(bad("the segment's header fails its checksum"));
+        return Err(bad("the segment header fails its checksum"));
     }
     if field(8) != VERSION {
-        return Err(bad("the segment was written by another version"));
+        return Err(bad("unsupported segment format version"));
     }
     if header[16..24] != number.to_le_bytes() {
-        return Err(bad("the segment's header names another segment"));
+        return Err(bad("the segment header has the wrong segment number"));
     }
     Ok(field(12))
 }

@@ -9,7 +9,7 @@ use crate::log::record::{self, Fault, Frame, HEADER_BYTES};
 /// `batch` is the batch that the record must have belonged to. A later batch proves that the record
 /// had been durable. A torn write ends early or leaves whole sectors unwritten, which read as
 /// zeros.
-pub(super) fn judge_tail(
+pub(super) fn classify_tail(
     number: u64,
     bytes: &[u8],
     offset: usize,
@@ -34,9 +34,9 @@ pub(super) fn judge_tail(
     }
     match (fault, first) {
         (Fault::Short, None) if !is_whole_but_for_its_length(number, bytes, offset) => {
-            Ok("the last write was cut off".into())
+            Ok("the last write was truncated".into())
         }
-        _ => Err(damage(offset, fault, "and no write was cut off there")),
+        _ => Err(damage(offset, fault, "and it is not a torn write")),
     }
 }
 

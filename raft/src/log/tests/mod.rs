@@ -195,7 +195,7 @@ fn a_log_from_before_is_sealed_when_it_is_opened_and_then_nothing_else_is_taken(
     }
     fs::write(dir.path().join(segment::file_name(2)), plain).unwrap();
     let error = open_sealed(dir.path(), Some((2, Former::Nothing))).unwrap_err();
-    assert!(error.to_string().contains("not sealed"), "{error}");
+    assert!(error.to_string().contains("not encrypted"), "{error}");
 }
 
 #[test]

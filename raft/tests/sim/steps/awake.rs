@@ -15,7 +15,7 @@ pub(super) struct Wakeup {
 
 impl Awake {
     pub(super) fn lock(&self) -> MutexGuard<'_, (BTreeSet<usize>, Option<Waker>)> {
-        self.0.lock().expect("nothing panics while holding it")
+        self.0.lock().expect("lock poisoned")
     }
 
     pub(super) fn add(&self, task: usize) {

@@ -31,13 +31,13 @@ pub(super) async fn run(store: Store, me: NodeId, over: CancellationToken) {
         let next = decide(&state, &store.status().members, me);
         let outcome = tokio::select! {
             () = over.cancelled() => return,
-            outcome = carry_out(&store, &state, &next) => outcome,
+            outcome = execute(&store, &state, &next) => outcome,
         };
         if next != Next::Nothing {
             match outcome {
-                Ok(()) => tracing::info!(?next, "managers changed"),
+                Ok(()) => tracing::info!(?next, "Raft membership changed"),
                 Err(error) => {
-                    tracing::warn!(?next, error, "managers could not be changed yet");
+                    tracing::warn!(?next, error, "cannot change the Raft membership yet");
                     tokio::select! {
                         () = over.cancelled() => return,
                         () = tokio::time::sleep(RETRY_AFTER) => {}
@@ -54,7 +54,7 @@ pub(super) async fn run(store: Store, me: NodeId, over: CancellationToken) {
     }
 }
 
-async fn carry_out(store: &Store, state: &Arc<State>, next: &Next) -> Result<(), String> {
+async fn execute(store: &Store, state: &Arc<State>, next: &Next) -> Result<(), String> {
     match next {
         Next::Nothing => Ok(()),
         Next::Add { node, addr } => {
@@ -75,7 +75,7 @@ async fn carry_out(store: &Store, state: &Arc<State>, next: &Next) -> Result<(),
                 ControlResponse::Done => raft_id,
                 // An earlier attempt with an unknown outcome already prepared it.
                 ControlResponse::Prepared { raft_id } => raft_id,
-                other => return Err(format!("it answered {other:?}")),
+                other => return Err(format!("unexpected response: {other:?}")),
             };
             let member = Member {
                 id: raft_id,

@@ -11,7 +11,7 @@ use super::{Event, INBOX, Leader};
 
 impl Leader {
     /// Handles `first` and the session events that are already queued behind it.
-    pub(super) fn hear(&mut self, events: &mut mpsc::Receiver<Event>, first: Event) {
+    pub(super) fn handle_events(&mut self, events: &mut mpsc::Receiver<Event>, first: Event) {
         let mut next = Some(first);
         let mut budget = INBOX;
         while let Some(event) = next {
@@ -37,8 +37,8 @@ impl Leader {
                 self.assign_again = true;
             }
             Event::Closed { node, session } => self.sessions.close(node, session),
-            Event::Twin { node, twin } => self.twins.heard(node, twin, Instant::now()),
-            Event::Said {
+            Event::Twin { node, twin } => self.clones.heard(node, twin, Instant::now()),
+            Event::Message {
                 node,
                 session,
                 message,
@@ -81,11 +81,11 @@ impl Leader {
         }
     }
 
-    fn described(&mut self, node: NodeId, addr: Option<String>, said: NodeDescription) {
-        match nodes::own_description(&self.store.state(), node, said) {
+    fn described(&mut self, node: NodeId, addr: Option<String>, reported: NodeDescription) {
+        match nodes::own_description(&self.store.state(), node, reported) {
             Some(description) => self.liveness.described(node, addr, description),
             None => {
-                tracing::warn!(%node, "a node says too much of itself: that is not written down")
+                tracing::warn!(%node, "ignoring a node description that exceeds the size limits")
             }
         }
     }

@@ -11,9 +11,9 @@ use tokio_util::sync::CancellationToken;
 use crate::peers::ask;
 use crate::store::Store;
 
-const EVERY: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Deadline for the response. The manager stops its member of the old group before it responds.
-const ANSWER_DEADLINE: Duration = Duration::from_secs(10);
+const RESPONSE_DEADLINE: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(store: Store, term: u64, over: CancellationToken) {
     let mut states = store.watch();
@@ -21,34 +21,34 @@ pub(super) async fn run(store: Store, term: u64, over: CancellationToken) {
         let state = states.borrow_and_update().clone();
         let former = state.cluster().map(|it| it.former_managers.clone());
         let former = former.unwrap_or_default();
-        let question = ControlRequest::Superseded {
+        let request = ControlRequest::Superseded {
             term,
             managers: state.manager_addrs(),
         };
-        let told = former.iter().map(|it| tell(&store, it, &question));
+        let notified = former.iter().map(|it| notify(&store, it, &request));
         tokio::select! {
             () = over.cancelled() => return,
-            _ = futures::future::join_all(told) => {}
+            _ = futures::future::join_all(notified) => {}
         }
         tokio::select! {
             () = over.cancelled() => return,
             changed = states.changed(), if former.is_empty() => if changed.is_err() { return },
-            () = tokio::time::sleep(EVERY), if !former.is_empty() => {}
+            () = tokio::time::sleep(RETRY_INTERVAL), if !former.is_empty() => {}
         }
     }
 }
 
-async fn tell(store: &Store, former: &FormerManager, question: &ControlRequest) {
+async fn notify(store: &Store, former: &FormerManager, request: &ControlRequest) {
     let (node, addr) = (former.node, &former.addr);
-    match ask(store.pool(), node, addr, question, ANSWER_DEADLINE).await {
+    match ask(store.pool(), node, addr, request, RESPONSE_DEADLINE).await {
         Ok(ControlResponse::Done) => {
-            tracing::info!(%node, "a manager of the group that was lost knows that it is over");
-            let told = store.propose_here(Op::FormerManagerTold { node }).await;
-            if let Err(error) = told {
-                tracing::debug!(?error, "it will be told again");
+            tracing::info!(%node, "notified a previous manager that the cluster was recovered without it");
+            let notified = store.propose_here(Op::FormerManagerTold { node }).await;
+            if let Err(error) = notified {
+                tracing::debug!(?error, "cannot record the notification; will retry");
             }
         }
-        Ok(other) => tracing::warn!(%node, ?other, "a manager of the group that was lost goes on"),
-        Err(error) => tracing::debug!(%node, %error, "not back yet"),
+        Ok(other) => tracing::warn!(%node, ?other, "a manager from before the recovery did not step down"),
+        Err(error) => tracing::debug!(%node, %error, "previous manager is still unreachable"),
     }
 }

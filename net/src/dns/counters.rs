@@ -21,7 +21,7 @@ pub struct Answered {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Tally {
+pub(super) struct QueryCounters {
     found: AtomicU64,
     empty: AtomicU64,
     not_found: AtomicU64,
@@ -29,7 +29,7 @@ pub(super) struct Tally {
     forwarded: AtomicU64,
 }
 
-impl Tally {
+impl QueryCounters {
     pub(super) fn note(&self, answer: Answer<'_>) {
         let counter = match answer {
             Answer::V4(_) | Answer::V6(_) | Answer::Pointer(_) | Answer::Served(_) => &self.found,

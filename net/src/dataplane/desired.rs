@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use super::message::Ask;
+use super::message::PlaneRequest;
 use crate::balance::{DesiredActivation, DesiredRelay, PortBinding};
 use crate::dns::Table;
 use crate::fence::DesiredFence;
@@ -12,7 +12,7 @@ use crate::tunnel::DesiredTunnel;
 /// The desired state, sent again whenever the process changes. `None` means that this daemon has
 /// not set that part, so a previous daemon's setting stays in effect.
 #[derive(Debug, Default)]
-pub(super) struct Wanted {
+pub(super) struct DesiredPlane {
     pub(super) ports: BTreeMap<PortBinding, DesiredRelay>,
     /// All other ports are released.
     pub(super) only: Option<BTreeSet<PortBinding>>,
@@ -22,7 +22,7 @@ pub(super) struct Wanted {
     pub(super) sleep: Option<DesiredActivation>,
 }
 
-impl Wanted {
+impl DesiredPlane {
     /// Returns whether the parts set so far include anything to serve.
     pub(super) fn needs_process(&self) -> bool {
         let fence = self.fence.as_ref();
@@ -50,18 +50,18 @@ impl Wanted {
     }
 
     /// Returns the requests that replay the desired state, in order.
-    pub(super) fn asks(&self, upstreams: &[SocketAddr]) -> Vec<Ask> {
-        let asks = [
-            Some(Ask::Hold(self.ports.clone())),
-            self.only.clone().map(Ask::Release),
-            self.tunnel.clone().map(Ask::Tunnel),
-            self.table.clone().map(|table| Ask::Name {
+    pub(super) fn requests(&self, upstreams: &[SocketAddr]) -> Vec<PlaneRequest> {
+        let requests = [
+            Some(PlaneRequest::Hold(self.ports.clone())),
+            self.only.clone().map(PlaneRequest::Release),
+            self.tunnel.clone().map(PlaneRequest::Tunnel),
+            self.table.clone().map(|table| PlaneRequest::Name {
                 upstreams: upstreams.to_vec(),
                 table,
             }),
-            self.fence.clone().map(Ask::Fence),
-            self.sleep.clone().map(Ask::Sleep),
+            self.fence.clone().map(PlaneRequest::Fence),
+            self.sleep.clone().map(PlaneRequest::Sleep),
         ];
-        asks.into_iter().flatten().collect()
+        requests.into_iter().flatten().collect()
     }
 }

@@ -15,9 +15,9 @@ use thiserror::Error;
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::bundle::Socket;
+use super::send_batch::Socket;
 use super::device;
-use super::pair::LONGEST_CONTROL;
+use super::pair::MAX_CONTROL_BYTES;
 use super::peers::Peers;
 use super::pump::{Shared, inward, outward};
 use super::{DEVICE, DesiredTunnel, Traffic};
@@ -32,25 +32,25 @@ const BUFFER: usize = 4 << 20;
 #[derive(Debug, Error)]
 pub enum TunnelError {
     #[error(
-        "the device {DEVICE} for encrypted networks cannot be made, which takes /dev/net/tun and the capability NET_ADMIN"
+        "cannot create device {DEVICE} for encrypted networks (requires /dev/net/tun and the NET_ADMIN capability)"
     )]
     Device(#[source] io::Error),
-    #[error("the device {DEVICE} for encrypted networks cannot be set up")]
+    #[error("cannot configure device {DEVICE} for encrypted networks")]
     SetUp(#[source] NetlinkError),
-    #[error("UDP port {port} for encrypted networks cannot be opened")]
+    #[error("cannot bind UDP port {port} for encrypted networks")]
     Port {
         port: u16,
         #[source]
         source: io::Error,
     },
-    #[error("the tunnel's threads cannot be started")]
+    #[error("cannot start the tunnel threads")]
     Threads(#[source] io::Error),
 }
 
 /// A running user-space tunnel. Dropping it stops it and removes the device.
 pub struct Tunnel {
     shared: Arc<Shared>,
-    want: DesiredTunnel,
+    desired: DesiredTunnel,
     threads: Vec<JoinHandle<()>>,
     _timer: AbortOnDropHandle<()>,
 }
@@ -58,11 +58,11 @@ pub struct Tunnel {
 impl Tunnel {
     /// Starts the tunnel in the network namespace of the calling thread, which must be in a tokio
     /// runtime.
-    pub async fn start(want: &DesiredTunnel) -> Result<Self, TunnelError> {
-        let device = device::make(want.mtu).map_err(TunnelError::Device)?;
-        device::set_up(want).await.map_err(TunnelError::SetUp)?;
-        let socket = open(want.port).map_err(|source| TunnelError::Port {
-            port: want.port,
+    pub async fn start(desired: &DesiredTunnel) -> Result<Self, TunnelError> {
+        let device = device::create(desired.mtu).map_err(TunnelError::Device)?;
+        device::set_up(desired).await.map_err(TunnelError::SetUp)?;
+        let socket = open(desired.port).map_err(|source| TunnelError::Port {
+            port: desired.port,
             source,
         })?;
         let stop = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)
@@ -72,19 +72,19 @@ impl Tunnel {
             socket,
             peers: ArcSwap::default(),
             stop,
-            mtu: want.mtu,
+            mtu: desired.mtu,
             received_bytes: AtomicU64::new(0),
             sent_bytes: AtomicU64::new(0),
         });
         let mut tunnel = Self {
             _timer: AbortOnDropHandle::new(tokio::spawn(keep_time(Arc::clone(&shared)))),
             shared,
-            want: want.clone(),
+            desired: desired.clone(),
             threads: Vec::new(),
         };
         tunnel.run("tunnel-out", outward)?;
         tunnel.run("tunnel-in", inward)?;
-        tunnel.set_peers(want);
+        tunnel.set_peers(desired);
         Ok(tunnel)
     }
 
@@ -96,19 +96,19 @@ impl Tunnel {
         Ok(())
     }
 
-    /// Returns whether `want` can be applied without a new device or socket.
-    pub fn can_become(&self, want: &DesiredTunnel) -> bool {
+    /// Returns whether `desired` can be applied without a new device or socket.
+    pub fn can_become(&self, desired: &DesiredTunnel) -> bool {
         let shape = |it: &DesiredTunnel| (it.address, it.prefix, it.mtu, it.port);
-        shape(&self.want) == shape(want)
+        shape(&self.desired) == shape(desired)
     }
 
-    /// Applies `want`, which must satisfy [`can_become`](Self::can_become). Sessions whose peer and
+    /// Applies `desired`, which must satisfy [`can_become`](Self::can_become). Sessions whose peer and
     /// keys remain continue.
-    pub async fn change(&mut self, want: &DesiredTunnel) -> Result<(), TunnelError> {
-        device::set_up(want).await.map_err(TunnelError::SetUp)?;
-        if self.want != *want {
-            self.set_peers(want);
-            self.want = want.clone();
+    pub async fn change(&mut self, desired: &DesiredTunnel) -> Result<(), TunnelError> {
+        device::set_up(desired).await.map_err(TunnelError::SetUp)?;
+        if self.desired != *desired {
+            self.set_peers(desired);
+            self.desired = desired.clone();
         }
         Ok(())
     }
@@ -116,20 +116,20 @@ impl Tunnel {
     /// Returns the traffic counters.
     pub fn traffic(&self) -> Traffic {
         Traffic {
-            peers: self.want.peers.len() as u64,
+            peers: self.desired.peers.len() as u64,
             received_bytes: self.shared.received_bytes.load(Relaxed),
             sent_bytes: self.shared.sent_bytes.load(Relaxed),
         }
     }
 
-    fn set_peers(&self, want: &DesiredTunnel) {
+    fn set_peers(&self, desired: &DesiredTunnel) {
         let before = self.shared.peers.load();
-        let peers = Arc::new(Peers::new(want, &before));
+        let peers = Arc::new(Peers::new(desired, &before));
         self.shared.peers.store(Arc::clone(&peers));
         // Handshake now instead of at the first packet. Otherwise a peer would keep using its
         // session with this host's previous process.
         for (peer, pair) in peers.pairs().filter(|(_, pair)| !before.has(pair)) {
-            let mut buffer = [0; LONGEST_CONTROL];
+            let mut buffer = [0; MAX_CONTROL_BYTES];
             let length = pair.greet(&mut buffer);
             let socket = &self.shared.socket;
             socket.send(peer.endpoint(), &buffer[..length], None);
@@ -150,7 +150,7 @@ impl Drop for Tunnel {
 impl fmt::Debug for Tunnel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Tunnel")
-            .field("want", &self.want)
+            .field("want", &self.desired)
             .finish_non_exhaustive()
     }
 }
@@ -167,7 +167,7 @@ async fn keep_time(shared: Arc<Shared>) {
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut count = 0u64;
-    let mut buffer = [0; LONGEST_CONTROL];
+    let mut buffer = [0; MAX_CONTROL_BYTES];
     loop {
         ticks.tick().await;
         let peers = shared.peers.load_full();

@@ -8,7 +8,7 @@ use crate::tunnel::{DesiredTunnel, KernelTunnel, Traffic, TunnelError};
 
 /// The implementation that carries encrypted networks.
 #[derive(Debug, Default)]
-pub(super) enum Carrier {
+pub(super) enum TunnelBackend {
     /// Not determined yet. A previous daemon may have left a tunnel.
     #[default]
     Unknown,
@@ -25,36 +25,36 @@ pub enum Carried {
     InUserSpace,
 }
 
-impl Carrier {
+impl TunnelBackend {
     /// Applies the desired tunnel configuration, or removes the tunnel for `None`.
     pub(super) async fn put(
         &mut self,
-        want: Option<&DesiredTunnel>,
+        desired: Option<&DesiredTunnel>,
         services: &mut Services,
     ) -> Result<(), RemoteError> {
-        let Some(want) = want else {
+        let Some(desired) = desired else {
             return self.end(services).await;
         };
-        if !self.suits(want) {
-            *self = choose(want, services).await?;
+        if !self.suits(desired) {
+            *self = choose(desired, services).await?;
         }
         if let Self::Kernel(kernel) = self {
-            match kernel.put(want).await {
+            match kernel.put(desired).await {
                 // The kernel supports WireGuard but cannot create the device here.
                 Err(error @ TunnelError::Device(_)) => {
-                    tracing::warn!("not by the kernel: {}", in_words(&error));
+                    tracing::warn!("cannot use kernel WireGuard; falling back to user space: {}", in_words(&error));
                     *self = Self::UserSpace;
                 }
                 put => return put.map_err(|error| RemoteError::Tunnel(in_words(&error))),
             }
         }
-        services.tunnel(Some(want)).await
+        services.tunnel(Some(desired)).await
     }
 
-    fn suits(&self, want: &DesiredTunnel) -> bool {
+    fn suits(&self, desired: &DesiredTunnel) -> bool {
         match self {
             Self::Unknown | Self::Nobody => false,
-            Self::Kernel(_) => !want.in_user_space,
+            Self::Kernel(_) => !desired.in_user_space,
             Self::UserSpace => true,
         }
     }
@@ -72,7 +72,7 @@ impl Carrier {
     pub(super) fn doubt(&mut self, services: &mut Services) {
         match self {
             Self::Kernel(kernel) => kernel.doubt(),
-            _ => services.doubt_tunnel(),
+            _ => services.invalidate_tunnel(),
         }
     }
 
@@ -104,26 +104,26 @@ impl Carrier {
 }
 
 /// Picks an implementation and stops the other one, because both use the same device name and port.
-async fn choose(want: &DesiredTunnel, services: &mut Services) -> Result<Carrier, RemoteError> {
-    let kernel = match want.in_user_space {
+async fn choose(desired: &DesiredTunnel, services: &mut Services) -> Result<TunnelBackend, RemoteError> {
+    let kernel = match desired.in_user_space {
         true => None,
         false => KernelTunnel::open().await.unwrap_or_else(|error| {
-            tracing::warn!(%error, "the kernel was not asked for WireGuard");
+            tracing::warn!(%error, "cannot check the kernel for WireGuard support");
             None
         }),
     };
     let chosen = match kernel {
         Some(kernel) => {
             services.yield_tunnel().await?;
-            Carrier::Kernel(kernel)
+            TunnelBackend::Kernel(kernel)
         }
         None => {
             remove_kernels().await?;
-            Carrier::UserSpace
+            TunnelBackend::UserSpace
         }
     };
     if let Some(carried) = chosen.carried() {
-        tracing::info!("encrypted networks are carried {carried}");
+        tracing::info!("overlay traffic is encrypted {carried}");
     }
     Ok(chosen)
 }

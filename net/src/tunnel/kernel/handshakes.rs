@@ -11,9 +11,9 @@ const DATA: u32 = 4;
 
 /// A raw socket that receives copies of the handshakes for one port.
 #[derive(Debug)]
-pub(super) struct Greetings(UdpSocket);
+pub(super) struct HandshakeCapture(UdpSocket);
 
-impl Greetings {
+impl HandshakeCapture {
     /// Opens the socket in the network namespace of the calling thread.
     pub(super) fn open(port: u16) -> io::Result<Self> {
         let socket = Socket::new(Domain::IPV4, Type::RAW, Some(Protocol::UDP))?;
@@ -64,7 +64,7 @@ mod tests {
     async fn handshakes_are_heard_and_data_is_not() {
         let port = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let to = port.local_addr().unwrap();
-        let greetings = match Greetings::open(to.port()) {
+        let handshakes = match HandshakeCapture::open(to.port()) {
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
                 eprintln!("skipped: needs root");
                 return;
@@ -76,10 +76,10 @@ mod tests {
         message[0] = 4;
         sender.send_to(&message, to).await.unwrap();
         port.recv(&mut [0; 148]).await.unwrap();
-        let silence = tokio::time::timeout(Duration::from_millis(20), greetings.heard());
+        let silence = tokio::time::timeout(Duration::from_millis(20), handshakes.heard());
         assert!(silence.await.is_err(), "data was heard");
         message[0] = 1;
         sender.send_to(&message, to).await.unwrap();
-        greetings.heard().await.unwrap();
+        handshakes.heard().await.unwrap();
     }
 }

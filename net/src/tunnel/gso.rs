@@ -9,16 +9,16 @@ const UDP: usize = 8;
 /// Combined size of a packet's IPv4 and UDP headers.
 const HEADERS: usize = IP + UDP;
 /// Maximum size of an IPv4 packet.
-const LONGEST: usize = u16::MAX as usize;
+const MAX_PACKET_BYTES: usize = u16::MAX as usize;
 /// Maximum number of segments that the kernel accepts.
-const MOST: usize = 64;
+const MAX_SEGMENTS: usize = 64;
 
 const NEEDS_CHECKSUM: u8 = 1;
-const CUT_UDP: u8 = 5;
+const GSO_UDP: u8 = 5;
 
 /// A coalesced packet for the kernel, preceded by a `virtio_net_hdr`.
 #[derive(Debug, Default)]
-pub(super) struct Train {
+pub(super) struct GsoPacket {
     bytes: Vec<u8>,
     packets: usize,
     /// The UDP payload size of one segment, in bytes.
@@ -27,7 +27,7 @@ pub(super) struct Train {
     ended: bool,
 }
 
-impl Train {
+impl GsoPacket {
     pub(super) fn is_empty(&self) -> bool {
         self.packets == 0
     }
@@ -44,7 +44,7 @@ impl Train {
             self.ended = !is_plain_udp(packet) || self.payload == 0;
             return true;
         }
-        if self.ended || self.packets == MOST || !self.follows(packet) {
+        if self.ended || self.packets == MAX_SEGMENTS || !self.follows(packet) {
             return false;
         }
         let payload = &packet[HEADERS..];
@@ -65,7 +65,7 @@ impl Train {
         // lengths, the fragment ID and the checksums.
         let same = |at: std::ops::Range<usize>| first[at.clone()] == packet[at];
         (1..=self.payload).contains(&payload)
-            && first.len() + payload <= LONGEST
+            && first.len() + payload <= MAX_PACKET_BYTES
             && same(1..2)
             && same(8..10)
             && same(12..24)
@@ -84,7 +84,7 @@ impl Train {
         let (header, packet) = self.bytes.split_at_mut(HEADER);
         let length = packet.len();
         header[0] = NEEDS_CHECKSUM;
-        header[1] = CUT_UDP;
+        header[1] = GSO_UDP;
         put(&mut header[2..4], HEADERS, u16::to_ne_bytes);
         put(&mut header[4..6], self.payload, u16::to_ne_bytes);
         put(&mut header[6..8], IP, u16::to_ne_bytes);
@@ -151,19 +151,19 @@ mod tests {
 
     #[test]
     fn equal_packets_of_a_flow_go_together_and_a_shorter_one_ends_them() {
-        let mut train = Train::default();
-        assert!(train.push(&packet(1, &[1; 100])));
-        assert!(train.push(&packet(1, &[2; 100])));
-        assert!(!train.push(&packet(2, &[3; 100])), "another flow");
-        assert!(!train.push(&packet(1, &[3; 101])), "a longer one");
+        let mut gso_packet = GsoPacket::default();
+        assert!(gso_packet.push(&packet(1, &[1; 100])));
+        assert!(gso_packet.push(&packet(1, &[2; 100])));
+        assert!(!gso_packet.push(&packet(2, &[3; 100])), "another flow");
+        assert!(!gso_packet.push(&packet(1, &[3; 101])), "a longer one");
         let mut with_sum = packet(1, &[3; 50]);
         with_sum[27] = 1;
-        assert!(train.push(&with_sum));
-        assert!(!train.push(&packet(1, &[4; 50])), "after a shorter one");
-        let bytes = train.finish().to_vec();
-        assert!(train.is_empty());
+        assert!(gso_packet.push(&with_sum));
+        assert!(!gso_packet.push(&packet(1, &[4; 50])), "after a shorter one");
+        let bytes = gso_packet.finish().to_vec();
+        assert!(gso_packet.is_empty());
         let (header, sealed) = bytes.split_at(HEADER);
-        assert_eq!(header[..2], [NEEDS_CHECKSUM, CUT_UDP]);
+        assert_eq!(header[..2], [NEEDS_CHECKSUM, GSO_UDP]);
         assert_eq!(u16::from_ne_bytes([header[4], header[5]]), 100);
         assert_eq!(sealed.len(), HEADERS + 250);
         assert_eq!(u16::from_be_bytes([sealed[2], sealed[3]]), 278);
@@ -178,10 +178,10 @@ mod tests {
 
     #[test]
     fn one_packet_stays_what_it_was() {
-        let mut train = Train::default();
+        let mut gso_packet = GsoPacket::default();
         let alone = packet(1, &[7; 9]);
-        assert!(train.push(&alone));
-        let bytes = train.finish();
+        assert!(gso_packet.push(&alone));
+        let bytes = gso_packet.finish();
         assert_eq!(bytes[..HEADER], [0; HEADER]);
         assert_eq!(bytes[HEADER..], alone);
     }
@@ -196,21 +196,21 @@ mod tests {
         let mut lying = plain.clone();
         lying[3] += 1;
         for other in [fragment, tcp, lying, vec![0x45], Vec::new()] {
-            let mut train = Train::default();
-            assert!(train.push(&other));
-            assert!(!train.push(&plain), "behind {other:?}");
-            let mut train = Train::default();
-            assert!(train.push(&plain));
-            assert!(!train.push(&other), "{other:?}");
+            let mut gso_packet = GsoPacket::default();
+            assert!(gso_packet.push(&other));
+            assert!(!gso_packet.push(&plain), "behind {other:?}");
+            let mut gso_packet = GsoPacket::default();
+            assert!(gso_packet.push(&plain));
+            assert!(!gso_packet.push(&other), "{other:?}");
         }
     }
 
     #[test]
     fn a_train_is_no_longer_than_a_packet_may_be() {
-        let mut train = Train::default();
+        let mut gso_packet = GsoPacket::default();
         let long = packet(1, &[1; 8900]);
-        let taken = (0..20).take_while(|_| train.push(&long)).count();
+        let taken = (0..20).take_while(|_| gso_packet.push(&long)).count();
         assert_eq!(taken, 7);
-        assert!(train.finish().len() <= HEADER + LONGEST);
+        assert!(gso_packet.finish().len() <= HEADER + MAX_PACKET_BYTES);
     }
 }

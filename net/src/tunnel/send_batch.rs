@@ -9,10 +9,10 @@ use rustix::event::{PollFd, PollFlags, poll};
 
 /// Maximum size of a batch in bytes. It must be below the maximum packet size, because the kernel
 /// first treats the batch as one packet.
-const MOST: usize = 60_000;
+const MAX_BATCH_BYTES: usize = 60_000;
 /// Time to wait for space in the socket's buffer. After that the message is dropped, as a network
 /// would.
-const PATIENCE: Duration = Duration::from_millis(20);
+const SEND_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// A UDP socket that sends and receives messages in batches.
 #[derive(Debug)]
@@ -46,20 +46,20 @@ impl Socket {
             sent = send();
         }
         if let Err(error) = sent {
-            tracing::trace!(%error, %to, "not sent");
+            tracing::trace!(%error, %to, "cannot send tunnel packets");
         }
     }
 
     fn has_room(&self) -> bool {
         let mut wait = [PollFd::new(&self.udp, PollFlags::OUT)];
-        let patience = PATIENCE.try_into().ok();
+        let patience = SEND_TIMEOUT.try_into().ok();
         poll(&mut wait, patience.as_ref()).is_ok_and(|ready| ready > 0)
     }
 }
 
 /// A batch of equally long messages to one peer.
 #[derive(Debug)]
-pub(super) struct Bundle {
+pub(super) struct SendBatch {
     bytes: Vec<u8>,
     filled: usize,
     messages: usize,
@@ -67,11 +67,11 @@ pub(super) struct Bundle {
     to: Option<SocketAddr>,
 }
 
-impl Bundle {
+impl SendBatch {
     /// Creates a batch for messages of at most `longest` bytes.
     pub(super) fn new(longest: usize) -> Self {
         Self {
-            bytes: vec![0; MOST + longest],
+            bytes: vec![0; MAX_BATCH_BYTES + longest],
             filled: 0,
             messages: 0,
             length: 0,
@@ -87,7 +87,7 @@ impl Bundle {
         to: SocketAddr,
         write: impl FnOnce(&mut [u8]) -> usize,
     ) {
-        if self.to != Some(to) || self.filled >= MOST {
+        if self.to != Some(to) || self.filled >= MAX_BATCH_BYTES {
             self.flush(socket);
         }
         let length = write(&mut self.bytes[self.filled..]);

@@ -11,32 +11,32 @@ use crate::overlay::Range;
 
 /// Time allowed for a live container's reply to arrive. Clients retransmit after one second, and
 /// must reach another backend by then.
-const ANSWER_WITHIN: Duration = Duration::from_millis(500);
+const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Unanswered connections that are due for a second check, in order.
 #[derive(Debug, Default)]
-pub(super) struct Leftovers {
+pub(super) struct ConntrackCleanup {
     unanswered: VecDeque<(Instant, Unanswered)>,
 }
 
-impl Leftovers {
-    /// Deletes the connections that became stale in the change from `before` to `want`.
+impl ConntrackCleanup {
+    /// Deletes the connections that became stale in the change from `before` to `desired`.
     pub(super) async fn end(
         &mut self,
         before: Option<&DesiredState>,
-        want: &DesiredState,
+        desired: &DesiredState,
         outcome: Outcome,
     ) {
-        match end_stale(before, want, outcome).await {
+        match end_stale(before, desired, outcome).await {
             Ok(unanswered) if unanswered.is_empty() => {}
             Ok(unanswered) => {
-                let due = Instant::now() + ANSWER_WITHIN;
+                let due = Instant::now() + REPLY_TIMEOUT;
                 self.unanswered.push_back((due, unanswered));
             }
-            Err(error) => tracing::warn!(%error, "connections to former backends linger"),
+            Err(error) => tracing::warn!(%error, "cannot delete conntrack entries of removed backends"),
         }
-        if let Err(error) = end_removed(before, want).await {
-            tracing::warn!(%error, "connections of removed networks linger");
+        if let Err(error) = end_removed(before, desired).await {
+            tracing::warn!(%error, "cannot delete conntrack entries of removed networks");
         }
     }
 
@@ -54,7 +54,7 @@ impl Leftovers {
             return;
         };
         if let Err(error) = unanswered.forget().await {
-            tracing::warn!(%error, "connections to silent backends linger");
+            tracing::warn!(%error, "cannot delete conntrack entries of unresponsive backends");
         }
     }
 }
@@ -63,18 +63,18 @@ impl Leftovers {
 /// source port would reach the dead backend of its previous connection.
 async fn end_stale(
     before: Option<&DesiredState>,
-    want: &DesiredState,
+    desired: &DesiredState,
     outcome: Outcome,
 ) -> Result<Unanswered, ConntrackError> {
-    let now = &want.balance;
+    let now = &desired.balance;
     let held_less = before.is_none_or(|before| now.holds_less(&before.balance));
     if !outcome.left && !held_less {
         return Ok(Unanswered::default());
     }
-    let wants = || before.into_iter().chain([want]);
-    let networks = wants().flat_map(|want| &want.overlay.networks);
+    let wants = || before.into_iter().chain([desired]);
+    let networks = wants().flat_map(|desired| &desired.overlay.networks);
     let ranges: BTreeSet<Range> = networks.map(|network| network.range()).collect();
-    let ports = wants().flat_map(|want| want.balance.ports()).collect();
+    let ports = wants().flat_map(|desired| desired.balance.ports()).collect();
     let found = Balanced::find(ranges.into_iter().collect(), ports).await?;
     let serving = now.serving_among(&found.backends());
     found.forget_stale(&serving, &now.held).await
@@ -83,9 +83,9 @@ async fn end_stale(
 /// Deletes the conntrack entries of removed networks, so that nothing of them stays in the kernel.
 async fn end_removed(
     before: Option<&DesiredState>,
-    want: &DesiredState,
+    desired: &DesiredState,
 ) -> Result<(), ConntrackError> {
-    let now: BTreeSet<Range> = want.overlay.networks.iter().map(|it| it.range()).collect();
+    let now: BTreeSet<Range> = desired.overlay.networks.iter().map(|it| it.range()).collect();
     let before = before.iter().flat_map(|before| &before.overlay.networks);
     let removed: Vec<Range> = before
         .map(|network| network.range())

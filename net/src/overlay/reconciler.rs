@@ -9,14 +9,14 @@ use thiserror::Error;
 use super::diff::is_made;
 use super::kernel::{Kernel, NetlinkError};
 use super::observe::observe;
-use super::sysctl::{self, Switch};
+use super::sysctl::{self, Sysctl};
 use super::{DesiredOverlay, ObservedOverlay, Plan, Step, diff};
 
 /// A problem that keeps an overlay from reaching its desired state.
 #[derive(Debug, Error)]
 pub enum OverlayProblem {
     /// The container engine has not created the bridge yet, or not with this gateway address.
-    #[error("network {network} waits for its bridge {bridge}")]
+    #[error("network {network} is waiting for its bridge {bridge}")]
     BridgeMissing { network: String, bridge: String },
     /// The kernel's tables cannot be read.
     #[error("cannot read the kernel's network tables")]
@@ -44,7 +44,7 @@ pub struct Overlay {
     kernel: Kernel,
     /// The cached kernel state: observed once, then updated with each step. `None` when it may be
     /// stale.
-    have: Option<ObservedOverlay>,
+    observed: Option<ObservedOverlay>,
     /// The desired state that was last applied completely.
     done: Option<DesiredOverlay>,
     /// Whether every sysctl could be set at the last check. If not, each plan checks again, so that
@@ -60,7 +60,7 @@ impl Overlay {
     pub fn open() -> Result<Self, NetlinkError> {
         Ok(Self {
             kernel: Kernel::open()?,
-            have: None,
+            observed: None,
             done: None,
             prepared: false,
             used: BTreeSet::new(),
@@ -69,13 +69,13 @@ impl Overlay {
 
     /// Makes the next plan read the kernel's tables first.
     pub fn doubt(&mut self) {
-        self.have = None;
+        self.observed = None;
         self.done = None;
     }
 
-    /// Returns whether `want` is known to have been applied completely.
-    pub(crate) fn has_done(&self, want: &DesiredOverlay) -> bool {
-        self.done.as_ref() == Some(want)
+    /// Returns whether `desired` is known to have been applied completely.
+    pub(crate) fn has_done(&self, desired: &DesiredOverlay) -> bool {
+        self.done.as_ref() == Some(desired)
     }
 
     /// Returns whether a device existed when the kernel's tables were last read.
@@ -83,80 +83,80 @@ impl Overlay {
         self.kernel.indexes.contains_key(name)
     }
 
-    /// Returns the steps to reach `want`, or `None` if the kernel's tables cannot be read. Appends
+    /// Returns the steps to reach `desired`, or `None` if the kernel's tables cannot be read. Appends
     /// any problems to `problems`.
     pub async fn plan(
         &mut self,
-        want: &DesiredOverlay,
+        desired: &DesiredOverlay,
         problems: &mut Vec<OverlayProblem>,
     ) -> Option<Plan> {
-        if self.done.as_ref() == Some(want) {
+        if self.done.as_ref() == Some(desired) {
             return Some(Plan::default());
         }
         self.done = None;
-        let believed = self.have.take();
-        let believed = believed.filter(|_| self.prepared).filter(|have| {
+        let believed = self.observed.take();
+        let believed = believed.filter(|_| self.prepared).filter(|observed| {
             // A bridge that was missing from the cached state may exist by now.
-            want.networks.iter().all(|network| {
-                let bridge = have.bridges.get(&network.bridge);
+            desired.networks.iter().all(|network| {
+                let bridge = observed.bridges.get(&network.bridge);
                 bridge.is_some_and(|bridge| is_made(network, bridge))
             })
         });
-        let have = match believed {
-            Some(have) => have,
+        let observed = match believed {
+            Some(observed) => observed,
             None => {
-                let have = self.look(want, problems).await?;
-                self.prepare(want, &have, problems).await;
-                have
+                let observed = self.look(desired, problems).await?;
+                self.prepare(desired, &observed, problems).await;
+                observed
             }
         };
-        Some(self.follow(want, have, problems))
+        Some(self.follow(desired, observed, problems))
     }
 
-    /// Reads the kernel's tables, and returns the steps to reach `want` and the sysctls that are
+    /// Reads the kernel's tables, and returns the steps to reach `desired` and the sysctls that are
     /// not set. Changes nothing.
     pub(crate) async fn compare(
         &mut self,
-        want: &DesiredOverlay,
+        desired: &DesiredOverlay,
         problems: &mut Vec<OverlayProblem>,
     ) -> Option<(Plan, Vec<String>)> {
         self.doubt();
-        let have = self.look(want, problems).await?;
-        let switches = switches(want, &have).into_iter();
-        let lost = switches.filter(|switch| !switch.is_set());
+        let observed = self.look(desired, problems).await?;
+        let sysctls = sysctls(desired, &observed).into_iter();
+        let lost = sysctls.filter(|switch| !switch.is_set());
         let lost: Vec<String> = lost.map(|switch| switch.to_string()).collect();
         self.prepared &= lost.is_empty();
-        Some((self.follow(want, have, problems), lost))
+        Some((self.follow(desired, observed, problems), lost))
     }
 
     fn follow(
         &mut self,
-        want: &DesiredOverlay,
-        have: ObservedOverlay,
+        desired: &DesiredOverlay,
+        observed: ObservedOverlay,
         problems: &mut Vec<OverlayProblem>,
     ) -> Plan {
-        let plan = diff(want, &have);
-        for network in plan.missing.iter().filter_map(|at| want.networks.get(*at)) {
+        let plan = diff(desired, &observed);
+        for network in plan.missing.iter().filter_map(|at| desired.networks.get(*at)) {
             problems.push(OverlayProblem::BridgeMissing {
                 network: network.id.clone(),
                 bridge: network.bridge.clone(),
             });
         }
-        self.have = Some(have);
+        self.observed = Some(observed);
         plan
     }
 
     /// Executes the first half of `plan`.
-    pub async fn grow(&mut self, want: &DesiredOverlay, plan: &Plan) -> Vec<OverlayProblem> {
-        let wanted = want.networks.iter().map(|network| network.bridge.clone());
+    pub async fn grow(&mut self, desired: &DesiredOverlay, plan: &Plan) -> Vec<OverlayProblem> {
+        let wanted = desired.networks.iter().map(|network| network.bridge.clone());
         self.used.extend(wanted);
         self.execute(&plan.grow).await
     }
 
     /// Executes the second half of `plan`.
-    pub async fn shrink(&mut self, want: &DesiredOverlay, plan: &Plan) -> Vec<OverlayProblem> {
+    pub async fn shrink(&mut self, desired: &DesiredOverlay, plan: &Plan) -> Vec<OverlayProblem> {
         let problems = self.execute(&plan.shrink).await;
-        let wanted: BTreeSet<String> = want
+        let wanted: BTreeSet<String> = desired
             .networks
             .iter()
             .map(|network| network.bridge.clone())
@@ -165,13 +165,13 @@ impl Overlay {
             for bridge in self.used.difference(&wanted) {
                 sysctl::release_bridge(bridge);
             }
-            if let Some(have) = &mut self.have {
-                have.bridges.retain(|name, _| wanted.contains(name));
+            if let Some(observed) = &mut self.observed {
+                observed.bridges.retain(|name, _| wanted.contains(name));
             }
             self.used = wanted;
-            let whole = self.have.is_some() && self.prepared && plan.missing.is_empty();
+            let whole = self.observed.is_some() && self.prepared && plan.missing.is_empty();
             if whole && self.done.is_none() {
-                self.done = Some(want.clone());
+                self.done = Some(desired.clone());
             }
         }
         problems
@@ -179,34 +179,34 @@ impl Overlay {
 
     async fn look(
         &mut self,
-        want: &DesiredOverlay,
+        desired: &DesiredOverlay,
         problems: &mut Vec<OverlayProblem>,
     ) -> Option<ObservedOverlay> {
-        let wanted = want.networks.iter().map(|network| &network.bridge);
+        let wanted = desired.networks.iter().map(|network| &network.bridge);
         let bridges: BTreeSet<String> = wanted.chain(&self.used).cloned().collect();
-        let have = match observe(&mut self.kernel, &bridges).await {
-            Ok(have) => have,
+        let observed = match observe(&mut self.kernel, &bridges).await {
+            Ok(observed) => observed,
             Err(error) => {
                 problems.push(OverlayProblem::Observe(error));
                 return None;
             }
         };
         // A VXLAN device left by a previous process may lead to a bridge that was not requested.
-        self.used.extend(have.bridges.keys().cloned());
-        Some(have)
+        self.used.extend(observed.bridges.keys().cloned());
+        Some(observed)
     }
 
     async fn prepare(
         &mut self,
-        want: &DesiredOverlay,
-        have: &ObservedOverlay,
+        desired: &DesiredOverlay,
+        observed: &ObservedOverlay,
         problems: &mut Vec<OverlayProblem>,
     ) {
-        if !want.networks.is_empty() {
+        if !desired.networks.is_empty() {
             sysctl::load_bridge_filter().await;
         }
-        let switches = switches(want, have).into_iter();
-        let unset: Vec<_> = switches.filter_map(|it| it.set().err()).collect();
+        let sysctls = sysctls(desired, observed).into_iter();
+        let unset: Vec<_> = sysctls.filter_map(|it| it.set().err()).collect();
         self.prepared = unset.is_empty();
         problems.extend(unset);
     }
@@ -216,8 +216,8 @@ impl Overlay {
         for step in steps {
             match self.kernel.execute(step).await {
                 Ok(()) => {
-                    if let Some(have) = &mut self.have {
-                        have.take(step);
+                    if let Some(observed) = &mut self.observed {
+                        observed.take(step);
                     }
                 }
                 Err(source) => problems.push(OverlayProblem::Step {
@@ -233,17 +233,17 @@ impl Overlay {
     }
 }
 
-/// Returns the sysctls that `want` requires.
-fn switches(want: &DesiredOverlay, have: &ObservedOverlay) -> Vec<Switch> {
-    let mut switches = Vec::new();
-    if !want.networks.is_empty() {
-        switches.extend(sysctl::of_host());
+/// Returns the sysctls that `desired` requires.
+fn sysctls(desired: &DesiredOverlay, observed: &ObservedOverlay) -> Vec<Sysctl> {
+    let mut sysctls = Vec::new();
+    if !desired.networks.is_empty() {
+        sysctls.extend(sysctl::of_host());
     }
-    if want.networks.iter().any(|it| it.subnet6.is_some()) {
-        switches.extend(sysctl::of_ipv6());
+    if desired.networks.iter().any(|it| it.subnet6.is_some()) {
+        sysctls.extend(sysctl::of_ipv6());
     }
-    let bridges = want.networks.iter().map(|network| &network.bridge);
-    let there = bridges.filter(|bridge| have.bridges.contains_key(*bridge));
-    switches.extend(there.flat_map(|bridge| sysctl::of_bridge(bridge)));
-    switches
+    let bridges = desired.networks.iter().map(|network| &network.bridge);
+    let there = bridges.filter(|bridge| observed.bridges.contains_key(*bridge));
+    sysctls.extend(there.flat_map(|bridge| sysctl::of_bridge(bridge)));
+    sysctls
 }

@@ -7,15 +7,15 @@ use std::time::Duration;
 use tokio::net::UnixStream;
 use tokio::time::timeout;
 
-use super::message::{Answer, Ask, GENERATION, receive, send};
+use super::message::{PlaneResponse, PlaneRequest, GENERATION, receive, send};
 
 /// Deadline for one response. A process that misses it counts as hung and is replaced.
 const DEADLINE: Duration = Duration::from_secs(10);
 
 pub(super) async fn greet(path: &Path) -> io::Result<UnixStream> {
     let mut stream = UnixStream::connect(path).await?;
-    match talk(&mut stream, &Ask::Hello).await? {
-        Answer::Hello { generation } if generation == GENERATION => Ok(stream),
+    match exchange(&mut stream, &PlaneRequest::Hello).await? {
+        PlaneResponse::Hello { generation } if generation == GENERATION => Ok(stream),
         other => Err(io::Error::other(format!("{other:?}"))),
     }
 }
@@ -23,30 +23,30 @@ pub(super) async fn greet(path: &Path) -> io::Result<UnixStream> {
 /// Makes these processes remove their tunnels, because all tunnels use the same device and port.
 pub(super) async fn yield_all(sockets: &[PathBuf]) {
     for socket in sockets {
-        tell(socket, &Ask::Tunnel(None)).await;
+        send_one(socket, &PlaneRequest::Tunnel(None)).await;
     }
 }
 
 /// Sends one request to a process of another generation.
-pub(super) async fn tell(path: &Path, ask: &Ask) {
+pub(super) async fn send_one(path: &Path, ask: &PlaneRequest) {
     let told = async {
         let mut stream = UnixStream::connect(path).await?;
-        talk(&mut stream, ask).await
+        exchange(&mut stream, ask).await
     };
     if let Err(error) = told.await {
-        tracing::debug!(%error, socket = %path.display(), "nobody to tell");
+        tracing::debug!(%error, socket = %path.display(), "cannot notify the data plane process");
         // The socket belongs to a dead process. Nothing else uses the directory.
         let _ = std::fs::remove_file(path);
     }
 }
 
-pub(super) async fn talk(stream: &mut UnixStream, ask: &Ask) -> io::Result<Answer> {
+pub(super) async fn exchange(stream: &mut UnixStream, ask: &PlaneRequest) -> io::Result<PlaneResponse> {
     let answer = timeout(DEADLINE, async {
         send(stream, ask).await?;
         receive(stream).await
     });
     answer.await.unwrap_or_else(|_| {
-        let text = format!("no answer within {} s", DEADLINE.as_secs());
+        let text = format!("no response within {} s", DEADLINE.as_secs());
         Err(io::Error::new(io::ErrorKind::TimedOut, text))
     })
 }

@@ -7,11 +7,11 @@ use super::{Address, Chain, Collection, DesiredPort, Family, Protocol, Ruleset};
 
 /// The MTU of an encrypted network when the hosts' MTU is 1,500 bytes. Unencrypted networks have a
 /// larger one.
-const USUAL_MTU: u32 = 1390;
+const DEFAULT_MTU: u32 = 1390;
 
 /// Masquerades sources that replies could not return to: a container that was picked for its own
 /// connection (hairpin), and addresses that mean something else on another host.
-pub(super) fn add_self_calls(ruleset: &mut Ruleset) {
+pub(super) fn add_hairpin_nat(ruleset: &mut Ruleset) {
     declare(Set::OwnCalls, ruleset);
     let ip = ruleset.family.word();
     let mut rules = vec![format!(
@@ -30,7 +30,7 @@ pub(super) fn add_self_calls(ruleset: &mut Ruleset) {
 }
 
 /// Masquerades connections to the published ports that require it. Extends the chain of
-/// [`add_self_calls`].
+/// [`add_hairpin_nat`].
 pub(super) fn add_masqueraded<A: Address>(published: &[DesiredPort<A>], ruleset: &mut Ruleset) {
     let (ip, kind) = (ruleset.family.word(), ruleset.family.kind());
     let mut everywhere = Collection::new("type inet_proto . inet_service");
@@ -124,12 +124,12 @@ pub(super) fn add_return_path<A: Address>(segments: &[Segment<A>], ruleset: &mut
 
 /// Clamps the TCP MSS on networks with an unusually small MTU. Containers that were created before
 /// the path MTU was known have a larger MTU, and would send packets that get lost.
-pub(super) fn add_narrow<A: Address>(segments: &[Segment<A>], ruleset: &mut Ruleset) {
+pub(super) fn add_mss_clamping<A: Address>(segments: &[Segment<A>], ruleset: &mut Ruleset) {
     let headers = match ruleset.family {
         Family::V4 => 40,
         Family::V6 => 60,
     };
-    let narrow = segments.iter().filter(|segment| segment.mtu < USUAL_MTU);
+    let narrow = segments.iter().filter(|segment| segment.mtu < DEFAULT_MTU);
     let rules = narrow.flat_map(|segment| {
         let (bridge, most) = (quoted(&segment.bridge), segment.mtu.saturating_sub(headers));
         ["iifname", "oifname"].map(|side| {
@@ -149,7 +149,7 @@ pub(super) fn add_narrow<A: Address>(segments: &[Segment<A>], ruleset: &mut Rule
 /// Masquerades outbound traffic. The engine does that too, but engines before 27
 /// only for IPv4, and no engine after a firewall reload. The chain runs after
 /// iptables' (priority 100), so that an operator's own SNAT wins.
-pub(super) fn add_way_out<A: Address>(segments: &[Segment<A>], ruleset: &mut Ruleset) {
+pub(super) fn add_outbound_nat<A: Address>(segments: &[Segment<A>], ruleset: &mut Ruleset) {
     let ip = ruleset.family.word();
     let kind = format!("type {}; flags interval", ruleset.family.kind());
     let mut subnets = Collection::new(&kind);

@@ -21,12 +21,12 @@ use super::relay::dial;
 
 /// The port of the scale-to-zero listeners. Connections to any port of the VIP are redirected to
 /// it.
-pub(super) const DOOR: u16 = 1;
+pub(super) const ACTIVATION_PORT: u16 = 1;
 /// Maximum number of waiting connections per service. More are refused, so that a service that
 /// never gets a task leaves capacity for the others.
-const WAITING: usize = 512;
+const MAX_WAITING: usize = 512;
 /// Maximum time that a connection waits for a task.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Refused connections are retried for this long after a service wakes, because the path to it is
 /// updated in several steps.
 const SETTLE: Duration = Duration::from_secs(2);
@@ -43,7 +43,7 @@ pub struct DesiredActivation {
 
 /// Tracks the services that are scaled to zero and the connections that wait for them.
 #[derive(Debug, Clone)]
-pub(super) struct Sleepers {
+pub(super) struct Activator {
     asleep: Arc<watch::Sender<BTreeSet<Ipv4Addr>>>,
     callers: Arc<Mutex<Callers>>,
 }
@@ -59,11 +59,11 @@ struct Queue {
 
 /// Counts one waiting connection until it is dropped.
 struct Caller<'a> {
-    sleepers: &'a Sleepers,
+    activator: &'a Activator,
     service: Ipv4Addr,
 }
 
-impl Default for Sleepers {
+impl Default for Activator {
     fn default() -> Self {
         Self {
             asleep: Arc::new(watch::Sender::new(BTreeSet::new())),
@@ -72,13 +72,13 @@ impl Default for Sleepers {
     }
 }
 
-impl Sleepers {
+impl Activator {
     /// Replaces the set of services that have no task.
     pub(super) fn set_asleep(&self, asleep: &BTreeSet<Ipv4Addr>) {
         for (service, Queue { since, length }) in &*self.callers() {
             if !asleep.contains(service) {
                 let held_ms = since.elapsed().as_millis();
-                tracing::info!(%service, held_ms, callers = length, "a service has woken for its callers");
+                tracing::info!(%service, held_ms, callers = length, "service scaled up from zero; forwarding held connections");
             }
         }
         self.asleep.send_if_modified(|known| {
@@ -97,15 +97,15 @@ impl Sleepers {
 
     /// Connects to a service as soon as it has a task.
     pub(super) async fn connect(&self, to: SocketAddrV4) -> io::Result<TcpStream> {
-        let mut told_to_serve = Instant::now();
+        let mut set_to_serve = Instant::now();
         loop {
             if self.asleep.borrow().contains(to.ip()) {
                 self.wait(*to.ip()).await?;
-                told_to_serve = Instant::now();
+                set_to_serve = Instant::now();
             }
             let connected = dial(to).await;
             let refused = |error: &io::Error| error.kind() == io::ErrorKind::ConnectionRefused;
-            if !connected.as_ref().is_err_and(refused) || told_to_serve.elapsed() >= SETTLE {
+            if !connected.as_ref().is_err_and(refused) || set_to_serve.elapsed() >= SETTLE {
                 return connected;
             }
             sleep(RETRY).await;
@@ -116,7 +116,7 @@ impl Sleepers {
         let _caller = Caller::new(self, service).ok_or(io::ErrorKind::ConnectionRefused)?;
         let mut asleep = self.asleep.subscribe();
         let woken = asleep.wait_for(|asleep| !asleep.contains(&service));
-        timeout(PATIENCE, woken)
+        timeout(WAIT_TIMEOUT, woken)
             .await?
             .map(drop)
             .map_err(io::Error::other)
@@ -130,23 +130,23 @@ impl Sleepers {
 
 impl<'a> Caller<'a> {
     /// Returns `None` if too many connections are already waiting.
-    fn new(sleepers: &'a Sleepers, service: Ipv4Addr) -> Option<Self> {
-        let mut callers = sleepers.callers();
+    fn new(activator: &'a Activator, service: Ipv4Addr) -> Option<Self> {
+        let mut callers = activator.callers();
         let queue = callers.entry(service).or_insert_with(|| Queue {
             since: Instant::now(),
             length: 0,
         });
-        if queue.length >= WAITING {
+        if queue.length >= MAX_WAITING {
             return None;
         }
         queue.length += 1;
-        Some(Self { sleepers, service })
+        Some(Self { activator, service })
     }
 }
 
 impl Drop for Caller<'_> {
     fn drop(&mut self) {
-        let mut callers = self.sleepers.callers();
+        let mut callers = self.activator.callers();
         if let Some(queue) = callers.get_mut(&self.service) {
             queue.length -= 1;
             if queue.length == 0 {
@@ -157,7 +157,7 @@ impl Drop for Caller<'_> {
 }
 
 /// Returns the original destination port of a redirected connection.
-pub(super) fn asked_port(client: &TcpStream) -> io::Result<u16> {
+pub(super) fn original_port(client: &TcpStream) -> io::Result<u16> {
     let port = match client.local_addr()? {
         SocketAddr::V4(_) => getsockopt(client, sockopt::OriginalDst)?.sin_port,
         SocketAddr::V6(_) => getsockopt(client, sockopt::Ip6tOriginalDst)?.sin6_port,
@@ -175,37 +175,37 @@ mod tests {
 
     #[tokio::test]
     async fn a_caller_waits_until_there_is_a_task_and_is_heard_of_until_then() {
-        let sleepers = Sleepers::default();
-        sleepers.set_asleep(&BTreeSet::from([SERVICE]));
+        let activator = Activator::default();
+        activator.set_asleep(&BTreeSet::from([SERVICE]));
         let listener = TcpListener::bind((SERVICE, 0)).await.unwrap();
         let to = SocketAddrV4::new(SERVICE, listener.local_addr().unwrap().port());
         let connecting = {
-            let sleepers = sleepers.clone();
-            tokio::spawn(async move { sleepers.connect(to).await })
+            let activator = activator.clone();
+            tokio::spawn(async move { activator.connect(to).await })
         };
-        while sleepers.called().is_empty() {
+        while activator.called().is_empty() {
             tokio::task::yield_now().await;
         }
-        assert_eq!(sleepers.called(), BTreeSet::from([SERVICE]));
+        assert_eq!(activator.called(), BTreeSet::from([SERVICE]));
         assert!(!connecting.is_finished());
-        sleepers.set_asleep(&BTreeSet::new());
+        activator.set_asleep(&BTreeSet::new());
         let (_served, client) = listener.accept().await.unwrap();
         let connected = connecting.await.unwrap().unwrap();
         assert_eq!(connected.local_addr().unwrap(), client);
-        assert_eq!(sleepers.called(), BTreeSet::new());
+        assert_eq!(activator.called(), BTreeSet::new());
     }
 
     #[tokio::test]
     async fn only_so_many_wait_for_one_service() {
-        let sleepers = Sleepers::default();
-        sleepers.set_asleep(&BTreeSet::from([SERVICE]));
-        let come = |service| Caller::new(&sleepers, service);
+        let activator = Activator::default();
+        activator.set_asleep(&BTreeSet::from([SERVICE]));
+        let come = |service| Caller::new(&activator, service);
         let waiting: Vec<_> = std::iter::from_fn(|| come(SERVICE)).collect();
-        assert_eq!(waiting.len(), WAITING);
-        let refused = sleepers.wait(SERVICE).await.unwrap_err();
+        assert_eq!(waiting.len(), MAX_WAITING);
+        let refused = activator.wait(SERVICE).await.unwrap_err();
         assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
         assert!(come(Ipv4Addr::UNSPECIFIED).is_some());
         drop(waiting);
-        assert_eq!(sleepers.called(), BTreeSet::new());
+        assert_eq!(activator.called(), BTreeSet::new());
     }
 }

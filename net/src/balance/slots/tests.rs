@@ -39,8 +39,8 @@ fn side(
     segments: Vec<Segment<Ipv4Addr>>,
     shown: Vec<Ipv4Addr>,
     balance: &DesiredBalancing,
-) -> Side<'_, Ipv4Addr> {
-    Side {
+) -> FamilyInputs<'_, Ipv4Addr> {
+    FamilyInputs {
         segments,
         shown,
         vips: Cow::Borrowed(&balance.vips),
@@ -132,17 +132,17 @@ impl Kernel {
 
 #[test]
 fn a_change_of_one_service_names_no_other() {
-    let mut places = Places::default();
+    let mut places = BackendSlots::default();
     let mut vips = vec![
         vip(100, &[11, 12, 13], false),
         vip(101, &[14], false),
         vip(102, &[15], false),
     ];
-    let want = balance(vips.clone(), Vec::new());
-    places.follow(&side(subnets(), Vec::new(), &want));
+    let desired = balance(vips.clone(), Vec::new());
+    places.follow(&side(subnets(), Vec::new(), &desired));
     vips[0].backends.remove(0);
-    let want = balance(vips, Vec::new());
-    let change = places.follow(&side(subnets(), Vec::new(), &want));
+    let desired = balance(vips, Vec::new());
+    let change = places.follow(&side(subnets(), Vec::new(), &desired));
     let class = |places| Class {
         sticky: false,
         places,
@@ -173,13 +173,13 @@ fn a_change_of_one_service_names_no_other() {
 
 #[test]
 fn what_cannot_be_reached_is_left_out() {
-    let mut places = Places::default();
+    let mut places = BackendSlots::default();
     let far = Ipv4Addr::new(198, 51, 100, 1);
     let internal = Ipv4Addr::new(10, 0, 2, 11);
     let mut lost = vip(100, &[], false);
     lost.backends = vec![far, internal];
-    let want = balance(vec![lost], vec![port(80, vec![far])]);
-    places.follow(&side(subnets(), Vec::new(), &want));
+    let desired = balance(vec![lost], vec![port(80, vec![far])]);
+    places.follow(&side(subnets(), Vec::new(), &desired));
     assert_eq!(
         places.elements(),
         [
@@ -191,9 +191,9 @@ fn what_cannot_be_reached_is_left_out() {
 
 #[test]
 fn a_backend_of_two_places_gets_twice_as_many() {
-    let mut places = Places::default();
-    let want = balance(vec![vip(100, &[11, 12, 11], false)], Vec::new());
-    places.follow(&side(subnets(), Vec::new(), &want));
+    let mut places = BackendSlots::default();
+    let desired = balance(vec![vip(100, &[11, 12, 11], false)], Vec::new());
+    places.follow(&side(subnets(), Vec::new(), &desired));
     let elements = places.elements();
     let leads = |to: u8| {
         let mut leads = elements.iter();
@@ -228,22 +228,22 @@ proptest! {
     fn the_kernel_follows_and_no_call_is_lost_between(
         wants in prop::collection::vec((some_balance(), any::<bool>()), 1..8),
     ) {
-        let mut places = Places::default();
+        let mut places = BackendSlots::default();
         let mut kernel = Kernel::default();
         let mut before = DesiredBalancing::default();
-        for (want, shown) in &wants {
+        for (desired, shown) in &wants {
             let old = kernel.clone();
             let subnets = match shown {
                 true => subnets(),
                 false => vec![subnet(1, false)],
             };
             let shown = shown.then(|| ip(105));
-            let change = places.follow(&side(subnets, shown.into_iter().collect(), want));
+            let change = places.follow(&side(subnets, shown.into_iter().collect(), desired));
             kernel.take(&change.edits);
             let expected: BTreeSet<Element<Ipv4Addr>> = places.elements().into_iter().collect();
-            let have: BTreeSet<Element<Ipv4Addr>> = kernel.0.values().cloned().collect();
-            prop_assert_eq!(&have, &expected);
-            for vip in &want.vips {
+            let observed: BTreeSet<Element<Ipv4Addr>> = kernel.0.values().cloned().collect();
+            prop_assert_eq!(&observed, &expected);
+            for vip in &desired.vips {
                 let (classes, _) = places.classes();
                 let set: BTreeSet<Ipv4Addr> = vip.backends.iter().copied().collect();
                 let leads = Kernel::leads(&kernel, &kernel, vip.address, classes);
@@ -259,7 +259,7 @@ proptest! {
                     prop_assert!(!leads.is_empty() && leads.iter().all(Option::is_some));
                 }
             }
-            before = want.clone();
+            before = desired.clone();
         }
     }
 
@@ -267,7 +267,7 @@ proptest! {
     fn a_rule_that_was_passed_is_followed_by_one_that_knows_the_service(
         first in some_balance(), second in some_balance(), passed in 0_usize..12,
     ) {
-        let mut places = Places::default();
+        let mut places = BackendSlots::default();
         let mut old = Kernel::default();
         old.take(&places.follow(&side(subnets(), Vec::new(), &first)).edits);
         let mut new = old.clone();

@@ -5,9 +5,9 @@ use super::*;
 #[tokio::test]
 async fn a_door_can_call_itself() {
     let cluster = Cluster::new("c1");
-    let door = cluster.serving_manager("m1");
-    let connection = door
-        .connect(address(&door), "m1", CONTROL, PATIENCE)
+    let endpoint = cluster.serving_manager("m1");
+    let connection = endpoint
+        .connect(address(&endpoint), "m1", CONTROL, PATIENCE)
         .await
         .unwrap();
     assert_eq!(ask(&connection, "me").await.unwrap(), "me");
@@ -21,7 +21,7 @@ async fn a_door_on_the_wildcard_serves_and_dials() {
     let server = Endpoint::bind(wildcard, credentials).unwrap();
     server.serve(echo_routes()).unwrap();
     let port = address(&server).port();
-    let client = cluster.door("w1", Role::Worker);
+    let client = cluster.endpoint("w1", Role::Worker);
     client.serve(echo_routes()).unwrap();
     let there = client
         .connect(format!("127.0.0.1:{port}"), "m1", ECHO, PATIENCE)
@@ -39,7 +39,7 @@ async fn a_door_on_the_wildcard_serves_and_dials() {
 async fn a_name_is_resolved_and_a_bad_one_explained() {
     let cluster = Cluster::new("c1");
     let server = cluster.serving_manager("m1");
-    let client = cluster.door("w1", Role::Worker);
+    let client = cluster.endpoint("w1", Role::Worker);
     let port = address(&server).port();
     let named = client
         .connect(format!("localhost:{port}"), "m1", ECHO, PATIENCE)
@@ -57,7 +57,7 @@ async fn a_name_is_resolved_and_a_bad_one_explained() {
 #[tokio::test]
 async fn nobody_there_is_said_within_the_deadline() {
     let cluster = Cluster::new("c1");
-    let client = cluster.door("w1", Role::Worker);
+    let client = cluster.endpoint("w1", Role::Worker);
     let nobody = std::net::UdpSocket::bind(loopback()).unwrap();
     let target = nobody.local_addr().unwrap();
     let dialling = client.connect(target, "m1", ECHO, Duration::from_millis(50));
@@ -73,7 +73,7 @@ async fn closing_tells_peers_ends_handlers_and_frees_the_port() {
     let cluster = Cluster::new("c1");
     let server = cluster.serving_manager("m1");
     let port = address(&server);
-    let client = cluster.door("w1", Role::Worker);
+    let client = cluster.endpoint("w1", Role::Worker);
     let connection = client.connect(port, "m1", ECHO, PATIENCE).await.unwrap();
     within("the close", server.close(Duration::from_secs(5))).await;
     let lost = within("told of it", connection.closed()).await;
@@ -96,7 +96,7 @@ async fn closing_tells_peers_ends_handlers_and_frees_the_port() {
 #[tokio::test]
 async fn a_handler_that_does_not_end_is_dropped_when_the_door_closes() {
     let cluster = Cluster::new("c1");
-    let server = cluster.door("m1", Role::Manager);
+    let server = cluster.endpoint("m1", Role::Manager);
     let alive = Arc::new(());
     let inside = Arc::clone(&alive);
     let router = Router::new().route(ECHO, Access::Node, move |connection| {
@@ -107,7 +107,7 @@ async fn a_handler_that_does_not_end_is_dropped_when_the_door_closes() {
         }
     });
     server.serve(router).unwrap();
-    let client = cluster.door("w1", Role::Worker);
+    let client = cluster.endpoint("w1", Role::Worker);
     let _connection = client
         .connect(address(&server), "m1", ECHO, PATIENCE)
         .await
@@ -120,7 +120,7 @@ async fn a_handler_that_does_not_end_is_dropped_when_the_door_closes() {
 #[tokio::test]
 async fn a_handler_that_has_the_door_does_not_keep_it() {
     let cluster = Cluster::new("c1");
-    let server = cluster.door("m1", Role::Manager);
+    let server = cluster.endpoint("m1", Role::Manager);
     let port = address(&server);
     let inside = server.clone();
     let router = Router::new().route(ECHO, Access::Node, move |connection| {
@@ -141,7 +141,7 @@ async fn dropping_the_last_handle_closes_the_door() {
     let cluster = Cluster::new("c1");
     let server = cluster.serving_manager("m1");
     let port = address(&server);
-    let client = cluster.door("w1", Role::Worker);
+    let client = cluster.endpoint("w1", Role::Worker);
     let connection = client.connect(port, "m1", ECHO, PATIENCE).await.unwrap();
     drop(server);
     within("told of it", connection.closed()).await;
@@ -154,11 +154,11 @@ async fn dropping_the_last_handle_closes_the_door() {
 #[tokio::test]
 async fn routes_can_be_replaced_while_connections_stay() {
     let cluster = Cluster::new("c1");
-    let server = cluster.door("m1", Role::Manager);
+    let server = cluster.endpoint("m1", Role::Manager);
     server
         .serve(Router::new().route(ECHO, Access::Node, echo))
         .unwrap();
-    let client = cluster.door("m2", Role::Manager);
+    let client = cluster.endpoint("m2", Role::Manager);
     let connect = |alpn| client.connect(address(&server), "m1", alpn, PATIENCE);
     let before = connect(ECHO).await.unwrap();
     assert!(connect(CONTROL).await.is_err());
@@ -188,7 +188,7 @@ async fn a_peer_that_falls_silent_is_lost_after_the_idle_timeout() {
         ..Limits::default()
     };
     let server = Killable::start(cluster.identity("m1", Role::Manager), Limits::default());
-    let client = door_with(cluster.identity("w1", Role::Worker), limits);
+    let client = endpoint_with(cluster.identity("w1", Role::Worker), limits);
     let connection = client
         .connect(server.address, "m1", ECHO, PATIENCE)
         .await

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use super::element::{Class, Edit, Element};
-use super::segment::Side;
+use super::segment::FamilyInputs;
 use super::subnets::Subnets;
 use super::{Address, DesiredPort, DesiredVip, PortBinding};
 
@@ -26,7 +26,7 @@ enum Key<A> {
 
 /// The kernel state for one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Placed<A> {
+struct KeySlots<A> {
     comment: String,
     /// The container's port, for a published port.
     target: u16,
@@ -39,12 +39,12 @@ struct Placed<A> {
 
 /// The backend slots of all VIPs and published ports.
 #[derive(Debug)]
-pub(super) struct Places<A> {
+pub(super) struct BackendSlots<A> {
     subnets: Subnets<A>,
     vips: Vec<DesiredVip<A>>,
     published: Vec<DesiredPort<A>>,
     shown: Vec<A>,
-    placed: BTreeMap<Key<A>, Placed<A>>,
+    placed: BTreeMap<Key<A>, KeySlots<A>>,
     /// Reference counts of VIPs and of serving containers.
     addresses: BTreeMap<A, u32>,
     backends: BTreeMap<A, u32>,
@@ -60,7 +60,7 @@ pub(super) struct Change<A> {
     pub(super) left: bool,
 }
 
-impl<A> Default for Places<A> {
+impl<A> Default for BackendSlots<A> {
     fn default() -> Self {
         Self {
             subnets: Subnets::default(),
@@ -85,10 +85,10 @@ impl<A> Default for Change<A> {
     }
 }
 
-impl<A: Address> Places<A> {
+impl<A: Address> BackendSlots<A> {
     /// Updates the slots to match `side` and returns the edits. A backend that is on no overlay is
     /// unreachable and is left out.
-    pub(super) fn follow(&mut self, side: &Side<'_, A>) -> Change<A> {
+    pub(super) fn follow(&mut self, side: &FamilyInputs<'_, A>) -> Change<A> {
         let mut change = Change::default();
         let subnets = Subnets::of(&side.segments);
         // A change of subnets can change the reachability of any backend.
@@ -150,7 +150,7 @@ impl<A: Address> Places<A> {
 
     fn place_vip(&mut self, vip: &DesiredVip<A>, change: &mut Change<A>) {
         let key = Key::Service(vip.address);
-        if !self.subnets.have(vip.address) {
+        if !self.subnets.observed(vip.address) {
             return self.place(key, None, change);
         }
         let backends = vip.backends.iter().copied();
@@ -162,7 +162,7 @@ impl<A: Address> Places<A> {
     fn place_port(&mut self, port: &DesiredPort<A>, change: &mut Change<A>) {
         let key = Key::Port(port.binding());
         let backends = port.backends.iter().copied();
-        let reachable = backends.filter(|it| self.subnets.have(*it)).collect();
+        let reachable = backends.filter(|it| self.subnets.observed(*it)).collect();
         let placed = self.arranged(key, reachable, port.sticky, &port.name, port.target_port);
         self.place(key, Some(placed), change);
     }
@@ -175,7 +175,7 @@ impl<A: Address> Places<A> {
         sticky: bool,
         name: &str,
         target: u16,
-    ) -> Placed<A> {
+    ) -> KeySlots<A> {
         backends.sort_unstable();
         let before = self.placed.get(&key);
         let (before_places, before_class) = match before {
@@ -186,7 +186,7 @@ impl<A: Address> Places<A> {
         // keeps its slot.
         let mut places = match sticky {
             true => backends,
-            false => settled(before_places, backends),
+            false => assign_slots(before_places, backends),
         };
         let count = places.len();
         let class = u32::try_from(count).ok().filter(|count| *count > 0);
@@ -196,7 +196,7 @@ impl<A: Address> Places<A> {
                 places.push(places[place % count]);
             }
         }
-        Placed {
+        KeySlots {
             comment: comment(name),
             target,
             class,
@@ -206,7 +206,7 @@ impl<A: Address> Places<A> {
     }
 
     /// Sets or removes the slots for `key` and records the edits.
-    fn place(&mut self, key: Key<A>, placed: Option<Placed<A>>, change: &mut Change<A>) {
+    fn place(&mut self, key: Key<A>, placed: Option<KeySlots<A>>, change: &mut Change<A>) {
         let before = self.placed.remove(&key);
         // Count the new references first, so that an address that stays in use never loses its
         // element.
@@ -233,7 +233,7 @@ impl<A: Address> Places<A> {
             }
         }
         if before != placed {
-            let elements = |it: &Option<Placed<A>>| -> BTreeSet<Element<A>> {
+            let elements = |it: &Option<KeySlots<A>>| -> BTreeSet<Element<A>> {
                 it.iter().flat_map(|it| it.elements(key)).collect()
             };
             let (old, new) = (elements(&before), elements(&placed));
@@ -248,7 +248,7 @@ impl<A: Address> Places<A> {
     }
 }
 
-impl<A: Address> Placed<A> {
+impl<A: Address> KeySlots<A> {
     /// Returns the slots that can be picked for new connections.
     fn drawn(&self) -> &[A] {
         let count = self.class.map_or(0, |class| class.places);
@@ -300,7 +300,7 @@ impl<A: Address> Placed<A> {
 }
 
 /// Assigns `backends` to slots with as few changes from `before` as possible.
-fn settled<A: Address>(before: &[A], backends: Vec<A>) -> Vec<A> {
+fn assign_slots<A: Address>(before: &[A], backends: Vec<A>) -> Vec<A> {
     let mut left: BTreeMap<A, usize> = BTreeMap::new();
     for backend in &backends {
         *left.entry(*backend).or_default() += 1;
