@@ -1,5 +1,7 @@
 //! The command tree and the global options.
 
+use std::path::PathBuf;
+
 use clap::{Parser, Subcommand};
 
 use crate::commands::audit::AuditArgs;
@@ -48,7 +50,7 @@ use crate::output::failure::EXIT_CODES;
     arg_required_else_help = true
 )]
 pub(crate) struct Cli {
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Global options")]
     pub(crate) global: Global,
     #[command(subcommand)]
     pub(crate) command: Command,
@@ -96,7 +98,8 @@ pub(crate) enum Command {
     /// Show the resource usage of tasks, services or nodes, busiest first
     Top(TopArgs),
     /// Print a link to the web UI
-    Page(PageArgs),
+    #[command(alias = "page")]
+    Ui(PageArgs),
     /// Check that this host meets the requirements
     Check(CheckArgs),
     /// Remove everything that swarmr created on this host
@@ -176,12 +179,22 @@ pub(crate) enum Command {
     /// Print the OpenAPI 3.1 description of the API
     Openapi,
     /// Print a shell completion script
-    Completion { shell: clap_complete::Shell },
+    Completion {
+        /// Shell to generate the script for
+        shell: clap_complete::Shell,
+    },
+    /// Write man pages to a directory
+    #[command(hide = true)]
+    Man {
+        /// Directory for the pages; created if it does not exist
+        #[arg(value_name = "DIR")]
+        directory: PathBuf,
+    },
 }
 
 impl Command {
     /// Returns whether the command acts on the local host, rather than only on the cluster.
-    pub(crate) const fn is_about_this_machine(&self) -> bool {
+    pub(crate) const fn acts_on_local_host(&self) -> bool {
         matches!(
             self,
             Self::Init(_) | Self::Join(_) | Self::Restore(_) | Self::Check(_) | Self::Uninstall(_)
@@ -197,13 +210,20 @@ impl Command {
 #[cfg(test)]
 mod tests {
     use clap::CommandFactory as _;
-    use std::path::PathBuf;
 
     use super::*;
 
     #[test]
-    fn the_tree_of_commands_is_sound() {
+    fn the_command_tree_is_valid() {
         Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn page_is_an_alias_of_ui() {
+        for name in ["ui", "page"] {
+            let cli = Cli::try_parse_from(["swarmr", name]).unwrap();
+            assert!(matches!(cli.command, Command::Ui(_)), "{name}");
+        }
     }
 
     #[test]
@@ -213,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn the_socket_is_named_in_either_way() {
+    fn the_socket_is_set_by_socket_or_host() {
         let socket = |words: &[&str]| Cli::try_parse_from(words).unwrap().global.socket();
         assert_eq!(
             socket(&["swarmr", "--socket", "/a", "status"]),

@@ -1,19 +1,24 @@
-//! The command line: reads arguments, talks to the daemon through `api::client`, prints.
+//! The command-line interface: parses arguments, calls the daemon through `swarmr_client` and prints results.
 //!
-//! `main` calls [`parse`], then either starts the daemon or calls [`run`]. One file or folder per
-//! group of commands. Layer: entry.
+//! `main` calls [`parse`], then either starts the daemon or calls [`run`]. `commands` has one module
+//! for each group of commands.
 
 mod args;
 mod commands;
 mod connect;
 pub mod fuzzing;
+mod help;
 mod host;
+mod man;
 mod output;
 mod progress;
+#[cfg(test)]
+mod reference;
 
+use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::{CommandFactory as _, Parser as _};
+use clap::{CommandFactory as _, FromArgMatches as _};
 
 use self::commands::{
     audit, backup, client, cluster, events, file, image, import, load, network, node, operation,
@@ -28,16 +33,16 @@ use output::failure::{Exit, Failure};
 
 pub use connect::options::{DaemonArgs, DataplaneArgs};
 
-/// What the arguments ask for.
+/// The result of parsing the arguments.
 #[derive(Debug)]
 pub enum Parsed {
-    /// Become the daemon.
+    /// Run the daemon.
     Daemon(Box<DaemonArgs>),
-    /// Become the process that holds what outlives a daemon.
+    /// Run the data plane, which keeps running across daemon restarts.
     Dataplane(DataplaneArgs),
     /// Run one command.
     Client(Box<ClientCommand>),
-    /// Help was shown, or the arguments were wrong and it was said.
+    /// Help or a usage error has been printed.
     Done(ExitCode),
 }
 
@@ -48,9 +53,10 @@ pub struct ClientCommand {
     command: Command,
 }
 
-/// Reads this process's arguments.
+/// Parses this process's arguments.
 pub fn parse() -> Parsed {
-    match Cli::try_parse() {
+    let arguments: Vec<OsString> = std::env::args_os().collect();
+    match parse_from(&arguments) {
         Ok(Cli {
             global,
             command: Command::Daemon(daemon),
@@ -61,14 +67,22 @@ pub fn parse() -> Parsed {
         }) => Parsed::Dataplane(options::dataplane_args(&global, flags)),
         Ok(Cli { global, command }) => Parsed::Client(Box::new(ClientCommand { global, command })),
         Err(error) => {
-            // Nothing is left to do when even that cannot be written.
+            // There is nowhere left to report a write error.
             drop(error.print());
             Parsed::Done(ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2)))
         }
     }
 }
 
-/// Runs one command to its end.
+fn parse_from(arguments: &[OsString]) -> Result<Cli, clap::Error> {
+    let mut command = help::command();
+    let mut matches = command
+        .try_get_matches_from_mut(arguments)
+        .map_err(|error| help::suggest_add_flag(error, arguments))?;
+    Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
+}
+
+/// Runs one command to completion.
 /// `openapi` builds the description of the API, which is defined with the server.
 pub fn run(command: ClientCommand, openapi: fn() -> serde_json::Value) -> ExitCode {
     let request_id = request_id();
@@ -77,7 +91,7 @@ pub fn run(command: ClientCommand, openapi: fn() -> serde_json::Value) -> ExitCo
         .build()
     {
         Ok(runtime) => runtime,
-        Err(error) => return finish(&Failure::error(format!("cannot start: {error}")), "", false),
+        Err(error) => return finish(&Failure::error(format!("cannot start the async runtime: {error}")), "", false),
     };
     let ClientCommand { global, command } = command;
     let debug = global.log_level.contains("debug") || global.log_level.contains("trace");
@@ -91,11 +105,11 @@ pub fn run(command: ClientCommand, openapi: fn() -> serde_json::Value) -> ExitCo
     let done = runtime.block_on(dispatch(&context, &global, command, openapi));
     if let Some(age) = context.client.age() {
         let when = match age.as_str() {
-            "unknown" => "not since it started".to_owned(),
+            "unknown" => "none since it started".to_owned(),
             age => format!("{age} s ago"),
         };
         context.say(&format!(
-            "This is what one manager knows by itself. It was last in touch with the others: {when}."
+            "This is one manager's local state and may be stale. Last contact with the other managers: {when}."
         ));
     }
     match done {
@@ -112,7 +126,7 @@ fn finish(failure: &Failure, request_id: &str, debug: bool) -> ExitCode {
     failure.exit.into()
 }
 
-/// 64 random bits: enough to tell commands apart in a log.
+/// Returns 64 random bits, which is enough to distinguish commands in a log.
 fn request_id() -> String {
     format!("{:016x}", rand::random::<u64>())
 }
@@ -123,16 +137,16 @@ async fn dispatch(
     command: Command,
     openapi: fn() -> serde_json::Value,
 ) -> Result<(), Failure> {
-    if context.client.is_remote() && command.is_about_this_machine() {
+    if context.client.is_remote() && command.acts_on_local_host() {
         return Err(Failure::usage(
-            "this command is about the machine that it runs on, not about a manager elsewhere",
+            "this command acts on the local host and cannot be used with a remote manager",
         )
-        .next("Leave -H tcp://… and --context out, or run it there."));
+        .next("Omit -H tcp://… and --context, or run the command on that host."));
     }
     match command {
-        // `parse` has taken it already.
+        // `parse` returns these separately.
         Command::Daemon(_) | Command::Dataplane(_) => {
-            Err(Failure::usage("the daemon is not a client's command"))
+            Err(Failure::usage("the daemon cannot be run as a client command"))
         }
         Command::Init(args) => cluster::init::run(context, global, *args).await,
         Command::Join(args) => cluster::join::run(context, global, args).await,
@@ -148,7 +162,7 @@ async fn dispatch(
         Command::UnlockKey(args) => cluster::lock::key(context, args).await,
         Command::Swarm { command } => cluster::run(context, global, command).await,
         Command::Status(args) => status::run(context, args).await,
-        Command::Page(args) => ui::run(context, args).await,
+        Command::Ui(args) => ui::run(context, args).await,
         Command::Top(args) => load::top(context, &args).await,
         Command::Check(args) => check::run(context, global, &args).await,
         Command::Uninstall(args) => uninstall::run(context, global, args).await,
@@ -170,6 +184,7 @@ async fn dispatch(
         Command::Secret { command } => file::run(context, file::Kind::Secret, command).await,
         Command::Import(args) => import::run(context, *args).await,
         Command::Openapi => system::openapi(context, &openapi()),
+        Command::Man { directory } => man::write_pages(&directory),
         Command::Completion { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Cli::command(), "swarmr", &mut script);

@@ -12,7 +12,7 @@ use crate::connect::context::{Context, ListArgs, filters};
 use crate::output::data::Data;
 use crate::output::failure::Failure;
 use crate::output::format::{self, Columns};
-use crate::output::{capitalised, familiar_image, short_id, word};
+use crate::output::{capitalised, familiar_image, short_id, truncate_words, word};
 
 /// Width of the ERROR column, in characters.
 const ERROR_WIDTH: usize = 30;
@@ -189,16 +189,24 @@ fn row(task: &Task, name: String, names: &Names, whole: bool, now: Timestamp) ->
     ])
 }
 
+/// Moves the cause of a crash loop before the time of the next restart, which would fill the column.
+fn cause_first(error: &str) -> String {
+    match error.split_once(", last exit: ") {
+        Some((restart, cause)) if restart.starts_with("restarting at ") => format!("{cause}; {restart}"),
+        _ => error.to_owned(),
+    }
+}
+
 /// Quotes an error, and truncates it to the column unless `whole` is set.
 fn quoted(error: &str, whole: bool) -> String {
     if error.is_empty() {
         return String::new();
     }
-    if whole || error.chars().count() <= ERROR_WIDTH {
+    let error = cause_first(error);
+    if whole {
         return format!("\"{error}\"");
     }
-    let cut: String = error.chars().take(ERROR_WIDTH - 1).collect();
-    format!("\"{cut}…\"")
+    format!("\"{}\"", truncate_words(&error, ERROR_WIDTH))
 }
 
 #[cfg(test)]
@@ -250,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn history_stands_below_the_task_that_replaced_it() {
+    fn history_is_listed_below_the_task_that_replaced_it() {
         let tasks = vec![
             task(
                 'b',
@@ -278,16 +286,41 @@ mod tests {
             ),
         ];
         let want = [
-            "ID             NAME        IMAGE     NODE      DESIRED STATE   CURRENT STATE           ERROR                              PORTS",
-            "aaaaaaaaaaaa   web.2       nginx:1   h1        Running         Running 5 seconds ago                                      *:8080->80/tcp",
-            "cccccccccccc    \\_ web.2   nginx:1   h1        Shutdown        Failed 10 minutes ago   \"task: non-zero exit (1): and …\"   *:8080->80/tcp",
-            "bbbbbbbbbbbb   web.10      nginx:1   h1        Running         Running 2 seconds ago                                      *:8080->80/tcp",
+            "ID             NAME        IMAGE     NODE      DESIRED STATE   CURRENT STATE           ERROR                             PORTS",
+            "aaaaaaaaaaaa   web.2       nginx:1   h1        Running         Running 5 seconds ago                                     *:8080->80/tcp",
+            "cccccccccccc    \\_ web.2   nginx:1   h1        Shutdown        Failed 10 minutes ago   \"task: non-zero exit (1): and…\"   *:8080->80/tcp",
+            "bbbbbbbbbbbb   web.10      nginx:1   h1        Running         Running 2 seconds ago                                     *:8080->80/tcp",
         ];
         assert_eq!(shown(tasks, &names(), false), want.join("\n") + "\n");
     }
 
     #[test]
-    fn ids_and_errors_are_whole_when_asked_for() {
+    fn errors_are_truncated_between_words() {
+        for (error, expected) in [
+            ("exactly thirty characters long", "exactly thirty characters long"),
+            ("twenty-nine characters, right here", "twenty-nine characters, right…"),
+            ("no suitable node (insufficient memory on 3 nodes)", "no suitable node…"),
+            ("No such image: registry.example.com/app:1", "No such image…"),
+            ("größe überschritten für größere Dateien", "größe überschritten für…"),
+            ("registry.example.com/team/application:1 not found", "registry.example.com/team/application:1…"),
+            ("registry.example.com/team/application:1", "registry.example.com/team/application:1"),
+        ] {
+            assert_eq!(quoted(error, false), format!("\"{expected}\""));
+        }
+    }
+
+    #[test]
+    fn the_cause_of_a_crash_loop_precedes_the_time() {
+        let error = "restarting at 2026-11-23T02:30:00Z, 3rd time in a row, last exit: task: non-zero exit (1)";
+        assert_eq!(quoted(error, false), "\"task: non-zero exit (1)…\"");
+        assert_eq!(
+            quoted(error, true),
+            "\"task: non-zero exit (1); restarting at 2026-11-23T02:30:00Z, 3rd time in a row\""
+        );
+    }
+
+    #[test]
+    fn no_trunc_shows_full_ids_and_errors() {
         let tasks = vec![task(
             'c',
             None,

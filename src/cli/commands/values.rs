@@ -16,7 +16,7 @@ fn words<T: Clone + Send + Sync + 'static>(
             .iter()
             .find(|(word, _)| *word == got)
             .map(|(_, value)| value.clone())
-            .ok_or("not one of the words above")
+            .ok_or("not one of the possible values")
     })
 }
 

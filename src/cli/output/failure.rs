@@ -57,19 +57,19 @@ impl Exit {
 
 /// The list of exit codes that `--help` prints.
 pub(crate) const EXIT_CODES: &str = "Exit codes:
-  0    done
+  0    success
   1    error
-  2    wrong usage
+  2    invalid usage
   3    not found
-  4    conflict: name, port or object in use, changed by somebody else, already or not in a cluster
-  5    denied
+  4    conflict: name, port or object in use, concurrent change, already or not in a cluster
+  5    permission denied, or refused as unsafe
   6    no quorum, or the daemon or another node is unreachable
-  7    outcome unknown: the change may or may not have been made
+  7    outcome unknown: the change may or may not have been applied
   8    update rolled back or paused
-  9    cannot be placed on any node
-  10   tasks of a job or service have failed and are not tried again
+  9    tasks cannot be scheduled on any node
+  10   tasks of a job or service failed and will not be retried
   124  timed out
-  130  interrupted (the operation goes on)";
+  130  interrupted (the operation continues)";
 
 impl From<Exit> for ExitCode {
     fn from(exit: Exit) -> Self {
@@ -110,7 +110,7 @@ impl Failure {
         match error.kind() {
             // The reader closed the pipe, as `head` does. That is not an error.
             io::ErrorKind::BrokenPipe => Self::new(Exit::Done, ""),
-            _ => Self::error(format!("standard output: {error}")),
+            _ => Self::error(format!("cannot write to standard output: {error}")),
         }
     }
 
@@ -167,7 +167,7 @@ impl From<ClientError> for Failure {
             )
             .next(
                 "Start it with \"systemctl start swarmr\" or \"swarmr daemon\", \
-                 or say where it listens with --socket.",
+                 or specify its socket with --socket.",
             ),
             ClientError::NoPermission { .. } => Self::new(Exit::Denied, message)
                 .next("Run the command as root or as a member of the group swarmr."),
@@ -180,11 +180,11 @@ impl From<ClientError> for Failure {
                 ..
             } => Self::new(
                 Exit::OutcomeUnknown,
-                format!("{message}: whether the change was made is not known"),
+                format!("{message}: the change may or may not have been applied"),
             )
-            .next("Look before you repeat it."),
+            .next("Check the current state before you retry."),
             ClientError::Unknown { operation, .. } => Self::new(Exit::OutcomeUnknown, message)
-                .next(format!("\"swarmr op {operation}\" tells what became of it.")),
+                .next(format!("Run \"swarmr op {operation}\" to see its outcome.")),
             ClientError::Broken { .. } => Self::new(Exit::Unreachable, message),
             ClientError::TimedOut { .. } => Self::new(Exit::TimedOut, message),
             // Docker also uses 503 for operations that it refuses as unsafe.
@@ -197,7 +197,7 @@ impl From<ClientError> for Failure {
                 Self::new(exit_of_refusal(status, code), message)
             }
             ClientError::Undecodable { .. } => Self::error(message)
-                .next("Check with \"swarmr version\" that this program and the daemon are of the same version."),
+                .next("Check with \"swarmr version\" that the client and the daemon have the same version."),
         }
     }
 }
@@ -209,16 +209,16 @@ impl From<DeployError> for Failure {
             DeployError::Asked(error) => error.into(),
             DeployError::Unheard(error) => Self::unheard(&error),
             DeployError::Missing { noun, name } => {
-                let make = match noun {
+                let create = match noun {
                     "network" => {
                         format!("swarmr network create -d overlay --attachable {name}")
                     }
                     _ => format!("swarmr {noun} create {name} FILE"),
                 };
-                Self::new(Exit::NotFound, message).next(format!("Make it with \"{make}\"."))
+                Self::new(Exit::NotFound, message).next(format!("Create it with \"{create}\"."))
             }
             DeployError::Slow { .. } => Self::new(Exit::TimedOut, message)
-                .next("They stop in the background; run the command again for the rest."),
+                .next("The tasks are stopping in the background; run the command again to finish."),
         }
     }
 }

@@ -27,12 +27,12 @@ pub(crate) struct Wanted<'a> {
 pub(crate) fn list(
     columns: Columns,
     rows: &[Data],
-    wanted: Wanted<'_>,
+    options: Wanted<'_>,
 ) -> Result<String, TemplateError> {
-    let format = wanted.format.unwrap_or("table").trim();
+    let format = options.format.unwrap_or("table").trim();
     if let Some(template) = format.strip_prefix("table") {
         let template = template.trim();
-        return match (template.is_empty(), wanted.quiet) {
+        return match (template.is_empty(), options.quiet) {
             (true, true) => lines(columns, columns.quiet, rows),
             (true, false) => aligned(columns, columns.default, rows),
             (false, _) => aligned(columns, template, rows),
@@ -115,13 +115,13 @@ mod tests {
     }
 
     #[test]
-    fn a_slip_is_told_also_where_nothing_is_listed() {
+    fn an_unknown_field_is_reported_for_an_empty_list() {
         for format in ["{{.Nmae}}", "table {{.Nmae}}"] {
-            let wanted = Wanted {
+            let options = Wanted {
                 format: Some(format),
                 quiet: false,
             };
-            let error = list(COLUMNS, &[], wanted).unwrap_err().to_string();
+            let error = list(COLUMNS, &[], options).unwrap_err().to_string();
             assert!(error.contains(".Nmae: want one of .ID .Name"), "{error}");
         }
     }

@@ -20,7 +20,7 @@ pub(crate) fn next_frame(buffer: &mut BytesMut) -> Result<Option<(u8, BytesMut)>
         return Err(ClientError::Broken {
             socket: std::path::PathBuf::from("the container's output"),
             may_have_happened: false,
-            source: std::io::Error::other("it is not framed as Docker frames it"),
+            source: std::io::Error::other("invalid frame header in Docker's multiplexed stream"),
         });
     }
     if buffer.len() < HEADER_BYTES + length {
@@ -43,7 +43,7 @@ pub(crate) fn write(kind: u8, bytes: &[u8]) -> Result<(), Failure> {
     };
     written.map_err(|error| match error.kind() {
         std::io::ErrorKind::BrokenPipe => Failure::new(Exit::Done, ""),
-        _ => Failure::error(format!("output: {error}")),
+        _ => Failure::error(format!("cannot write output: {error}")),
     })
 }
 

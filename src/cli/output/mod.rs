@@ -25,16 +25,30 @@ pub(crate) fn text(write: impl FnOnce(&mut String) -> fmt::Result) -> String {
     }
 }
 
+/// Shortens `text` to `width` characters, including a final ellipsis, by dropping whole words. The first word
+/// is kept even if it is longer, because a partial name or number would be misleading.
+pub(crate) fn truncate_words(text: &str, width: usize) -> Cow<'_, str> {
+    if text.chars().count() <= width {
+        return Cow::Borrowed(text);
+    }
+    let spaces = text.char_indices().take(width).filter(|(_, char)| char.is_whitespace());
+    let end = spaces.last().map(|(index, _)| index);
+    match end.or_else(|| text.find(char::is_whitespace)) {
+        Some(end) => Cow::Owned(format!("{}…", text[..end].trim_end_matches([' ', ',', ';', ':']))),
+        None => Cow::Borrowed(text),
+    }
+}
+
 /// Escapes control characters other than newline and tab, so that untrusted text in a message
 /// cannot inject terminal escape sequences.
 pub(crate) fn harmless(text: &str) -> Cow<'_, str> {
-    let commands = |char: char| char.is_control() && !matches!(char, '\n' | '\t');
-    if !text.contains(commands) {
+    let is_control = |char: char| char.is_control() && !matches!(char, '\n' | '\t');
+    if !text.contains(is_control) {
         return Cow::Borrowed(text);
     }
     let mut shown = String::with_capacity(text.len());
     for char in text.chars() {
-        match commands(char) {
+        match is_control(char) {
             true => shown.extend(char.escape_default()),
             false => shown.push(char),
         }
@@ -47,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn talk_commands_no_terminal() {
+    fn control_characters_are_escaped() {
         assert_eq!(harmless("a\tb\nç"), "a\tb\nç");
         assert_eq!(harmless("\u{1b}[2Jweb\r"), r"\u{1b}[2Jweb\r");
     }

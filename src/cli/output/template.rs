@@ -115,7 +115,7 @@ impl Template {
 fn label_method(find: impl Fn(&str) -> Value + 'static) -> Field {
     let method = Value::method(move |arguments| match arguments {
         [name] => Ok(find(name.as_text()?)),
-        _ => Err(FaultKind::Arguments.with("Label takes the name of a label")),
+        _ => Err(FaultKind::Arguments.with("Label expects one argument, the name of a label")),
     });
     Field::hidden(LABEL, method)
 }

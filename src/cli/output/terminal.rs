@@ -7,23 +7,23 @@ use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcgetwins
 use tokio::sync::mpsc;
 
 /// Capacity of the input channel, in chunks.
-const QUEUED: usize = 8;
-const PIECE_BYTES: usize = 32 << 10;
+const CHANNEL_CAPACITY: usize = 8;
+const CHUNK_BYTES: usize = 32 << 10;
 
 /// A guard that restores the terminal's settings when it is dropped.
 #[derive(Debug)]
-pub(crate) struct Changed {
+pub(crate) struct TermiosGuard {
     before: Termios,
 }
 
-impl Changed {
+impl TermiosGuard {
     /// Switches to raw mode, which passes on each key as it is pressed.
     pub(crate) fn raw() -> io::Result<Self> {
         Self::change(Termios::make_raw)
     }
 
     /// Turns echo off.
-    fn unseen() -> io::Result<Self> {
+    fn no_echo() -> io::Result<Self> {
         Self::change(|terminal| terminal.local_modes.remove(LocalModes::ECHO))
     }
 
@@ -36,7 +36,7 @@ impl Changed {
     }
 }
 
-impl Drop for Changed {
+impl Drop for TermiosGuard {
     fn drop(&mut self) {
         // The terminal may have been closed.
         let _ = tcsetattr(io::stdin(), OptionalActions::Drain, &self.before);
@@ -46,7 +46,7 @@ impl Drop for Changed {
 /// Prompts for a line with echo off. Returns `None` if interrupted.
 pub(crate) async fn ask_in_secret(question: &str) -> io::Result<Option<String>> {
     eprint!("{question}");
-    let _unseen = Changed::unseen()?;
+    let _guard = TermiosGuard::no_echo()?;
     let mut typed = input();
     let line = tokio::select! {
         line = typed.recv() => Some(line.unwrap_or_default()),
@@ -85,15 +85,15 @@ pub(crate) fn size() -> Option<(u16, u16)> {
 /// Returns standard input as a channel of chunks. A detached thread reads it, because a blocking
 /// read from an idle terminal cannot be cancelled.
 pub(crate) fn input() -> mpsc::Receiver<Bytes> {
-    let (sender, receiver) = mpsc::channel(QUEUED);
+    let (sender, receiver) = mpsc::channel(CHANNEL_CAPACITY);
     std::thread::spawn(move || {
         let mut input = io::stdin().lock();
-        let mut piece = vec![0; PIECE_BYTES];
+        let mut chunk = vec![0; CHUNK_BYTES];
         loop {
-            match input.read(&mut piece) {
+            match input.read(&mut chunk) {
                 Ok(0) => return,
                 Ok(length) => {
-                    let read = Bytes::copy_from_slice(&piece[..length]);
+                    let read = Bytes::copy_from_slice(&chunk[..length]);
                     if sender.blocking_send(read).is_err() {
                         return;
                     }

@@ -18,7 +18,7 @@ pub(crate) struct Painter {
     /// Number of lines on the screen.
     painted: usize,
     /// The last text printed for each line ID, when the output is not a terminal.
-    said: BTreeMap<String, String>,
+    printed: BTreeMap<String, String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,7 +37,7 @@ impl Painter {
                 (false, false) => Mode::Plain,
             },
             painted: 0,
-            said: BTreeMap::new(),
+            printed: BTreeMap::new(),
         }
     }
 
@@ -78,15 +78,15 @@ impl Painter {
                 continue;
             }
             // Print a countdown only once.
-            let told = line.text.split(|next: char| next.is_ascii_digit()).next();
-            let told = if line.id == "verify" {
-                told.unwrap_or_default().to_owned()
+            let key = line.text.split(|next: char| next.is_ascii_digit()).next();
+            let key = if line.id == "verify" {
+                key.unwrap_or_default().to_owned()
             } else {
                 line.text.clone()
             };
-            if self.said.get(&line.id) != Some(&told) {
+            if self.printed.get(&line.id) != Some(&key) {
                 text.push_str(&format!("{}: {}\n", line.id, line.text));
-                self.said.insert(line.id.clone(), told);
+                self.printed.insert(line.id.clone(), key);
             }
         }
         text
@@ -109,7 +109,8 @@ fn written(line: &Line) -> String {
 }
 
 fn cut(text: &str) -> String {
-    text.chars().take(LINE_WIDTH).collect()
+    // A single overlong word must still be cut, or the line would wrap.
+    crate::output::truncate_words(text, LINE_WIDTH).chars().take(LINE_WIDTH).collect()
 }
 
 #[cfg(test)]
@@ -128,7 +129,7 @@ mod tests {
         Painter {
             mode,
             painted: 0,
-            said: BTreeMap::new(),
+            printed: BTreeMap::new(),
         }
     }
 

@@ -26,7 +26,7 @@ use decide::{Goal, RunView, Snapshot, TaskView, Tracker, Update, Verdict};
 
 const POLL_PERIOD: Duration = Duration::from_millis(200);
 /// How long polls may fail consecutively. A leader election takes far less time.
-const PATIENCE: Duration = Duration::from_secs(30);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct ProgressFlags {
@@ -126,14 +126,14 @@ pub(crate) async fn wait(
     if flags.detach == Some(true) {
         return Ok(());
     }
-    let mut follower = Follower {
+    let mut follower = Watcher {
         context,
         service,
         tracker: Tracker::new(operation.wants_rollback),
         operation,
         painter: Painter::new(flags.quiet),
         started: Instant::now(),
-        answered: Instant::now(),
+        last_response: Instant::now(),
     };
     let deadline = flags
         .wait_timeout
@@ -146,7 +146,7 @@ pub(crate) async fn wait(
             return outcome;
         }
         if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-            return Err(follower.ran_out_of_time());
+            return Err(follower.timeout_failure());
         }
         tokio::select! {
             () = tokio::time::sleep(POLL_PERIOD) => {}
@@ -158,14 +158,14 @@ pub(crate) async fn wait(
 fn interrupted(service: &str) -> Failure {
     Failure::new(
         Exit::Interrupted,
-        "interrupted: the operation goes on in the background",
+        "interrupted: the operation continues in the background",
     )
     .next(format!(
-        "Use \"swarmr service ps {service}\" to see how far it is."
+        "Use \"swarmr service ps {service}\" to check progress."
     ))
 }
 
-struct Follower<'a> {
+struct Watcher<'a> {
     context: &'a Context,
     service: &'a str,
     operation: Operation,
@@ -173,10 +173,10 @@ struct Follower<'a> {
     painter: Painter,
     started: Instant,
     /// When the daemon last responded.
-    answered: Instant,
+    last_response: Instant,
 }
 
-impl Follower<'_> {
+impl Watcher<'_> {
     /// Polls once. Returns `Some` with the outcome when the wait is over.
     async fn step(&mut self) -> Result<Option<Result<(), Failure>>, Failure> {
         let (service, snapshot) = match self.snapshot().await {
@@ -185,7 +185,7 @@ impl Follower<'_> {
             Err(failure) if self.may_recover(&failure) => return Ok(None),
             Err(failure) => return Err(failure),
         };
-        self.answered = Instant::now();
+        self.last_response = Instant::now();
         if let Some(schedule) = service.spec.schedule()
             && self.operation.run.is_none()
         {
@@ -193,7 +193,7 @@ impl Follower<'_> {
             self.context.say(&next_run(schedule, &service));
             return Ok(Some(Ok(())));
         }
-        let view = self.tracker.look(&snapshot, self.started.elapsed());
+        let view = self.tracker.evaluate(&snapshot, self.started.elapsed());
         self.painter.paint(&view.lines);
         if matches!(view.verdict, Verdict::Converged) {
             // Warn about images that could not be refreshed, even with --quiet.
@@ -216,9 +216,8 @@ impl Follower<'_> {
                 format!("service update paused: {message}"),
             )
             .next(format!(
-                "\"swarmr service ps {service}\" shows why. Go on with \"swarmr service update \
-                 {service}\" and what mends it, or go back with \"swarmr service rollback \
-                 {service}\".",
+                "\"swarmr service ps {service}\" shows the cause. Fix it with \"swarmr service update \
+                 {service}\", or roll back with \"swarmr service rollback {service}\".",
                 service = self.service
             )))),
             Verdict::RollbackPaused(message) => Some(Err(Failure::new(
@@ -227,8 +226,8 @@ impl Follower<'_> {
             ))),
             Verdict::RunEnded(message) => Some(Err(Failure::new(Exit::JobFailed, message).next(
                 format!(
-                    "\"swarmr service ps {service}\" shows which tasks, \"swarmr service logs \
-                     {service}\" what they said. \"swarmr service run-now {service}\" runs it again.",
+                    "\"swarmr service ps {service}\" shows the failed tasks, and \"swarmr service logs \
+                     {service}\" their output. \"swarmr service run-now {service}\" runs the job again.",
                     service = self.service
                 ),
             ))),
@@ -237,7 +236,7 @@ impl Follower<'_> {
                 format!("a task has failed and its restart policy allows no further attempt: {error}"),
             )
             .next(format!(
-                "\"swarmr service ps {service}\" shows which. \"swarmr service restart {service}\" tries again.",
+                "\"swarmr service ps {service}\" shows the task. Retry with \"swarmr service restart {service}\".",
                 service = self.service
             )))),
             Verdict::RolledBack(message) => Some(Err(Failure::new(
@@ -245,7 +244,7 @@ impl Follower<'_> {
                 format!("service rolled back: {message}"),
             )
             .next(format!(
-                "The service runs what it ran before. \"swarmr service ps {}\" shows what failed.",
+                "The service runs its previous spec. \"swarmr service ps {}\" shows what failed.",
                 self.service
             )))),
         })
@@ -253,7 +252,7 @@ impl Follower<'_> {
 
     fn may_recover(&self, failure: &Failure) -> bool {
         matches!(failure.exit, Exit::Unreachable | Exit::TimedOut)
-            && self.answered.elapsed() < PATIENCE
+            && self.last_response.elapsed() < RETRY_TIMEOUT
     }
 
     async fn snapshot(&self) -> Result<(Service, Snapshot), Failure> {
@@ -273,19 +272,19 @@ impl Follower<'_> {
         Ok((service, snapshot))
     }
 
-    fn ran_out_of_time(&self) -> Failure {
+    fn timeout_failure(&self) -> Failure {
         match self.tracker.unplaced() {
             Some(reason) => Failure::new(
                 Exit::CannotBePlaced,
-                format!("tasks cannot be placed: {reason}"),
+                format!("tasks cannot be scheduled: {reason}"),
             ),
             None => Failure::new(
                 Exit::TimedOut,
-                "timed out: the service has not converged; the operation goes on in the background",
+                "timed out: the service has not converged; the operation continues in the background",
             ),
         }
         .next(format!(
-            "\"swarmr service ps {}\" shows how far it is.",
+            "Use \"swarmr service ps {}\" to check progress.",
             self.service
         ))
     }
@@ -391,7 +390,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_snapshot_leaves_out_what_is_down_and_what_is_over() {
+    fn a_snapshot_omits_down_nodes_and_earlier_updates() {
         let id = |letter: char| letter.to_string().repeat(25);
         let service: Service = serde_json::from_value(json!({
             "ID": id('c'), "Version": {"Index": 1},

@@ -11,18 +11,18 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::create::env_entry;
-use super::place;
+use super::locate;
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
 use crate::output::frames::{next_frame, write};
 use crate::output::terminal;
 
 /// Attempts to resize the terminal, which fails until the command is running.
-const RESIZE_TRIES: u32 = 10;
+const RESIZE_ATTEMPTS: u32 = 10;
 const RESIZE_PAUSE: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Args)]
-#[command(after_help = place::HELP)]
+#[command(after_help = locate::HELP)]
 pub(crate) struct ExecArgs {
     /// Keep standard input open
     #[arg(short, long)]
@@ -49,7 +49,7 @@ pub(crate) struct ExecArgs {
     #[arg(long, value_name = "KEYS", default_value = "")]
     detach_keys: String,
     /// Service or task to run the command in
-    #[arg(value_name = place::NAME)]
+    #[arg(value_name = locate::NAME)]
     task: String,
     /// Command and its arguments
     #[arg(
@@ -63,13 +63,13 @@ pub(crate) struct ExecArgs {
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Made {
+struct ExecCreated {
     id: String,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Ended {
+struct ExecStatus {
     #[serde(default)]
     running: bool,
     #[serde(default)]
@@ -78,13 +78,13 @@ struct Ended {
 
 pub(super) async fn run(context: &Context, args: ExecArgs) -> Result<(), Failure> {
     if args.tty && args.interactive && !terminal::is_input() {
-        return Err(Failure::usage("--tty: standard input is no terminal")
-            .next("Leave -t out where input comes from a file or another command."));
+        return Err(Failure::usage("--tty: standard input is not a terminal")
+            .next("Omit -t when the input comes from a file or a pipe."));
     }
-    let place = place::find(context, &args.task).await?;
-    let path = target(&["containers", &place.container, "exec"], &[]);
-    let made: Made = context.client.post(&path, &wanted(&args)?).await?;
-    let start = target(&["exec", &made.id, "start"], &[]);
+    let remote = locate::find(context, &args.task).await?;
+    let path = target(&["containers", &remote.container, "exec"], &[]);
+    let created: ExecCreated = context.client.post(&path, &request_body(&args)?).await?;
+    let start = target(&["exec", &created.id, "start"], &[]);
     if args.detach {
         let body = json!({"Detach": true, "Tty": false});
         context.client.post_bytes(&start, &body).await?;
@@ -92,12 +92,12 @@ pub(super) async fn run(context: &Context, args: ExecArgs) -> Result<(), Failure
     }
     let body = json!({"Detach": false, "Tty": args.tty});
     let stream = context.client.upgrade(&start, &body).await?;
-    converse(context, &args, &made.id, stream).await?;
-    let ended: Ended = context.get(&["exec", &made.id, "json"], &[]).await?;
-    match ended.exit_code {
+    relay(context, &args, &created.id, stream).await?;
+    let status: ExecStatus = context.get(&["exec", &created.id, "json"], &[]).await?;
+    match status.exit_code {
         Some(0) => Ok(()),
         // The user detached with the detach keys.
-        _ if ended.running => Ok(()),
+        _ if status.running => Ok(()),
         code => {
             let code = code.and_then(|code| u8::try_from(code).ok());
             Err(Failure::new(Exit::OfCommand(code.unwrap_or(u8::MAX)), ""))
@@ -106,7 +106,7 @@ pub(super) async fn run(context: &Context, args: ExecArgs) -> Result<(), Failure
 }
 
 /// Builds the body of the engine's exec request.
-fn wanted(args: &ExecArgs) -> Result<serde_json::Value, Failure> {
+fn request_body(args: &ExecArgs) -> Result<serde_json::Value, Failure> {
     let environment = |name: &str| std::env::var(name).ok();
     let env = args.env.iter().map(|entry| env_entry(entry, &environment));
     let env: Vec<String> = env.collect::<Result<_, _>>()?;
@@ -125,7 +125,7 @@ fn wanted(args: &ExecArgs) -> Result<serde_json::Value, Failure> {
 }
 
 /// Relays input and output until the command exits.
-async fn converse(
+async fn relay(
     context: &Context,
     args: &ExecArgs,
     exec: &str,
@@ -133,8 +133,8 @@ async fn converse(
 ) -> Result<(), Failure> {
     let (from, to) = tokio::io::split(stream);
     let typed = args.tty && args.interactive;
-    let raw = typed.then(terminal::Changed::raw).transpose();
-    let _raw = raw.map_err(|error| Failure::error(format!("this terminal: {error}")))?;
+    let raw = typed.then(terminal::TermiosGuard::raw).transpose();
+    let _raw = raw.map_err(|error| Failure::error(format!("cannot set the terminal to raw mode: {error}")))?;
     let beside = async {
         tokio::join!(
             send(args.interactive, to),
@@ -144,7 +144,7 @@ async fn converse(
         std::future::pending::<()>().await;
     };
     tokio::select! {
-        heard = hear(args.tty, from) => heard,
+        result = copy_output(args.tty, from) => result,
         () = beside => Ok(()),
     }
 }
@@ -154,9 +154,9 @@ async fn converse(
 async fn send(interactive: bool, mut to: WriteHalf<Upgraded>) {
     let mut input = interactive.then(terminal::input);
     while let Some(input) = &mut input
-        && let Some(piece) = input.recv().await
+        && let Some(chunk) = input.recv().await
     {
-        if to.write_all(&piece).await.is_err() || to.flush().await.is_err() {
+        if to.write_all(&chunk).await.is_err() || to.flush().await.is_err() {
             return;
         }
     }
@@ -164,7 +164,7 @@ async fn send(interactive: bool, mut to: WriteHalf<Upgraded>) {
 }
 
 /// Copies the command's output until EOF.
-async fn hear(tty: bool, mut from: ReadHalf<Upgraded>) -> Result<(), Failure> {
+async fn copy_output(tty: bool, mut from: ReadHalf<Upgraded>) -> Result<(), Failure> {
     let mut buffer = BytesMut::new();
     loop {
         match from.read_buf(&mut buffer).await {
@@ -176,7 +176,7 @@ async fn hear(tty: bool, mut from: ReadHalf<Upgraded>) -> Result<(), Failure> {
                 }
             }
             Err(error) => {
-                let message = format!("the connection to the command broke: {error}");
+                let message = format!("lost the connection to the command: {error}");
                 return Err(Failure::new(Exit::Unreachable, message));
             }
         }
@@ -192,7 +192,7 @@ async fn follow_size(context: &Context, tty: bool, exec: &str) {
         return;
     };
     loop {
-        for _ in 0..RESIZE_TRIES {
+        for _ in 0..RESIZE_ATTEMPTS {
             let Some((lines, columns)) = terminal::size() else {
                 break;
             };
@@ -228,9 +228,9 @@ mod tests {
     }
 
     #[test]
-    fn what_follows_the_task_is_the_commands_own() {
+    fn arguments_after_the_task_belong_to_the_command() {
         let args = args("-it -u app -w /srv -e A=b web.2 ls -l --user x").unwrap();
-        let wanted = wanted(&args).unwrap();
+        let wanted = request_body(&args).unwrap();
         assert_eq!(args.task, "web.2");
         assert_eq!(wanted["Cmd"], json!(["ls", "-l", "--user", "x"]));
         assert_eq!(wanted["User"], "app");
@@ -243,9 +243,9 @@ mod tests {
     }
 
     #[test]
-    fn a_command_is_needed_and_is_left_or_talked_to() {
+    fn a_command_is_required_and_is_detached_or_interactive() {
         assert!(args("web").is_err());
         assert!(args("-d -i web ls").is_err());
-        assert!(wanted(&args("-e =x web ls").unwrap()).is_err());
+        assert!(request_body(&args("-e =x web ls").unwrap()).is_err());
     }
 }

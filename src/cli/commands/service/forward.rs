@@ -11,21 +11,21 @@ use swarmr_client::{Upgraded, target};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex, Semaphore};
 
-use super::place::{self, Place};
+use super::locate::{self, TaskContainer};
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
 
 /// Maximum number of concurrent connections. Further ones wait to be accepted.
-const AT_ONCE: usize = 100;
+const MAX_CONNECTIONS: usize = 100;
 
 #[derive(Debug, Args)]
-#[command(after_help = place::HELP)]
+#[command(after_help = locate::HELP)]
 pub(crate) struct ForwardArgs {
     /// Local address to listen on
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1")]
     address: IpAddr,
     /// Service or task to forward to
-    #[arg(value_name = place::NAME)]
+    #[arg(value_name = locate::NAME)]
     task: String,
     /// Container port to forward to; LOCAL defaults to the same port, and an empty LOCAL or 0 picks
     /// a free one
@@ -44,7 +44,7 @@ impl FromStr for Ports {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || "want [LOCAL:]PORT, such as 8080:80".to_owned();
+        let wrong = || "expected [LOCAL:]PORT, such as 8080:80".to_owned();
         let port = |text: &str| text.parse::<u16>().map_err(|_| wrong());
         let (local, container) = match text.split_once(':') {
             Some(("", container)) => (0, port(container)?),
@@ -61,14 +61,14 @@ impl FromStr for Ports {
 /// The task that connections are forwarded to. If it goes away, another task of the service
 /// replaces it.
 #[derive(Debug)]
-struct Goal {
+struct Forwarder {
     context: Context,
     reference: String,
-    place: Mutex<Place>,
+    remote: Mutex<TaskContainer>,
 }
 
 pub(super) async fn run(context: &Context, args: ForwardArgs) -> Result<(), Failure> {
-    let place = place::find(context, &args.task).await?;
+    let remote = locate::find(context, &args.task).await?;
     let mut listeners = Vec::new();
     for ports in &args.ports {
         let address = SocketAddr::new(args.address, ports.local);
@@ -77,25 +77,25 @@ pub(super) async fn run(context: &Context, args: ForwardArgs) -> Result<(), Fail
                 Exit::Conflict,
                 format!("cannot listen on {address}: {error}"),
             )
-            .next("Name another port: LOCAL:PORT.")
+            .next("Choose another local port with LOCAL:PORT.")
         })?;
         let address = listener.local_addr();
         let address = address.map_err(|error| Failure::error(error.to_string()))?;
         context.print(&format!(
             "{address} -> {}:{}\n",
-            place.name, ports.container
+            remote.name, ports.container
         ))?;
         listeners.push((listener, ports.container));
     }
-    let goal = Arc::new(Goal {
+    let forwarder = Arc::new(Forwarder {
         context: context.clone(),
         reference: args.task,
-        place: Mutex::new(place),
+        remote: Mutex::new(remote),
     });
-    let places = Arc::new(Semaphore::new(AT_ONCE));
+    let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let listening = listeners.into_iter().map(|(listener, port)| {
-        let (goal, places) = (goal.clone(), places.clone());
-        async move { listen(&listener, port, &goal, &places).await }
+        let (forwarder, permits) = (forwarder.clone(), permits.clone());
+        async move { listen(&listener, port, &forwarder, &permits).await }
     });
     try_join_all(listening).await.map(drop)
 }
@@ -104,34 +104,34 @@ pub(super) async fn run(context: &Context, args: ForwardArgs) -> Result<(), Fail
 async fn listen(
     listener: &TcpListener,
     port: u16,
-    goal: &Arc<Goal>,
-    places: &Arc<Semaphore>,
+    forwarder: &Arc<Forwarder>,
+    permits: &Arc<Semaphore>,
 ) -> Result<(), Failure> {
     loop {
-        let place = places.clone().acquire_owned().await;
+        let permit = permits.clone().acquire_owned().await;
         let accepted = listener.accept().await;
         let (client, _) = accepted.map_err(|error| Failure::error(error.to_string()))?;
-        let goal = goal.clone();
+        let forwarder = forwarder.clone();
         tokio::spawn(async move {
-            if let Err(failure) = goal.carry(client, port).await {
-                goal.context.say(failure.report().trim_end());
+            if let Err(failure) = forwarder.forward(client, port).await {
+                forwarder.context.say(failure.report().trim_end());
             }
-            drop(place);
+            drop(permit);
         });
     }
 }
 
-impl Goal {
-    async fn carry(&self, mut client: TcpStream, port: u16) -> Result<(), Failure> {
-        let mut there = self.connect(port).await?;
+impl Forwarder {
+    async fn forward(&self, mut client: TcpStream, port: u16) -> Result<(), Failure> {
+        let mut upstream = self.connect(port).await?;
         // Either side may disconnect at any time.
-        drop(tokio::io::copy_bidirectional(&mut client, &mut there).await);
+        drop(tokio::io::copy_bidirectional(&mut client, &mut upstream).await);
         Ok(())
     }
 
     async fn connect(&self, port: u16) -> Result<Upgraded, Failure> {
-        let place = self.place.lock().await.clone();
-        match self.connect_to(&place, port).await {
+        let remote = self.remote.lock().await.clone();
+        match self.connect_to(&remote, port).await {
             // The task was stopped or removed, or its node is unreachable.
             Err(failure)
                 if matches!(
@@ -139,21 +139,21 @@ impl Goal {
                     Exit::NotFound | Exit::Conflict | Exit::Unreachable
                 ) =>
             {
-                let found = place::find(&self.context, &self.reference).await?;
-                if found == place {
+                let found = locate::find(&self.context, &self.reference).await?;
+                if found == remote {
                     return Err(failure);
                 }
                 let connected = self.connect_to(&found, port).await;
-                self.context.say(&format!("now to {}", found.name));
-                *self.place.lock().await = found;
+                self.context.say(&format!("now forwarding to {}", found.name));
+                *self.remote.lock().await = found;
                 connected
             }
             connected => connected,
         }
     }
 
-    async fn connect_to(&self, place: &Place, port: u16) -> Result<Upgraded, Failure> {
-        let path = ["swarmr", "v1", "containers", &place.container, "connect"];
+    async fn connect_to(&self, remote: &TaskContainer, port: u16) -> Result<Upgraded, Failure> {
+        let path = ["swarmr", "v1", "containers", &remote.container, "connect"];
         let path = target(&path, &[("port", &port.to_string())]);
         Ok(self.context.client.upgrade(&path, &json!({})).await?)
     }
@@ -164,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ports_are_the_same_unless_said_otherwise() {
+    fn the_local_port_defaults_to_the_container_port() {
         let ports = |local, container| Ok(Ports { local, container });
         for (text, wanted) in [
             ("80", ports(80, 80)),

@@ -4,9 +4,11 @@ use clap::Args;
 use swarmr_spec::container::Healthcheck;
 use swarmr_spec::{Nanos, parse};
 
+use crate::commands::service::heading;
 use crate::output::failure::Failure;
 
 #[derive(Debug, Clone, Default, Args)]
+#[command(next_help_heading = heading::HEALTH)]
 pub(super) struct HealthFlags {
     /// Command to run to check health; empty uses the image's
     #[arg(long, value_name = "COMMAND")]
@@ -71,9 +73,9 @@ impl HealthFlags {
             (&mut check.start_period, self.health_start_period),
             (&mut check.start_interval, self.health_start_interval),
         ];
-        for (place, given) in times {
+        for (field, given) in times {
             if let Some(given) = given {
-                *place = given;
+                *field = given;
             }
         }
         if let Some(retries) = self.health_retries {

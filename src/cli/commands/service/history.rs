@@ -37,19 +37,19 @@ pub(crate) struct HistoryArgs {
 pub(super) async fn run(context: &Context, args: HistoryArgs) -> Result<(), Failure> {
     let path = ["swarmr", "v1", "services", &args.service, "revisions"];
     let revisions: Vec<Revision> = context.get(&path, &[]).await?;
-    let wanted = Wanted {
+    let options = Wanted {
         format: args.format.as_deref(),
         quiet: args.quiet,
     };
-    context.print(&table(&revisions, wanted, context.now())?)
+    context.print(&table(&revisions, options, context.now())?)
 }
 
-fn table(revisions: &[Revision], wanted: Wanted<'_>, now: Timestamp) -> Result<String, Failure> {
+fn table(revisions: &[Revision], options: Wanted<'_>, now: Timestamp) -> Result<String, Failure> {
     let rows: Vec<Data> = revisions
         .iter()
         .map(|revision| row(revision, now))
         .collect();
-    Ok(format::list(COLUMNS, &rows, wanted)?)
+    Ok(format::list(COLUMNS, &rows, options)?)
 }
 
 fn row(revision: &Revision, now: Timestamp) -> Data {

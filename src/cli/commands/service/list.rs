@@ -23,10 +23,10 @@ const COLUMNS: Columns = Columns {
     ],
 };
 
-pub(crate) fn table(mut services: Vec<Service>, wanted: Wanted<'_>) -> Result<String, Failure> {
+pub(crate) fn table(mut services: Vec<Service>, options: Wanted<'_>) -> Result<String, Failure> {
     services.sort_by(|left, right| natural::compare(&left.spec.name, &right.spec.name));
     let rows: Vec<Data> = services.iter().map(row).collect();
-    Ok(format::list(COLUMNS, &rows, wanted)?)
+    Ok(format::list(COLUMNS, &rows, options)?)
 }
 
 fn row(service: &Service) -> Data {

@@ -41,7 +41,7 @@ pub(crate) struct LogsArgs {
     #[arg(long)]
     raw: bool,
     /// Show logs since a time (2026-11-23T02:30:00Z) or a duration ago (10m)
-    #[arg(long, value_name = "INSTANT|DURATION")]
+    #[arg(long, value_name = "TIME|DURATION")]
     since: Option<String>,
     /// Number of lines to show from the end of each task's log
     #[arg(short = 'n', long, value_name = "COUNT", default_value = "all")]
@@ -102,7 +102,7 @@ async fn find(context: &Context, name: &str) -> Result<(String, String), Failure
 fn query(args: &LogsArgs, now: Timestamp) -> Result<Vec<(&'static str, String)>, Failure> {
     if args.tail != "all" && args.tail.parse::<u64>().is_err() {
         return Err(Failure::usage(format!(
-            "--tail {:?} is not valid: want \"all\" or a number of lines",
+            "invalid --tail {:?}: expected \"all\" or a number of lines",
             args.tail
         )));
     }
@@ -136,8 +136,8 @@ fn instant(text: &str, now: Timestamp) -> Result<String, Failure> {
         Timestamp(seconds.saturating_mul(1_000_000_000))
     } else {
         return Err(Failure::usage(format!(
-            "--since {text:?} is not valid: want an instant such as 2026-11-23T02:30:00Z or a \
-             length of time such as 10m"
+            "invalid --since {text:?}: expected a timestamp such as 2026-11-23T02:30:00Z or a \
+             duration such as 10m"
         )));
     };
     let seconds = at.0.div_euclid(1_000_000_000);
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_told_apart_by_their_task() {
+    fn lines_are_prefixed_with_their_task() {
         let labels = Labels {
             tasks: [("t".repeat(25), "web.1".to_owned())].into(),
             names: Names::default(),
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn since_is_an_instant_or_a_length_of_time() {
+    fn since_is_a_timestamp_or_a_duration() {
         let now = Timestamp(100_500_000_000);
         assert_eq!(instant("10s", now).unwrap(), "90.500000000");
         assert_eq!(instant("1970-01-01T00:00:05Z", now).unwrap(), "5.000000000");

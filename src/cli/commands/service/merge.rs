@@ -1,4 +1,4 @@
-//! Applies `--X-rm` and `--X-add` flags to the lists of a spec. Pure.
+//! Applies `--X-rm` and `--X-add` flags to the lists of a spec.
 //!
 //! Removals come first, so a command that removes and adds the same item replaces it.
 
@@ -44,11 +44,11 @@ pub(super) fn ports(spec: &mut ServiceSpec, remove: &[PortToRemove], add: &[Port
         })
     });
     forget_removed(spec);
-    for asked in add {
-        if spec.publish_elsewhere(asked) {
+    for requested in add {
+        if spec.publish_elsewhere(requested) {
             continue;
         }
-        let new = &asked.port;
+        let new = &requested.port;
         let same = |port: &PortConfig| {
             port.protocol == new.protocol
                 && port.publish_mode == new.publish_mode
@@ -61,7 +61,7 @@ pub(super) fn ports(spec: &mut ServiceSpec, remove: &[PortToRemove], add: &[Port
         let endpoint = spec.endpoint_spec.get_or_insert_default();
         endpoint.ports.retain(|port| !same(port));
         forget_removed(spec);
-        spec.publish_anew(asked);
+        spec.publish_anew(requested);
     }
     let endpoint = spec.endpoint_spec.get_or_insert_default();
     endpoint.ports.sort_by_key(|port| port.published_port);
@@ -136,14 +136,14 @@ mod tests {
 
     #[test]
     fn ports_follow_the_table() {
-        let asked = |words: &[&str]| -> Vec<PortAsked> {
+        let requested = |words: &[&str]| -> Vec<PortAsked> {
             let ports = words.iter().map(|word| parse::port(word).unwrap());
             ports.flat_map(|ports| ports.0).collect()
         };
         let of = |words: &[&str]| -> ServiceSpec {
             let mut spec = ServiceSpec::default();
             spec.endpoint_spec.get_or_insert_default();
-            for port in asked(words) {
+            for port in requested(words) {
                 spec.publish(&port);
             }
             spec
@@ -199,7 +199,7 @@ mod tests {
                 .iter()
                 .flat_map(|word| parse::ports_to_remove(word).unwrap().0)
                 .collect();
-            ports(&mut got, &removed, &asked(added));
+            ports(&mut got, &removed, &requested(added));
             let want = of(want);
             let case = format!("{existing:?} -{removed:?} +{added:?}");
             assert_eq!(got.endpoint_spec, want.endpoint_spec, "{case}");

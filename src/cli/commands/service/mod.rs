@@ -6,20 +6,21 @@ mod exec;
 mod extension;
 mod flags;
 mod forward;
+mod heading;
 mod health;
 mod history;
 mod image;
 mod list;
 mod logs;
 mod merge;
-mod place;
+mod locate;
 mod planning;
 mod pretty;
 mod references;
 mod run_now;
 mod runs;
 mod scale;
-mod steer;
+mod action;
 mod update;
 
 use clap::{Args, Subcommand};
@@ -39,6 +40,7 @@ pub(crate) use list::table;
 #[derive(Debug, Subcommand)]
 pub(crate) enum ServiceCommand {
     /// Create a service
+    #[command(after_help = create::EXAMPLES)]
     Create(Box<create::CreateArgs>),
     /// List services
     #[command(visible_alias = "list")]
@@ -48,6 +50,7 @@ pub(crate) enum ServiceCommand {
     /// Show detailed information on one or more services
     Inspect(InspectArgs),
     /// Update a service
+    #[command(after_help = update::EXAMPLES)]
     Update(Box<update::UpdateArgs>),
     /// Explain for each node why tasks are pending, and what would let them run
     Explain(planning::ExplainArgs),
@@ -58,17 +61,17 @@ pub(crate) enum ServiceCommand {
     /// List the revisions of a service
     History(history::HistoryArgs),
     /// Advance an update to its next step
-    Promote(steer::PromoteArgs),
+    Promote(action::PromoteArgs),
     /// Pause an update
-    Pause(steer::NamesArgs),
+    Pause(action::NamesArgs),
     /// Resume a paused update
-    Resume(steer::SteerArgs),
+    Resume(action::ActionArgs),
     /// Replace all tasks, following the update policy
-    Restart(steer::SteerArgs),
+    Restart(action::ActionArgs),
     /// Stop all tasks without removing the service
-    Stop(steer::NamesArgs),
+    Stop(action::NamesArgs),
     /// Start a stopped service
-    Start(steer::SteerArgs),
+    Start(action::ActionArgs),
     /// Set the number of tasks of one or more services
     Scale(scale::ScaleArgs),
     /// Run a job now
@@ -126,8 +129,8 @@ pub(crate) struct RemoveArgs {
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Tasks move one at a time, by the service's update order, while all others \
-    serve. The command does not wait for them."
+    after_help = "Tasks move one at a time, following the service's update order, while the others \
+                  keep serving. The command does not wait for them to move."
 )]
 pub(crate) struct RebalanceArgs {
     /// Service IDs or names
@@ -149,12 +152,12 @@ pub(crate) async fn run(context: &Context, command: ServiceCommand) -> Result<()
         ServiceCommand::Plan(args) => update::plan(context, *args).await,
         ServiceCommand::Rollback(args) => update::roll_back(context, args).await,
         ServiceCommand::History(args) => history::run(context, args).await,
-        ServiceCommand::Promote(args) => steer::promote(context, args).await,
-        ServiceCommand::Pause(args) => steer::each(context, args, "pause").await,
-        ServiceCommand::Resume(args) => steer::resume(context, args).await,
-        ServiceCommand::Restart(args) => steer::restart(context, args).await,
-        ServiceCommand::Stop(args) => steer::each(context, args, "stop").await,
-        ServiceCommand::Start(args) => steer::start(context, args).await,
+        ServiceCommand::Promote(args) => action::promote(context, args).await,
+        ServiceCommand::Pause(args) => action::each(context, args, "pause").await,
+        ServiceCommand::Resume(args) => action::resume(context, args).await,
+        ServiceCommand::Restart(args) => action::restart(context, args).await,
+        ServiceCommand::Stop(args) => action::each(context, args, "stop").await,
+        ServiceCommand::Start(args) => action::start(context, args).await,
         ServiceCommand::Scale(args) => scale::run(context, args).await,
         ServiceCommand::RunNow(args) => run_now::run(context, args).await,
         ServiceCommand::Runs(args) => runs::run(context, args).await,

@@ -33,22 +33,22 @@ pub(super) async fn explain(context: &Context, args: &ExplainArgs) -> Result<(),
 }
 
 /// Prints a dry run of `service create`.
-pub(super) async fn rehearse_create(context: &Context, spec: &ServiceSpec) -> Result<(), Failure> {
+pub(super) async fn dry_run_create(context: &Context, spec: &ServiceSpec) -> Result<(), Failure> {
     let target = target(&["swarmr", "v1", "services", "plan"], &[]);
-    let rehearsal: DryRun = context.client.post(&target, spec).await?;
-    context.print(&rehearsed(&rehearsal))
+    let dry_run: DryRun = context.client.post(&target, spec).await?;
+    context.print(&rehearsed(&dry_run))
 }
 
 /// Prints a dry run of a service update.
-pub(super) async fn rehearse_update(
+pub(super) async fn dry_run_update(
     context: &Context,
     service: &str,
     spec: &ServiceSpec,
     query: &[(&str, &str)],
 ) -> Result<(), Failure> {
     let target = target(&["swarmr", "v1", "services", service, "plan"], query);
-    let rehearsal: DryRun = context.client.post(&target, spec).await?;
-    context.print(&rehearsed(&rehearsal))
+    let dry_run: DryRun = context.client.post(&target, spec).await?;
+    context.print(&rehearsed(&dry_run))
 }
 
 fn as_json(explanation: &Explanation) -> Result<String, Failure> {

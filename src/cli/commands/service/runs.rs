@@ -41,22 +41,22 @@ pub(crate) struct RunsArgs {
 
 pub(super) async fn run(context: &Context, args: RunsArgs) -> Result<(), Failure> {
     let service: Service = context.get(&["services", &args.service], &[]).await?;
-    let wanted = Wanted {
+    let options = Wanted {
         format: args.format.as_deref(),
         quiet: args.quiet,
     };
     if service.job_status.is_none() {
-        return Err(Failure::error(format!("{} is no job", args.service))
+        return Err(Failure::error(format!("service {} is not a job", args.service))
             .next("\"swarmr service ls\" shows the mode of each service."));
     }
-    context.print(&table(&service, context.now(), wanted)?)
+    context.print(&table(&service, context.now(), options)?)
 }
 
 /// Renders a job's runs, newest first.
 pub(super) fn table(
     service: &Service,
     now: Timestamp,
-    wanted: Wanted<'_>,
+    options: Wanted<'_>,
 ) -> Result<String, Failure> {
     let status = service.job_status.clone().unwrap_or_default();
     let rows: Vec<Data> = status
@@ -65,7 +65,7 @@ pub(super) fn table(
         .rev()
         .map(|run| row(run, &service.spec, now))
         .collect();
-    Ok(format::list(COLUMNS, &rows, wanted)?)
+    Ok(format::list(COLUMNS, &rows, options)?)
 }
 
 fn row(run: &JobRun, spec: &ServiceSpec, now: Timestamp) -> Data {

@@ -10,6 +10,7 @@ use crate::progress::{self, Operation, ProgressFlags};
 
 #[derive(Debug, Args)]
 pub(crate) struct ScaleArgs {
+    /// Services and their new replica counts
     #[arg(value_name = "SERVICE=REPLICAS", required = true, value_parser = parse::scale)]
     scales: Vec<(String, u64)>,
     #[command(flatten)]

@@ -112,7 +112,7 @@ pub(super) struct Tracker {
     converged_since: Option<Duration>,
     detected_failure: bool,
     /// The line number of each slot, assigned in the order in which slots first appear.
-    places: BTreeMap<String, usize>,
+    line_numbers: BTreeMap<String, usize>,
     unplaced: Option<String>,
 }
 
@@ -122,7 +122,7 @@ impl Tracker {
             wants_rollback,
             converged_since: None,
             detected_failure: false,
-            places: BTreeMap::new(),
+            line_numbers: BTreeMap::new(),
             unplaced: None,
         }
     }
@@ -133,7 +133,7 @@ impl Tracker {
     }
 
     /// Evaluates one snapshot. `now` is the time since the wait began.
-    pub(super) fn look(&mut self, snapshot: &Snapshot, now: Duration) -> View {
+    pub(super) fn evaluate(&mut self, snapshot: &Snapshot, now: Duration) -> View {
         let state = snapshot.update.as_ref().map_or("", |update| &update.state);
         let message = || {
             snapshot
@@ -148,14 +148,14 @@ impl Tracker {
             .values()
             .find(|task| task.state == "pending" && tasks::lacks_node(task))
             .map(|task| task.error.clone());
-        let (reached, wanted) = progress(snapshot.goal, &tasks);
-        let mut lines = vec![overall(snapshot.goal, reached, wanted, rolls_back)];
-        lines.extend(self.task_lines(&tasks, wanted, rolls_back));
+        let (reached, expected) = progress(snapshot.goal, &tasks);
+        let mut lines = vec![overall(snapshot.goal, reached, expected, rolls_back)];
+        lines.extend(self.task_lines(&tasks, expected, rolls_back));
         if rolls_back && !self.wants_rollback {
             lines.push(Line::plain("rollback", message()));
         }
         if let Some(run) = &snapshot.run {
-            let verdict = judge_run(run, snapshot.goal, reached, &mut lines);
+            let verdict = evaluate_run(run, snapshot.goal, reached, &mut lines);
             return View { lines, verdict };
         }
         let awaits_promotion = snapshot
@@ -169,7 +169,7 @@ impl Tracker {
             _ if snapshot.settled == Some(Settled::Failed) => {
                 let ended = snapshot.tasks.iter().filter(|task| has_failed(task));
                 let error = ended.map(|task| task.error.clone()).next_back();
-                Verdict::TaskFailed(error.unwrap_or_else(|| "it lost its node".to_owned()))
+                Verdict::TaskFailed(error.unwrap_or_else(|| "its node was lost".to_owned()))
             }
             "rollback_completed" if snapshot.settled.is_some() && !self.wants_rollback => {
                 Verdict::RolledBack(message())
@@ -188,7 +188,7 @@ impl Tracker {
                 Verdict::Paused(snapshot.paused_before.clone().unwrap_or_default())
             }
             _ => {
-                let stable = self.judge_convergence(snapshot, reached, wanted, now, &mut lines);
+                let stable = self.check_convergence(snapshot, reached, expected, now, &mut lines);
                 match stable {
                     false => Verdict::Waiting,
                     true if state == "rollback_completed" && !self.wants_rollback => {
@@ -204,15 +204,15 @@ impl Tracker {
     }
 
     /// Returns whether the goal has held for the whole monitoring period, and adds a status line.
-    fn judge_convergence(
+    fn check_convergence(
         &mut self,
         snapshot: &Snapshot,
         reached: u64,
-        wanted: Option<u64>,
+        expected: Option<u64>,
         now: Duration,
         lines: &mut Vec<Line>,
     ) -> bool {
-        if wanted != Some(reached) {
+        if expected != Some(reached) {
             self.detected_failure |= self.converged_since.is_some();
             self.converged_since = None;
             if self.detected_failure {
@@ -235,10 +235,10 @@ impl Tracker {
     fn task_lines(
         &mut self,
         tasks: &BTreeMap<&str, &TaskView>,
-        wanted: Option<u64>,
+        expected: Option<u64>,
         rolls_back: bool,
     ) -> Vec<Line> {
-        let Some(wanted) = wanted.filter(|wanted| *wanted <= MAX_TASK_LINES) else {
+        let Some(expected) = expected.filter(|expected| *expected <= MAX_TASK_LINES) else {
             // There are too many tasks to list, so show only their errors.
             let mut reasons: BTreeMap<&str, u64> = BTreeMap::new();
             for task in tasks
@@ -253,23 +253,23 @@ impl Tracker {
                 .collect();
         };
         for slot in tasks.keys() {
-            let next = self.places.len() + 1;
-            self.places.entry((*slot).to_owned()).or_insert(next);
+            let next = self.line_numbers.len() + 1;
+            self.line_numbers.entry((*slot).to_owned()).or_insert(next);
         }
-        let mut places: Vec<(usize, Option<&TaskView>)> = self
-            .places
+        let mut line_numbers: Vec<(usize, Option<&TaskView>)> = self
+            .line_numbers
             .iter()
-            .map(|(slot, place)| (*place, tasks.get(slot.as_str()).copied()))
+            .map(|(slot, line)| (*line, tasks.get(slot.as_str()).copied()))
             .collect();
         // Reserve a line for each slot that has no task yet.
-        for place in self.places.len() + 1..=usize::try_from(wanted).unwrap_or(0) {
-            places.push((place, None));
+        for line in self.line_numbers.len() + 1..=usize::try_from(expected).unwrap_or(0) {
+            line_numbers.push((line, None));
         }
-        places.sort_by_key(|(place, _)| *place);
-        places
+        line_numbers.sort_by_key(|(line, _)| *line);
+        line_numbers
             .into_iter()
-            .filter(|(place, _)| *place as u64 <= wanted)
-            .map(|(place, task)| task_line(&format!("{place}/{wanted}"), task, rolls_back))
+            .filter(|(line, _)| *line as u64 <= expected)
+            .map(|(line, task)| task_line(&format!("{line}/{expected}"), task, rolls_back))
             .collect()
     }
 }
@@ -285,7 +285,7 @@ impl Line {
 }
 
 /// Returns whether a job run has finished, and with what result.
-fn judge_run(run: &RunView, goal: Goal, reached: u64, lines: &mut Vec<Line>) -> Verdict {
+fn evaluate_run(run: &RunView, goal: Goal, reached: u64, lines: &mut Vec<Line>) -> Verdict {
     let number = run.number;
     let verdict = match run.state.as_str() {
         // A job that was just scaled up is done only when the additional tasks complete.
@@ -301,11 +301,11 @@ fn judge_run(run: &RunView, goal: Goal, reached: u64, lines: &mut Vec<Line>) -> 
                 format!("{} ", run.failed)
             };
             Verdict::RunEnded(format!(
-                "run {number} failed: {count}{tasks} ended badly and will not be tried again: {}",
+                "run {number} failed: {count}{tasks} did not succeed and will not be retried: {}",
                 run.message
             ))
         }
-        "replaced" => Verdict::RunEnded(format!("run {number} was stopped for a newer one")),
+        "replaced" => Verdict::RunEnded(format!("run {number} was replaced by a newer run")),
         _ => Verdict::Waiting,
     };
     if verdict == Verdict::Converged {
@@ -314,13 +314,13 @@ fn judge_run(run: &RunView, goal: Goal, reached: u64, lines: &mut Vec<Line>) -> 
     verdict
 }
 
-fn overall(goal: Goal, reached: u64, wanted: Option<u64>, rolls_back: bool) -> Line {
-    let text = match (goal, wanted) {
+fn overall(goal: Goal, reached: u64, expected: Option<u64>, rolls_back: bool) -> Line {
+    let text = match (goal, expected) {
         (_, None) => "waiting for new tasks".to_owned(),
-        (Goal::Completions(_) | Goal::CompletionOnEveryNode, Some(wanted)) => {
-            format!("{reached} out of {wanted} complete")
+        (Goal::Completions(_) | Goal::CompletionOnEveryNode, Some(expected)) => {
+            format!("{reached} out of {expected} complete")
         }
-        (_, Some(wanted)) => format!("{reached} out of {wanted} tasks"),
+        (_, Some(expected)) => format!("{reached} out of {expected} tasks"),
     };
     let text = if rolls_back {
         format!("rolling back update: {text}")

@@ -9,7 +9,7 @@ pub(super) fn progress(goal: Goal, tasks: &BTreeMap<&str, &TaskView>) -> (u64, O
     let count = |state: &str| {
         let tasks = tasks.values();
         tasks
-            .filter(|task| task.state == state && (state == "complete" || is_wanted(task)))
+            .filter(|task| task.state == state && (state == "complete" || should_run(task)))
             .count() as u64
     };
     let nodes = Some(tasks.len() as u64).filter(|nodes| *nodes > 0);
@@ -21,7 +21,7 @@ pub(super) fn progress(goal: Goal, tasks: &BTreeMap<&str, &TaskView>) -> (u64, O
     }
 }
 
-fn is_wanted(task: &TaskView) -> bool {
+fn should_run(task: &TaskView) -> bool {
     position(&task.desired) <= position_of_running()
 }
 
@@ -82,7 +82,7 @@ pub(super) fn has_failed(task: &TaskView) -> bool {
 
 /// Returns whether the task keeps failing or cannot be scheduled.
 pub(super) fn is_stuck(task: &TaskView) -> bool {
-    is_wanted(task) && (task.error.starts_with("restarting at") || lacks_node(task))
+    should_run(task) && (task.error.starts_with("restarting at") || lacks_node(task))
 }
 
 /// Returns whether the task is waiting for a node, including the node that holds its volume.

@@ -17,10 +17,10 @@ fn task(slot: u64, state: &str) -> TaskView {
     }
 }
 
-fn replicas(wanted: u64, states: &[&str]) -> Snapshot {
+fn replicas(expected: u64, states: &[&str]) -> Snapshot {
     Snapshot {
         name: "web".into(),
-        goal: Goal::Replicas(wanted),
+        goal: Goal::Replicas(expected),
         update: None,
         monitor: MONITOR,
         paused_before: None,
@@ -54,7 +54,7 @@ fn texts(view: &View) -> Vec<String> {
 #[test]
 fn a_service_must_stay_converged_for_its_monitor_time() {
     let mut tracker = Tracker::new(false);
-    let view = tracker.look(&replicas(2, &["preparing"]), at(0));
+    let view = tracker.evaluate(&replicas(2, &["preparing"]), at(0));
     assert_eq!(view.verdict, Verdict::Waiting);
     assert_eq!(
         texts(&view),
@@ -66,35 +66,35 @@ fn a_service_must_stay_converged_for_its_monitor_time() {
     );
     assert_eq!(view.lines[1].bar, Some((6, 9)));
     let up = replicas(2, &["running", "running"]);
-    let view = tracker.look(&up, at(1));
+    let view = tracker.evaluate(&up, at(1));
     assert_eq!(view.verdict, Verdict::Waiting);
     assert_eq!(
         texts(&view)[3],
         "verify: Waiting 5 seconds to verify that tasks are stable..."
     );
-    assert_eq!(tracker.look(&up, at(5)).verdict, Verdict::Waiting);
-    let view = tracker.look(&up, at(6));
+    assert_eq!(tracker.evaluate(&up, at(5)).verdict, Verdict::Waiting);
+    let view = tracker.evaluate(&up, at(6));
     assert_eq!(view.verdict, Verdict::Converged);
     assert_eq!(texts(&view)[3], "verify: Service web converged");
 }
 
 #[test]
-fn a_failure_while_verifying_starts_the_wait_anew() {
+fn a_failure_while_verifying_restarts_the_wait() {
     let mut tracker = Tracker::new(false);
     let up = replicas(1, &["running"]);
-    tracker.look(&up, at(0));
-    let view = tracker.look(&replicas(1, &["failed"]), at(4));
+    tracker.evaluate(&up, at(0));
+    let view = tracker.evaluate(&replicas(1, &["failed"]), at(4));
     assert_eq!(view.verdict, Verdict::Waiting);
     assert_eq!(texts(&view)[2], "verify: Detected task failure");
-    assert_eq!(tracker.look(&up, at(6)).verdict, Verdict::Waiting);
-    assert_eq!(tracker.look(&up, at(10)).verdict, Verdict::Waiting);
-    assert_eq!(tracker.look(&up, at(11)).verdict, Verdict::Converged);
+    assert_eq!(tracker.evaluate(&up, at(6)).verdict, Verdict::Waiting);
+    assert_eq!(tracker.evaluate(&up, at(10)).verdict, Verdict::Waiting);
+    assert_eq!(tracker.evaluate(&up, at(11)).verdict, Verdict::Converged);
 }
 
 #[test]
 fn a_paused_update_ends_the_wait_at_once() {
     let mut tracker = Tracker::new(false);
-    let view = tracker.look(
+    let view = tracker.evaluate(
         &with_update(
             replicas(1, &["failed"]),
             "paused",
@@ -106,7 +106,7 @@ fn a_paused_update_ends_the_wait_at_once() {
         view.verdict,
         Verdict::Paused("update paused due to failure".into())
     );
-    let view = tracker.look(
+    let view = tracker.evaluate(
         &with_update(replicas(1, &[]), "rollback_paused", "m"),
         at(0),
     );
@@ -121,68 +121,68 @@ fn a_step_that_waits_for_its_promotion_is_no_failure() {
         "update waits for promotion after step 1 of 2",
     );
     at_step.update.as_mut().unwrap().awaits_promotion = true;
-    let view = Tracker::new(false).look(&at_step, at(0));
+    let view = Tracker::new(false).evaluate(&at_step, at(0));
     let message = "update waits for promotion after step 1 of 2";
     assert_eq!(view.verdict, Verdict::AwaitsPromotion(message.into()));
 }
 
 #[test]
-fn an_update_that_rolled_back_by_itself_is_no_success() {
+fn an_automatic_rollback_is_a_failure() {
     let mut tracker = Tracker::new(false);
     let back = with_update(
         replicas(1, &["running"]),
         "rollback_started",
         "update failed",
     );
-    let view = tracker.look(&back, at(0));
+    let view = tracker.evaluate(&back, at(0));
     assert_eq!(
         texts(&view)[0],
         "overall progress: rolling back update: 1 out of 1 tasks"
     );
     assert!(texts(&view).contains(&"rollback: update failed".to_owned()));
-    assert_eq!(tracker.look(&back, at(9)).verdict, Verdict::Waiting);
+    assert_eq!(tracker.evaluate(&back, at(9)).verdict, Verdict::Waiting);
     let done = with_update(
         replicas(1, &["running"]),
         "rollback_completed",
         "rollback completed",
     );
     assert_eq!(
-        tracker.look(&done, at(10)).verdict,
+        tracker.evaluate(&done, at(10)).verdict,
         Verdict::RolledBack("rollback completed".into())
     );
 }
 
 #[test]
-fn a_rollback_that_was_asked_for_is_a_success() {
+fn a_requested_rollback_is_a_success() {
     let mut tracker = Tracker::new(true);
     let done = with_update(replicas(1, &["running"]), "rollback_completed", "m");
-    tracker.look(&done, at(0));
-    assert_eq!(tracker.look(&done, at(5)).verdict, Verdict::Converged);
+    tracker.evaluate(&done, at(0));
+    assert_eq!(tracker.evaluate(&done, at(5)).verdict, Verdict::Converged);
 }
 
 #[test]
 fn an_update_that_the_daemon_still_watches_is_not_over() {
     let mut tracker = Tracker::new(false);
     let updating = with_update(replicas(1, &["running"]), "updating", "update in progress");
-    tracker.look(&updating, at(0));
-    assert_eq!(tracker.look(&updating, at(6)).verdict, Verdict::Waiting);
+    tracker.evaluate(&updating, at(0));
+    assert_eq!(tracker.evaluate(&updating, at(6)).verdict, Verdict::Waiting);
     let done = with_update(replicas(1, &["running"]), "completed", "update completed");
-    assert_eq!(tracker.look(&done, at(7)).verdict, Verdict::Converged);
+    assert_eq!(tracker.evaluate(&done, at(7)).verdict, Verdict::Converged);
 }
 
 #[test]
-fn a_task_that_waits_for_a_node_says_why() {
+fn an_unschedulable_task_shows_its_reason() {
     let mut tracker = Tracker::new(false);
     let mut snapshot = replicas(2, &["running", "pending"]);
     snapshot.tasks[1].error = "no suitable node (insufficient resources on 3 nodes)".into();
-    let view = tracker.look(&snapshot, at(0));
+    let view = tracker.evaluate(&snapshot, at(0));
     assert_eq!(view.verdict, Verdict::Waiting);
     assert_eq!(
         texts(&view)[2],
         "2/2: no suitable node (insufficient resources on 3 nodes)"
     );
     assert!(tracker.unplaced().unwrap().starts_with("no suitable node"));
-    tracker.look(&replicas(2, &["running", "running"]), at(1));
+    tracker.evaluate(&replicas(2, &["running", "running"]), at(1));
     assert_eq!(tracker.unplaced(), None);
 }
 
@@ -196,7 +196,7 @@ fn of_several_tasks_in_a_slot_the_wanted_one_counts() {
         error: "exit 1".into(),
         slot: "1".into(),
     });
-    let view = tracker.look(&snapshot, at(0));
+    let view = tracker.evaluate(&snapshot, at(0));
     assert_eq!(texts(&view)[0], "overall progress: 1 out of 1 tasks");
     assert_eq!(texts(&view)[1], "1/1: running");
 }
@@ -209,7 +209,7 @@ fn many_tasks_share_a_line() {
     snapshot.tasks[3].state = "failed".into();
     snapshot.tasks[4] = snapshot.tasks[3].clone();
     snapshot.tasks[4].slot = "5".into();
-    let view = Tracker::new(false).look(&snapshot, at(0));
+    let view = Tracker::new(false).evaluate(&snapshot, at(0));
     assert_eq!(
         texts(&view),
         ["overall progress: 58 out of 60 tasks", "boom: 2 tasks"]
@@ -228,7 +228,7 @@ fn a_job_is_done_when_its_run_is() {
         }),
         ..replicas(0, states)
     };
-    let verdict = |snapshot| Tracker::new(false).look(&snapshot, at(0)).verdict;
+    let verdict = |snapshot| Tracker::new(false).evaluate(&snapshot, at(0)).verdict;
     assert_eq!(
         verdict(job(2, &["complete", "running"], "running", 0)),
         Verdict::Waiting
@@ -244,12 +244,12 @@ fn a_job_is_done_when_its_run_is() {
     assert_eq!(
         verdict(job(2, &["complete", "failed"], "failed", 1)),
         Verdict::RunEnded(
-            "run 3 failed: 1 task ended badly and will not be tried again: exit 1".into()
+            "run 3 failed: 1 task did not succeed and will not be retried: exit 1".into()
         )
     );
     assert_eq!(
         verdict(job(2, &[], "replaced", 0)),
-        Verdict::RunEnded("run 3 was stopped for a newer one".into())
+        Verdict::RunEnded("run 3 was replaced by a newer run".into())
     );
 }
 
@@ -260,7 +260,7 @@ fn global_services_and_jobs_have_goals_of_their_own() {
         ..replicas(0, states)
     };
     let first = |goal, states: &[&str]| {
-        let view = Tracker::new(false).look(&with(goal, states), at(0));
+        let view = Tracker::new(false).evaluate(&with(goal, states), at(0));
         texts(&view)[0].clone()
     };
     assert_eq!(
@@ -277,6 +277,6 @@ fn global_services_and_jobs_have_goals_of_their_own() {
     );
     let none = with(Goal::Replicas(0), &[]);
     let mut tracker = Tracker::new(false);
-    tracker.look(&none, at(0));
-    assert_eq!(tracker.look(&none, at(5)).verdict, Verdict::Converged);
+    tracker.evaluate(&none, at(0));
+    assert_eq!(tracker.evaluate(&none, at(5)).verdict, Verdict::Converged);
 }

@@ -2,7 +2,7 @@
 
 mod pack;
 mod pipe;
-mod settle;
+mod destination;
 mod unpack;
 
 use std::io::Write as _;
@@ -16,26 +16,26 @@ use swarmr_client::target;
 use tokio::task::spawn_blocking;
 use tokio_util::io::ReaderStream;
 
-use self::settle::{Kind, Source, base_name, settle};
-use super::place::{self, Place};
+use self::destination::{FileKind, Source, base_name, resolve_destination};
+use super::locate::{self, TaskContainer};
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
 
 /// The response header in which the engine describes a path.
 const STAT: &str = "x-docker-container-path-stat";
 /// Type bits of Go's `os.FileMode`.
-const GO_FOLDER: u32 = 1 << 31;
-const GO_LINK: u32 = 1 << 27;
+const GO_MODE_DIR: u32 = 1 << 31;
+const GO_MODE_SYMLINK: u32 = 1 << 27;
 /// Maximum length of a chain of symbolic links.
-const LINKS_MAX: usize = 16;
+const MAX_LINKS: usize = 16;
 const CHUNK_BYTES: usize = 1 << 18;
 
 #[derive(Debug, Args)]
 #[command(
     override_usage = "swarmr service cp [OPTIONS] SERVICE[.SLOT]:PATH DEST|-\n       \
                       swarmr service cp [OPTIONS] SOURCE|- SERVICE[.SLOT]:PATH",
-    after_help = "\"-\" reads or writes a tar file. A folder is copied with what is in it, into DEST where that is \
-        a folder already; FOLDER/. copies only what is in it."
+    after_help = "\"-\" reads or writes a tar archive. A directory is copied recursively, into DEST if that is \
+                  an existing directory; DIR/. copies only its contents."
 )]
 pub(crate) struct CopyArgs {
     /// Preserve numeric user and group IDs
@@ -53,9 +53,9 @@ pub(crate) struct CopyArgs {
 /// The source or destination of a copy.
 #[derive(Debug, PartialEq, Eq)]
 enum Side {
-    Here(String),
+    Local(String),
     Pipe,
-    There { task: String, path: String },
+    Container { task: String, path: String },
 }
 
 impl Side {
@@ -63,39 +63,39 @@ impl Side {
     fn read(text: &str) -> Self {
         match text.split_once(':') {
             _ if text == "-" => Self::Pipe,
-            Some((task, path)) if !task.starts_with('.') && !task.contains('/') => Self::There {
+            Some((task, path)) if !task.starts_with('.') && !task.contains('/') => Self::Container {
                 task: task.to_owned(),
                 path: format!("/{}", path.trim_start_matches('/')),
             },
-            _ => Self::Here(text.to_owned()),
+            _ => Self::Local(text.to_owned()),
         }
     }
 }
 
 pub(super) async fn run(context: &Context, args: CopyArgs) -> Result<(), Failure> {
     match (Side::read(&args.source), Side::read(&args.destination)) {
-        (Side::There { task, path }, Side::Pipe) => {
-            let place = place::find(context, &task).await?;
-            print(context, &place, &path).await
+        (Side::Container { task, path }, Side::Pipe) => {
+            let remote = locate::find(context, &task).await?;
+            print(context, &remote, &path).await
         }
-        (Side::There { task, path }, Side::Here(to)) => {
-            let place = place::find(context, &task).await?;
-            fetch(context, &args, &place, path, &to).await
+        (Side::Container { task, path }, Side::Local(to)) => {
+            let remote = locate::find(context, &task).await?;
+            fetch(context, &args, &remote, path, &to).await
         }
-        (Side::Pipe, Side::There { task, path }) => {
-            let place = place::find(context, &task).await?;
+        (Side::Pipe, Side::Container { task, path }) => {
+            let remote = locate::find(context, &task).await?;
             let tar = ReaderStream::with_capacity(tokio::io::stdin(), CHUNK_BYTES);
-            put(context, &args, &place, &path, tar).await
+            put(context, &args, &remote, &path, tar).await
         }
-        (Side::Here(from), Side::There { task, path }) => {
-            let place = place::find(context, &task).await?;
-            send(context, &args, &from, &place, path).await
+        (Side::Local(from), Side::Container { task, path }) => {
+            let remote = locate::find(context, &task).await?;
+            send(context, &args, &from, &remote, path).await
         }
-        (Side::There { .. }, Side::There { .. }) => Err(Failure::usage(
-            "files are not copied from one container to another",
+        (Side::Container { .. }, Side::Container { .. }) => Err(Failure::usage(
+            "copying between containers is not supported",
         )
-        .next("Copy them here first, or pipe a tar file: swarmr service cp A:PATH - | swarmr service cp - B:PATH")),
-        _ => Err(Failure::usage("one side must be in a container: SERVICE[.SLOT]:PATH")),
+        .next("Copy to this host first, or pipe a tar archive: swarmr service cp A:PATH - | swarmr service cp - B:PATH")),
+        _ => Err(Failure::usage("the source or the destination must be a container path: SERVICE[.SLOT]:PATH")),
     }
 }
 
@@ -109,12 +109,12 @@ struct Stat {
 }
 
 /// Returns the metadata of a path in a container, or `None` if it does not exist.
-async fn look(context: &Context, place: &Place, path: &str) -> Result<Option<Stat>, Failure> {
-    let asked = target(
-        &["containers", &place.container, "archive"],
+async fn stat_path(context: &Context, remote: &TaskContainer, path: &str) -> Result<Option<Stat>, Failure> {
+    let url = target(
+        &["containers", &remote.container, "archive"],
         &[("path", path)],
     );
-    let headers = match context.client.head(&asked).await.map_err(Failure::from) {
+    let headers = match context.client.head(&url).await.map_err(Failure::from) {
         Ok(headers) => headers,
         Err(failure) if failure.exit == Exit::NotFound => return Ok(None),
         Err(failure) => return Err(failure),
@@ -122,56 +122,56 @@ async fn look(context: &Context, place: &Place, path: &str) -> Result<Option<Sta
     let stat = headers.get(STAT).map(|stat| stat.as_bytes());
     let stat = stat.and_then(|stat| base64::prelude::BASE64_STANDARD.decode(stat).ok());
     let stat = stat.and_then(|stat| serde_json::from_slice(&stat).ok());
-    let unclear = || Failure::error(format!("the engine does not say what {path} is"));
+    let unclear = || Failure::error(format!("cannot stat {path}: the engine returned no valid metadata"));
     stat.map(Some).ok_or_else(unclear)
 }
 
 /// Follows symbolic links, and returns the final path and its metadata.
-async fn look_behind_links(
+async fn follow_links(
     context: &Context,
-    place: &Place,
+    remote: &TaskContainer,
     mut path: String,
 ) -> Result<(String, Option<Stat>), Failure> {
-    for _ in 0..LINKS_MAX {
-        match look(context, place, &path).await? {
-            Some(stat) if stat.mode & GO_LINK != 0 && !stat.link.is_empty() => {
-                let folder = Path::new(&path).parent().unwrap_or(Path::new("/"));
-                path = folder.join(&stat.link).to_string_lossy().into_owned();
+    for _ in 0..MAX_LINKS {
+        match stat_path(context, remote, &path).await? {
+            Some(stat) if stat.mode & GO_MODE_SYMLINK != 0 && !stat.link.is_empty() => {
+                let directory = Path::new(&path).parent().unwrap_or(Path::new("/"));
+                path = directory.join(&stat.link).to_string_lossy().into_owned();
             }
             stat => return Ok((path, stat)),
         }
     }
-    Err(Failure::error(format!("{path}: too many links")))
+    Err(Failure::error(format!("{path}: too many levels of symbolic links")))
 }
 
-fn kind(stat: Option<&Stat>) -> Kind {
+fn kind(stat: Option<&Stat>) -> FileKind {
     match stat {
-        None => Kind::Missing,
-        Some(stat) if stat.mode & GO_FOLDER != 0 => Kind::Folder,
-        Some(_) => Kind::File,
+        None => FileKind::Missing,
+        Some(stat) if stat.mode & GO_MODE_DIR != 0 => FileKind::Directory,
+        Some(_) => FileKind::File,
     }
 }
 
 /// Writes a container path to standard output as a tar archive.
-async fn print(context: &Context, place: &Place, path: &str) -> Result<(), Failure> {
-    let asked = target(
-        &["containers", &place.container, "archive"],
+async fn print(context: &Context, remote: &TaskContainer, path: &str) -> Result<(), Failure> {
+    let url = target(
+        &["containers", &remote.container, "archive"],
         &[("path", path)],
     );
-    let mut tar = context.client.stream(&asked).await?;
+    let mut tar = context.client.stream(&url).await?;
     let mut out = std::io::stdout().lock();
     while let Some(bytes) = tar.next().await? {
         out.write_all(&bytes)
-            .map_err(|error| Failure::error(format!("standard output: {error}")))?;
+            .map_err(|error| Failure::error(format!("cannot write to standard output: {error}")))?;
     }
     out.flush()
-        .map_err(|error| Failure::error(format!("standard output: {error}")))
+        .map_err(|error| Failure::error(format!("cannot write to standard output: {error}")))
 }
 
 async fn fetch(
     context: &Context,
     args: &CopyArgs,
-    place: &Place,
+    remote: &TaskContainer,
     path: String,
     to: &str,
 ) -> Result<(), Failure> {
@@ -179,9 +179,9 @@ async fn fetch(
     let name = base_name(&path);
     let path = format!("/{}", path.trim_end_matches("/.").trim_matches('/'));
     let (path, stat) = match args.follow_link || only_content {
-        true => look_behind_links(context, place, path).await?,
+        true => follow_links(context, remote, path).await?,
         false => {
-            let stat = look(context, place, &path).await?;
+            let stat = stat_path(context, remote, &path).await?;
             (path, stat)
         }
     };
@@ -190,24 +190,24 @@ async fn fetch(
         only_content,
         name,
     };
-    if source.kind == Kind::Missing {
-        let message = format!("{} has no {path}", place.name);
+    if source.kind == FileKind::Missing {
+        let message = format!("no such file or directory in {}: {path}", remote.name);
         return Err(Failure::new(Exit::NotFound, message));
     }
-    let there = match std::fs::metadata(to) {
-        Ok(found) if found.is_dir() => Kind::Folder,
-        Ok(_) => Kind::File,
-        Err(_) => Kind::Missing,
+    let existing = match std::fs::metadata(to) {
+        Ok(found) if found.is_dir() => FileKind::Directory,
+        Ok(_) => FileKind::File,
+        Err(_) => FileKind::Missing,
     };
-    let settled = PathBuf::from(settle(&source, to, there).map_err(Failure::usage)?);
-    let asked = target(
-        &["containers", &place.container, "archive"],
+    let resolved = PathBuf::from(resolve_destination(&source, to, existing).map_err(Failure::usage)?);
+    let url = target(
+        &["containers", &remote.container, "archive"],
         &[("path", &path)],
     );
-    let mut tar = context.client.stream(&asked).await?;
+    let mut tar = context.client.stream(&url).await?;
     let (sender, reader) = pipe::reader();
     let (root, owners) = (base_name(&path), args.archive);
-    let unpacking = spawn_blocking(move || unpack::unpack(reader, &root, &settled, owners));
+    let unpacking = spawn_blocking(move || unpack::unpack(reader, &root, &resolved, owners));
     while let Some(bytes) = tar.next().await? {
         if sender.send(bytes).await.is_err() {
             break;
@@ -217,10 +217,10 @@ async fn fetch(
     let unpacked = unpacking
         .await
         .map_err(|error| Failure::error(error.to_string()))?;
-    let left_out = unpacked.map_err(|error| Failure::error(format!("{to}: {error}")))?;
-    for path in left_out {
+    let skipped = unpacked.map_err(|error| Failure::error(format!("{to}: {error}")))?;
+    for path in skipped {
         context.say(&format!(
-            "warning: left out {path}: it is neither file, folder nor link"
+            "warning: skipped {path}: not a regular file, directory or link"
         ));
     }
     Ok(())
@@ -230,7 +230,7 @@ async fn send(
     context: &Context,
     args: &CopyArgs,
     from: &str,
-    place: &Place,
+    remote: &TaskContainer,
     path: String,
 ) -> Result<(), Failure> {
     let missing = |error: std::io::Error| Failure::usage(format!("{from}: {error}"));
@@ -243,34 +243,34 @@ async fn send(
     if args.follow_link || only_content || from.ends_with('/') {
         local = local.canonicalize().map_err(missing)?;
     }
-    let is_folder = local.symlink_metadata().map_err(missing)?.is_dir();
+    let is_directory = local.symlink_metadata().map_err(missing)?.is_dir();
     let source = Source {
-        kind: if is_folder { Kind::Folder } else { Kind::File },
+        kind: if is_directory { FileKind::Directory } else { FileKind::File },
         only_content,
         name,
     };
-    let ends_with_folder = path.ends_with('/');
+    let ends_with_slash = path.ends_with('/');
     let trimmed = format!("/{}", path.trim_end_matches("/.").trim_matches('/'));
-    let (mut to, stat) = look_behind_links(context, place, trimmed).await?;
-    if ends_with_folder && stat.is_none() {
+    let (mut to, stat) = follow_links(context, remote, trimmed).await?;
+    if ends_with_slash && stat.is_none() {
         to.push('/');
     }
-    let there = kind(stat.as_ref());
-    let settled = settle(&source, &to, there).map_err(Failure::usage)?;
+    let existing = kind(stat.as_ref());
+    let resolved = resolve_destination(&source, &to, existing).map_err(Failure::usage)?;
     // Copying contents into an existing directory leaves the directory's own metadata unchanged.
-    let (folder, root) = match settled == to && there == Kind::Folder {
-        true => (settled, None),
+    let (directory, root) = match resolved == to && existing == FileKind::Directory {
+        true => (resolved, None),
         false => {
-            let settled = Path::new(&settled);
-            let folder = settled.parent().unwrap_or(Path::new("/"));
-            let root = base_name(&settled.to_string_lossy());
-            (folder.to_string_lossy().into_owned(), Some(root))
+            let resolved = Path::new(&resolved);
+            let directory = resolved.parent().unwrap_or(Path::new("/"));
+            let root = base_name(&resolved.to_string_lossy());
+            (directory.to_string_lossy().into_owned(), Some(root))
         }
     };
     let (writer, tar) = pipe::writer();
     let owners = args.archive;
     let packing = spawn_blocking(move || pack::pack(&local, root.as_deref(), owners, writer));
-    let sent = put(context, args, place, &folder, tar).await;
+    let sent = put(context, args, remote, &directory, tar).await;
     let packed = packing
         .await
         .map_err(|error| Failure::error(error.to_string()))?;
@@ -285,13 +285,13 @@ async fn send(
 async fn put(
     context: &Context,
     args: &CopyArgs,
-    place: &Place,
-    folder: &str,
+    remote: &TaskContainer,
+    directory: &str,
     tar: impl futures::Stream<Item = std::io::Result<bytes::Bytes>> + Send + 'static,
 ) -> Result<(), Failure> {
-    let mut query = vec![("path", folder), ("noOverwriteDirNonDir", "true")];
+    let mut query = vec![("path", directory), ("noOverwriteDirNonDir", "true")];
     query.extend(args.archive.then_some(("copyUIDGID", "true")));
-    let path = target(&["containers", &place.container, "archive"], &query);
+    let path = target(&["containers", &remote.container, "archive"], &query);
     context.client.send_tar(Method::PUT, &path, tar).await?;
     Ok(())
 }
@@ -301,16 +301,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_in_a_container_is_told_from_what_is_here() {
-        let there = |task: &str, path: &str| Side::There {
+    fn container_paths_are_distinguished_from_local_paths() {
+        let remote = |task: &str, path: &str| Side::Container {
             task: task.to_owned(),
             path: path.to_owned(),
         };
-        let here = |path: &str| Side::Here(path.to_owned());
+        let here = |path: &str| Side::Local(path.to_owned());
         for (text, wanted) in [
-            ("web:/etc/hosts", there("web", "/etc/hosts")),
-            ("web.2:etc", there("web.2", "/etc")),
-            ("web:", there("web", "/")),
+            ("web:/etc/hosts", remote("web", "/etc/hosts")),
+            ("web.2:etc", remote("web.2", "/etc")),
+            ("web:", remote("web", "/")),
             ("-", Side::Pipe),
             ("file", here("file")),
             ("./web:x", here("./web:x")),

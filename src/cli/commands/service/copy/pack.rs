@@ -19,11 +19,11 @@ pub(super) fn pack(source: &Path, root: Option<&str>, owners: bool, to: Writer) 
             None => content(source, Path::new(""))?,
         };
         while let Some((path, name)) = waiting.pop() {
-            let told = |error: io::Error| {
+            let with_path = |error: io::Error| {
                 io::Error::new(error.kind(), format!("{}: {error}", path.display()))
             };
-            if add(&mut tar, &path, &name, owners).map_err(told)? {
-                waiting.extend(content(&path, &name).map_err(told)?);
+            if add(&mut tar, &path, &name, owners).map_err(with_path)? {
+                waiting.extend(content(&path, &name).map_err(with_path)?);
             }
         }
         tar.finish()
@@ -31,8 +31,8 @@ pub(super) fn pack(source: &Path, root: Option<&str>, owners: bool, to: Writer) 
 }
 
 /// Lists a directory's entries, with their names in the archive.
-fn content(folder: &Path, name: &Path) -> io::Result<Vec<(PathBuf, PathBuf)>> {
-    let entries = fs::read_dir(folder)?;
+fn content(directory: &Path, name: &Path) -> io::Result<Vec<(PathBuf, PathBuf)>> {
+    let entries = fs::read_dir(directory)?;
     let named =
         entries.map(|entry| entry.map(|entry| (entry.path(), name.join(entry.file_name()))));
     named.collect()

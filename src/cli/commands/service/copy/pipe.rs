@@ -7,31 +7,31 @@ use futures::{Stream, stream};
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
 /// Capacity of a channel, in chunks.
-const QUEUED: usize = 4;
-const PIECE_BYTES: usize = 1 << 18;
+const CHANNEL_CAPACITY: usize = 4;
+const CHUNK_BYTES: usize = 1 << 18;
 
 /// Returns a sender and a blocking reader of what it sends. Dropping the sender signals EOF.
 pub(super) fn reader() -> (Sender<Bytes>, impl Read + Send + 'static) {
-    let (sender, receiver) = channel(QUEUED);
-    let piece = Bytes::new();
-    (sender, Reader { receiver, piece })
+    let (sender, receiver) = channel(CHANNEL_CAPACITY);
+    let chunk = Bytes::new();
+    (sender, Reader { receiver, chunk })
 }
 
 struct Reader {
     receiver: Receiver<Bytes>,
-    piece: Bytes,
+    chunk: Bytes,
 }
 
 impl Read for Reader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.piece.is_empty() {
+        while self.chunk.is_empty() {
             match self.receiver.blocking_recv() {
-                Some(piece) => self.piece = piece,
+                Some(chunk) => self.chunk = chunk,
                 None => return Ok(0),
             }
         }
-        let length = buffer.len().min(self.piece.len());
-        self.piece.copy_to_slice(&mut buffer[..length]);
+        let length = buffer.len().min(self.chunk.len());
+        self.chunk.copy_to_slice(&mut buffer[..length]);
         Ok(length)
     }
 }
@@ -41,9 +41,9 @@ pub(super) fn writer() -> (
     Writer,
     impl Stream<Item = io::Result<Bytes>> + Send + 'static,
 ) {
-    let (sender, mut receiver) = channel(QUEUED);
-    let pieces = stream::poll_fn(move |context| receiver.poll_recv(context));
-    (Writer(sender), pieces)
+    let (sender, mut receiver) = channel(CHANNEL_CAPACITY);
+    let chunks = stream::poll_fn(move |context| receiver.poll_recv(context));
+    (Writer(sender), chunks)
 }
 
 /// The blocking end of the channel that a tar archive is written to.
@@ -56,7 +56,7 @@ impl Writer {
         self,
         write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
     ) -> io::Result<()> {
-        let mut buffered = BufWriter::with_capacity(PIECE_BYTES, Pieces(&self.0));
+        let mut buffered = BufWriter::with_capacity(CHUNK_BYTES, ChunkWriter(&self.0));
         let written = write(&mut buffered).and_then(|()| buffered.flush());
         if written.is_err() {
             let broken = Err(io::ErrorKind::BrokenPipe.into());
@@ -67,12 +67,12 @@ impl Writer {
     }
 }
 
-struct Pieces<'a>(&'a Sender<io::Result<Bytes>>);
+struct ChunkWriter<'a>(&'a Sender<io::Result<Bytes>>);
 
-impl Write for Pieces<'_> {
+impl Write for ChunkWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let piece = Ok(Bytes::copy_from_slice(bytes));
-        let sent = self.0.blocking_send(piece);
+        let chunk = Ok(Bytes::copy_from_slice(bytes));
+        let sent = self.0.blocking_send(chunk);
         sent.map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe))?;
         Ok(bytes.len())
     }

@@ -23,30 +23,30 @@ pub(super) fn unpack(
 ) -> io::Result<Vec<String>> {
     let mut archive = Archive::new(tar);
     archive.set_preserve_ownerships(owners);
-    let (mut folders, mut left_out) = (Vec::new(), Vec::new());
+    let (mut directories, mut skipped) = (Vec::new(), Vec::new());
     let mut root_is_link = false;
     for entry in archive.entries()? {
         let mut entry = entry?;
         let path = entry.path()?.into_owned();
-        let place = below(&path, root)?;
+        let relative = below(&path, root)?;
         // The destination may be a link of the user's, which is followed. One from the archive is not.
         if root_is_link {
-            let message = format!("it holds {} after a link at its root", path.display());
+            let message = format!("unsafe archive: entry {} follows a symbolic link at its root", path.display());
             return Err(io::Error::other(message));
         }
-        root_is_link = place.as_os_str().is_empty() && entry.header().entry_type().is_symlink();
-        if !place.as_os_str().is_empty() {
-            check_inside(to, &to.join(&place))?;
+        root_is_link = relative.as_os_str().is_empty() && entry.header().entry_type().is_symlink();
+        if !relative.as_os_str().is_empty() {
+            check_inside(to, &to.join(&relative))?;
         }
-        let at = match place.as_os_str().is_empty() {
+        let at = match relative.as_os_str().is_empty() {
             true => to.to_owned(),
-            false => to.join(&place),
+            false => to.join(&relative),
         };
         match entry.header().entry_type() {
             EntryType::Directory => {
                 if !at.is_dir() {
                     fs::create_dir(&at)?;
-                    folders.push((at, entry.header().mode()? & PERMISSIONS));
+                    directories.push((at, entry.header().mode()? & PERMISSIONS));
                 }
             }
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
@@ -59,14 +59,14 @@ pub(super) fn unpack(
             }
             EntryType::Symlink => drop(entry.unpack(&at)?),
             EntryType::Link => link(&entry, root, to, &at)?,
-            _ => left_out.push(path.display().to_string()),
+            _ => skipped.push(path.display().to_string()),
         }
     }
     // Set directory permissions last, because files cannot be created in a read-only directory.
-    for (folder, mode) in folders.into_iter().rev() {
-        fs::set_permissions(folder, Permissions::from_mode(mode))?;
+    for (directory, mode) in directories.into_iter().rev() {
+        fs::set_permissions(directory, Permissions::from_mode(mode))?;
     }
-    Ok(left_out)
+    Ok(skipped)
 }
 
 fn fill(entry: &mut Entry<impl Read>, file: &Path) -> io::Result<()> {
@@ -86,7 +86,7 @@ fn link(entry: &Entry<impl Read>, root: &str, to: &Path, at: &Path) -> io::Resul
 
 /// Returns an archive path relative to `root`. Fails if it is outside `root`.
 fn below(path: &Path, root: &str) -> io::Result<PathBuf> {
-    let refused = || io::Error::other(format!("it holds the path {}", path.display()));
+    let refused = || io::Error::other(format!("unsafe archive: entry {} is outside the copied path", path.display()));
     let mut parts = Vec::new();
     for part in path.components() {
         match part {
@@ -104,11 +104,11 @@ fn below(path: &Path, root: &str) -> io::Result<PathBuf> {
 
 /// Rejects a path that escapes `to` through a symbolic link.
 fn check_inside(to: &Path, path: &Path) -> io::Result<()> {
-    let folder = path.parent().unwrap_or(to).canonicalize()?;
-    match folder.starts_with(to.canonicalize()?) {
+    let directory = path.parent().unwrap_or(to).canonicalize()?;
+    match directory.starts_with(to.canonicalize()?) {
         true => Ok(()),
         false => {
-            let message = format!("a link leads {} out of it", path.display());
+            let message = format!("unsafe archive: {} leaves the destination through a symbolic link", path.display());
             Err(io::Error::other(message))
         }
     }
@@ -152,9 +152,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_packed_is_unpacked_under_its_new_name() {
-        let folder = tempfile::tempdir().unwrap();
-        let at = |path: &str| folder.path().join(path);
+    async fn an_archive_is_extracted_under_the_new_name() {
+        let directory = tempfile::tempdir().unwrap();
+        let at = |path: &str| directory.path().join(path);
         let long = "n".repeat(150);
         fs::create_dir_all(at("from/sub")).unwrap();
         fs::write(at("from/sub").join(&long), "deep").unwrap();
@@ -170,8 +170,8 @@ mod tests {
         let pieces: Vec<_> = pieces.collect().await;
         packing.await.unwrap().unwrap();
         let tar: Vec<u8> = pieces.into_iter().flat_map(Result::unwrap).collect();
-        let left_out = unpack(&tar[..], "new", &at("to"), false).unwrap();
-        assert!(left_out.is_empty());
+        let skipped = unpack(&tar[..], "new", &at("to"), false).unwrap();
+        assert!(skipped.is_empty());
         assert_eq!(fs::read(at("to/sub").join(&long)).unwrap(), b"deep");
         assert_eq!(fs::read_link(at("to/link")).unwrap(), Path::new("file"));
         let mode = |path: &str| fs::metadata(at(path)).unwrap().permissions().mode() & 0o777;
@@ -179,9 +179,9 @@ mod tests {
     }
 
     #[test]
-    fn nothing_leaves_the_place_that_was_named() {
-        let folder = tempfile::tempdir().unwrap();
-        let outside = folder.path().join("outside");
+    fn nothing_is_written_outside_the_destination() {
+        let directory = tempfile::tempdir().unwrap();
+        let outside = directory.path().join("outside");
         fs::create_dir(&outside).unwrap();
         fs::write(outside.join("secret"), "kept").unwrap();
         let up = outside.to_str().unwrap();
@@ -220,9 +220,9 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_there_is_written_and_not_replaced() {
-        let folder = tempfile::tempdir().unwrap();
-        let (file, link) = (folder.path().join("file"), folder.path().join("link"));
+    fn an_existing_file_is_overwritten_in_place() {
+        let directory = tempfile::tempdir().unwrap();
+        let (file, link) = (directory.path().join("file"), directory.path().join("link"));
         fs::write(&file, "former text").unwrap();
         std::os::unix::fs::symlink(&file, &link).unwrap();
         let tar = tar(&[("hosts", EntryType::Regular, "new")]);

@@ -16,14 +16,28 @@ use swarmr_spec::{Mode, ServiceSpec};
 
 use super::flags::{CommonFlags, placement, reservations};
 use super::{image, merge, planning, references};
+use crate::commands::service::heading;
 use crate::connect::context::Context;
 use crate::connect::input;
 use crate::output::failure::Failure;
 use crate::progress::{self, Operation, ProgressFlags};
 
+pub(super) const EXAMPLES: &str = "Examples:
+  # Run three replicas and publish port 80 as 8080 on every node
+  swarmr service create --name web --replicas 3 --publish 8080:80 nginx
+
+  # Mount a named volume
+  swarmr service create --name cache --mount type=volume,src=cache,dst=/data redis
+
+  # Run one task on every worker
+  swarmr service create --name probe --mode global --constraint node.role==worker nginx
+
+  # Run a job every day
+  swarmr service create --name report --mode cron-job --schedule @daily alpine date";
+
 #[derive(Debug, Args)]
 pub(crate) struct CreateArgs {
-    /// Image, then the command and its arguments
+    /// Image to run, optionally followed by a command and its arguments
     #[arg(
         value_name = "IMAGE [COMMAND] [ARG]",
         required = true,
@@ -32,92 +46,94 @@ pub(crate) struct CreateArgs {
         allow_hyphen_values = true
     )]
     image: Vec<String>,
-    /// Name [default: made up]
+    /// Service name [default: generated]
     #[arg(long)]
     name: Option<String>,
-    /// How many tasks there are and what for
+    /// Service mode
     #[arg(
         long,
         default_value = "replicated",
         value_parser = ["replicated", "global", "replicated-job", "global-job", "cron-job"]
     )]
     mode: String,
-    #[command(flatten)]
-    common: CommonFlags,
-    #[command(flatten)]
-    lists: Lists,
-    /// Show what would happen, step by step, without doing it
+    /// Show the steps without creating the service
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
     progress: ProgressFlags,
+    #[command(flatten)]
+    lists: Lists,
+    #[command(flatten)]
+    common: CommonFlags,
 }
 
 /// Flags that may be repeated.
 #[derive(Debug, Args)]
+#[command(next_help_heading = heading::CONTAINER)]
 struct Lists {
-    /// Label of the service
-    #[arg(short, long, value_name = "KEY[=VALUE]", value_parser = parse::key_value)]
+    /// Set a service label
+    #[arg(short, long, value_name = "KEY[=VALUE]", value_parser = parse::key_value, help_heading = heading::LABELS)]
     label: Vec<(String, String)>,
-    /// Label of its containers
-    #[arg(long, value_name = "KEY[=VALUE]", value_parser = parse::key_value)]
+    /// Set a container label
+    #[arg(long, value_name = "KEY[=VALUE]", value_parser = parse::key_value, help_heading = heading::LABELS)]
     container_label: Vec<(String, String)>,
-    /// What a node must be like: node.labels.zone==a, node.role!=manager, …
-    #[arg(long, value_name = "CONSTRAINT")]
+    /// Placement constraint, such as node.labels.zone==a or node.role!=manager
+    #[arg(long, value_name = "CONSTRAINT", help_heading = heading::PLACEMENT)]
     constraint: Vec<String>,
-    /// What to spread tasks over: spread=node.labels.zone
-    #[arg(long, value_name = "spread=LABEL", value_parser = parse::placement_preference)]
+    /// Placement preference, such as spread=node.labels.zone
+    #[arg(long, value_name = "spread=LABEL", value_parser = parse::placement_preference, help_heading = heading::PLACEMENT)]
     placement_pref: Vec<PlacementPreference>,
-    /// What else a node must have left
-    #[arg(long, value_name = "KIND=COUNT|NAME", value_parser = parse::generic_resource)]
+    /// Reserve a user-defined resource for each task
+    #[arg(long, value_name = "KIND=COUNT|NAME", value_parser = parse::generic_resource, help_heading = heading::RESOURCES)]
     generic_resource: Vec<GenericResource>,
-    /// Network: NAME, or name=NAME,alias=ALIAS
-    #[arg(long, value_name = "NETWORK", value_parser = parse::network)]
+    /// Attach to a network: NAME, or name=NAME,alias=ALIAS
+    #[arg(long, value_name = "NETWORK", value_parser = parse::network, help_heading = heading::NETWORKING)]
     network: Vec<NetworkAttachmentConfig>,
-    /// Port to publish, or a range: 8080:80, 8000-8010:8000-8010/udp, or
-    /// published=8080,target=80,protocol=tcp,mode=host; at one address of nodes only: 127.0.0.1:80:80, or host-ip=ADDRESS
-    #[arg(short, long, value_name = "PORT", value_parser = parse::port)]
+    /// Publish a port or a range: 8080:80, 8000-8010:8000-8010/udp, or
+    /// published=8080,target=80,protocol=tcp,mode=host; to bind one host address, use 127.0.0.1:80:80 or
+    /// host-ip=ADDRESS
+    #[arg(short, long, value_name = "PORT", value_parser = parse::port, help_heading = heading::NETWORKING)]
     publish: Vec<Ports>,
-    /// Line of /etc/hosts
-    #[arg(long, value_name = "NAME:ADDRESS", value_parser = parse::host)]
+    /// Add an entry to /etc/hosts
+    #[arg(long, value_name = "NAME:ADDRESS", value_parser = parse::host, help_heading = heading::NETWORKING)]
     host: Vec<String>,
-    /// Name server
-    #[arg(long, value_name = "ADDRESS")]
+    /// Set a DNS server
+    #[arg(long, value_name = "ADDRESS", help_heading = heading::NETWORKING)]
     dns: Vec<String>,
-    /// Domain to search
-    #[arg(long, value_name = "DOMAIN")]
+    /// Set a DNS search domain
+    #[arg(long, value_name = "DOMAIN", help_heading = heading::NETWORKING)]
     dns_search: Vec<String>,
-    /// Option of the resolver
-    #[arg(long, value_name = "OPTION")]
+    /// Set a DNS resolver option
+    #[arg(long, value_name = "OPTION", help_heading = heading::NETWORKING)]
     dns_option: Vec<String>,
-    /// Environment variable; a name alone takes this shell's value
+    /// Set an environment variable; NAME alone uses the local value
     #[arg(short, long, value_name = "NAME[=VALUE]")]
     env: Vec<String>,
-    /// File of environment variables
+    /// Read environment variables from a file
     #[arg(long, value_name = "FILE")]
     env_file: Vec<PathBuf>,
-    /// Mount: type=bind,source=/a,target=/b,readonly
-    #[arg(long, value_name = "MOUNT", value_parser = parse::mount)]
+    /// Mount a volume, a host path or a tmpfs: type=bind,source=/a,target=/b,readonly
+    #[arg(long, value_name = "MOUNT", value_parser = parse::mount, help_heading = heading::MOUNTS)]
     mount: Vec<Mount>,
-    /// Secret: NAME, or source=NAME,target=FILE,uid=N,gid=N,mode=0444
-    #[arg(long, value_name = "SECRET", value_parser = parse::file_reference)]
+    /// Expose a secret: NAME, or source=NAME,target=FILE,uid=N,gid=N,mode=0444
+    #[arg(long, value_name = "SECRET", value_parser = parse::file_reference, help_heading = heading::MOUNTS)]
     secret: Vec<FileReference>,
-    /// Config: NAME, or source=NAME,target=FILE,uid=N,gid=N,mode=0444
-    #[arg(long, value_name = "CONFIG", value_parser = parse::file_reference)]
+    /// Expose a config: NAME, or source=NAME,target=FILE,uid=N,gid=N,mode=0444
+    #[arg(long, value_name = "CONFIG", value_parser = parse::file_reference, help_heading = heading::MOUNTS)]
     config: Vec<FileReference>,
-    /// Further group of the user
+    /// Add a supplementary group to the container's user
     #[arg(long, value_name = "GROUP")]
     group: Vec<String>,
-    /// Capability to add
-    #[arg(long, value_name = "CAPABILITY", value_parser = parse::capability)]
+    /// Add a Linux capability
+    #[arg(long, value_name = "CAPABILITY", value_parser = parse::capability, help_heading = heading::SECURITY)]
     cap_add: Vec<String>,
-    /// Capability to drop
-    #[arg(long, value_name = "CAPABILITY", value_parser = parse::capability)]
+    /// Drop a Linux capability
+    #[arg(long, value_name = "CAPABILITY", value_parser = parse::capability, help_heading = heading::SECURITY)]
     cap_drop: Vec<String>,
-    /// Kernel parameter
+    /// Set a kernel parameter (sysctl)
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse::sysctl)]
     sysctl: Vec<(String, String)>,
-    /// Limit of a process
+    /// Set a ulimit
     #[arg(long, value_name = "NAME=SOFT[:HARD]", value_parser = parse::ulimit)]
     ulimit: Vec<Ulimit>,
 }
@@ -139,7 +155,7 @@ pub(super) async fn run(context: &Context, args: CreateArgs) -> Result<(), Failu
     container.configs = references::configs(context, &args.lists.config).await?;
     container.secrets = references::secrets(context, &args.lists.secret).await?;
     if args.dry_run {
-        return planning::rehearse_create(context, &spec).await;
+        return planning::dry_run_create(context, &spec).await;
     }
     let created: Created = context
         .client
@@ -152,7 +168,7 @@ pub(super) async fn run(context: &Context, args: CreateArgs) -> Result<(), Failu
     progress::wait(context, &created.id, Operation::create(), &args.progress).await
 }
 
-/// What the flags ask for; `environment` looks a variable of the caller's up.
+/// Builds the spec from the flags. `environment` looks up the client's environment variables.
 fn spec(
     args: &CreateArgs,
     environment: &dyn Fn(&str) -> Option<String>,
@@ -160,18 +176,18 @@ fn spec(
     let (image, arguments) = args
         .image
         .split_first()
-        .ok_or_else(|| Failure::usage("the image is missing"))?;
+        .ok_or_else(|| Failure::usage("no image specified"))?;
     if image.starts_with('-') {
-        return Err(Failure::usage(format!("there is no option {image}"))
-            .next("\"swarmr service create --help\" lists them."));
+        return Err(Failure::usage(format!("unknown option {image}"))
+            .next("\"swarmr service create --help\" lists the options."));
     }
     let scheduled = args.common.extension.schedule.schedule.is_some();
     if args.mode == "cron-job" && !scheduled {
         return Err(Failure::usage("--mode cron-job needs --schedule")
-            .next("Say when it runs, such as --schedule \"*/5 * * * *\" or --schedule @daily."));
+            .next("Specify when it runs, such as --schedule \"*/5 * * * *\" or --schedule @daily."));
     }
     let mut spec = ServiceSpec {
-        // Without one the daemon makes one up.
+        // The daemon generates a name if this is empty.
         name: args.name.clone().unwrap_or_default(),
         mode: match args.mode.as_str() {
             "global" => Mode::Global(GlobalMode {}),
@@ -253,7 +269,7 @@ impl Lists {
     }
 }
 
-/// `NAME=VALUE` as it is, `NAME` with the caller's value where it has one.
+/// Returns `NAME=VALUE` unchanged, and completes `NAME` with the client's value if it is set.
 pub(super) fn env_entry(
     entry: &str,
     environment: &dyn Fn(&str) -> Option<String>,
@@ -261,7 +277,7 @@ pub(super) fn env_entry(
     let name = entry.split('=').next().unwrap_or(entry);
     if name.is_empty() {
         return Err(Failure::usage(format!(
-            "environment variable {entry:?} is not valid: want NAME or NAME=VALUE"
+            "invalid environment variable {entry:?}: expected NAME or NAME=VALUE"
         )));
     }
     if entry.contains('=') {

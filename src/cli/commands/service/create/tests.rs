@@ -28,7 +28,7 @@ fn checked(words: &str, pointer: &str, want: Value) {
 }
 
 #[test]
-fn the_smallest_service_says_only_what_docker_says() {
+fn a_minimal_spec_matches_dockers() {
     assert_eq!(
         made(&["--name", "web", "nginx"]).unwrap(),
         json!({
@@ -42,7 +42,7 @@ fn the_smallest_service_says_only_what_docker_says() {
 }
 
 #[test]
-fn each_flag_has_its_place_in_the_spec() {
+fn each_flag_sets_its_field() {
     let container = "/TaskTemplate/ContainerSpec";
     let at = |field: &str| format!("{container}/{field}");
     let cases: Vec<(&str, String, Value)> = vec![
@@ -284,7 +284,7 @@ fn each_flag_has_its_place_in_the_spec() {
 }
 
 #[test]
-fn what_follows_the_image_is_its_command() {
+fn arguments_after_the_image_are_its_command() {
     let got = made(&["--name", "w", "alpine", "ping", "-c", "3", "--name", "x"]).unwrap();
     assert_eq!(got["Name"], "w");
     let container = &got["TaskTemplate"]["ContainerSpec"];
@@ -299,7 +299,7 @@ fn what_follows_the_image_is_its_command() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused() {
+fn invalid_flags_are_rejected() {
     for words in [
         "nginx-is-missing --name",
         "--no-such-flag x nginx",

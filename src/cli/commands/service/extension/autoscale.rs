@@ -3,9 +3,11 @@
 use clap::Args;
 use swarmr_spec::{ServiceSpec, parse};
 
+use crate::commands::service::heading;
 use crate::output::failure::Failure;
 
 #[derive(Debug, Clone, Default, Args)]
+#[command(next_help_heading = heading::AUTOSCALING)]
 pub(super) struct AutoscaleFlags {
     /// Scale replicas with load: min=2,max=20,cpu=60%,memory=70%,requests=100/s,
     /// scale-down-after=5m, or metric=queue:30 scraped from metrics=:9090/metrics; min=0 scales to
@@ -30,11 +32,11 @@ impl AutoscaleFlags {
             extension.autoscale = parse::autoscale(text, extension.autoscale.take())?;
         }
         if !self.autoscale_schedule.is_empty() {
-            let said = self
+            let given = self
                 .autoscale_schedule
                 .iter()
                 .filter(|text| *text != "none");
-            let schedules = said.map(|text| parse::autoscale_schedule(text));
+            let schedules = given.map(|text| parse::autoscale_schedule(text));
             let schedules = schedules.collect::<Result<_, _>>()?;
             extension.autoscale.get_or_insert_default().schedules = schedules;
         }

@@ -4,11 +4,13 @@ use clap::Args;
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::extension::Rebalance;
 
+use crate::commands::service::heading;
 use crate::commands::values;
 
 #[derive(Debug, Clone, Default, Args)]
+#[command(next_help_heading = heading::PLACEMENT)]
 pub(super) struct BalanceFlags {
-    /// Move tasks to nodes that join or return: auto or off
+    /// Move tasks to nodes that join or return
     #[arg(long, value_name = "WHEN", value_parser = values::rebalance())]
     rebalance: Option<Rebalance>,
 }

@@ -4,7 +4,10 @@ use clap::Args;
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::extension::Connections;
 
+use crate::commands::service::heading;
+
 #[derive(Debug, Clone, Default, Args)]
+#[command(next_help_heading = heading::NETWORKING)]
 pub(super) struct ConnectionFlags {
     /// Send each client to the same task, as long as the set of tasks does not change
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]

@@ -5,7 +5,10 @@ use swarmr_spec::ServiceSpec;
 use swarmr_spec::device::{DeviceMapping, DeviceRequest};
 use swarmr_spec::parse::{self, ParseError};
 
+use crate::commands::service::heading;
+
 #[derive(Debug, Clone, Default, Args)]
+#[command(next_help_heading = heading::RESOURCES)]
 pub(super) struct DeviceFlags {
     /// Add a host device to each task; the node must have it; "none" removes all
     #[arg(long, value_name = "PATH[:TARGET[:PERMISSIONS]]", value_parser = device)]

@@ -5,17 +5,19 @@ use swarmr_spec::ServiceSpec;
 use swarmr_spec::extension::{DeviceRate, DeviceWeight, HostConfig};
 use swarmr_spec::parse::{self, ParseError};
 
+use crate::commands::service::heading;
 use crate::connect::input;
 
 /// Each flag sets one field and keeps the others. An empty string, 0, `false` or "none" restores
 /// the default.
 #[derive(Debug, Clone, Default, Args)]
+#[command(next_help_heading = heading::SECURITY)]
 pub(super) struct HostFlags {
     /// Give containers full root privileges on their node
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     privileged: Option<bool>,
     /// Size of /dev/shm
-    #[arg(long, value_name = "BYTES", value_parser = parse::bytes)]
+    #[arg(long, value_name = "BYTES", value_parser = parse::bytes, help_heading = heading::RESOURCES)]
     shm_size: Option<i64>,
     /// IPC namespace: none, private, shareable or host
     #[arg(long, value_name = "MODE")]
@@ -42,22 +44,23 @@ pub(super) struct HostFlags {
     #[arg(long, value_name = "OPTION", value_parser = security_option)]
     security_opt: Vec<String>,
     /// Storage driver option; "none" removes all
-    #[arg(long, value_name = "KEY=VALUE")]
+    #[arg(long, value_name = "KEY=VALUE", help_heading = heading::RESOURCES)]
     storage_opt: Vec<String>,
     /// Annotation passed to the runtime; "none" removes all
-    #[arg(long, value_name = "KEY=VALUE")]
+    #[arg(long, value_name = "KEY=VALUE", help_heading = heading::LABELS)]
     annotation: Vec<String>,
     /// Rule for the cgroup's allowed devices, such as "c 13:* rwm"; "none" removes all
     #[arg(long, value_name = "RULE")]
     device_cgroup_rule: Vec<String>,
     /// Disable the OOM killer
-    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = heading::RESOURCES)]
     oom_kill_disable: Option<bool>,
     #[command(flatten)]
     shares: ShareFlags,
 }
 
 #[derive(Debug, Clone, Default, Args)]
+#[command(next_help_heading = heading::TUNING)]
 struct ShareFlags {
     /// CPU shares, a relative weight under contention; the engine's default is 1024
     #[arg(long, value_name = "SHARES")]
@@ -107,7 +110,7 @@ fn security_option(text: &str) -> Result<String, String> {
     };
     match input::file_text(file) {
         Ok(profile) => Ok(format!("seccomp={profile}")),
-        Err(error) => Err(format!("cannot read the profile {file}: {error}")),
+        Err(error) => Err(format!("cannot read the seccomp profile {file}: {error}")),
     }
 }
 

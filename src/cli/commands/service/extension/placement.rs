@@ -5,9 +5,11 @@ use swarmr_spec::ServiceSpec;
 use swarmr_spec::extension::{AffinityRule, ReplaceAfter, Strategy};
 use swarmr_spec::parse::{self, ParseError};
 
+use crate::commands::service::heading;
 use crate::commands::values;
 
 #[derive(Debug, Clone, Default, Args)]
+#[command(next_help_heading = heading::PLACEMENT)]
 pub(super) struct PlacementFlags {
     /// Placement strategy: spread prefers the emptiest eligible node, binpack the fullest
     #[arg(long, value_parser = values::strategy())]

@@ -3,7 +3,10 @@
 use clap::Args;
 use swarmr_spec::{Nanos, ServiceSpec, parse};
 
+use crate::commands::service::heading;
+
 #[derive(Debug, Clone, Default, Args)]
+#[command(next_help_heading = heading::RESTARTS)]
 pub(super) struct RestartFlags {
     /// Maximum delay between restarts [default: 5m]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
@@ -19,10 +22,10 @@ pub(super) struct RestartFlags {
 
 impl RestartFlags {
     pub(super) fn apply(&self, spec: &mut ServiceSpec) {
-        let says = self.restart_max_delay.is_some()
+        let is_set = self.restart_max_delay.is_some()
             || self.restart_backoff.is_some()
             || self.restart_reset.is_some();
-        if says {
+        if is_set {
             let extension = spec.swarmr.get_or_insert_default();
             let restart = extension.restart.get_or_insert_default();
             restart.max_delay = self.restart_max_delay.or(restart.max_delay);

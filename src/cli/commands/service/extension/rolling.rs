@@ -4,7 +4,10 @@ use clap::Args;
 use swarmr_spec::extension::{RollingExtension, Step};
 use swarmr_spec::{Nanos, ServiceSpec, parse};
 
+use crate::commands::service::heading;
+
 #[derive(Debug, Clone, Default, Args)]
+#[command(next_help_heading = heading::UPDATES)]
 pub(super) struct RollingFlags {
     /// Time for a new task to start running before it counts as failed; 0 for no limit [default:
     /// 10m]
@@ -38,10 +41,10 @@ fn steps(text: &str) -> Result<Steps, parse::ParseError> {
 
 impl RollingFlags {
     pub(super) fn apply(&self, spec: &mut ServiceSpec) {
-        let says_update = self.update_progress_deadline.is_some()
+        let has_update_flags = self.update_progress_deadline.is_some()
             || self.update_steps.is_some()
             || self.update_step_delay.is_some();
-        if says_update {
+        if has_update_flags {
             let extension = spec.swarmr.get_or_insert_default();
             let update = extension.update.get_or_insert_default();
             update.progress_deadline = self.update_progress_deadline.or(update.progress_deadline);

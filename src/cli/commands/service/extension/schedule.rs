@@ -4,10 +4,12 @@ use clap::Args;
 use swarmr_spec::schedule::Concurrency;
 use swarmr_spec::{Nanos, Schedule, ServiceSpec, parse};
 
+use crate::commands::service::heading;
 use crate::commands::values;
 use crate::output::failure::Failure;
 
 #[derive(Debug, Clone, Default, Args)]
+#[command(next_help_heading = heading::SCHEDULE)]
 pub(in crate::commands::service) struct ScheduleFlags {
     /// Run the job on a cron schedule, such as "*/5 8-18 * * mon-fri" or @daily; "" removes the
     /// schedule
@@ -57,7 +59,7 @@ impl ScheduleFlags {
         if extension.schedule.is_none() && self.schedule.is_none() {
             return Err(Failure::usage(
                 "--timezone, --concurrency, --missed-window, --history-runs, --suspend and \
-                 --resume are for jobs with a schedule: give --schedule too",
+                 --resume apply only to scheduled jobs: add --schedule",
             ));
         }
         let schedule = extension.schedule.get_or_insert_with(Schedule::default);

@@ -6,7 +6,10 @@ use swarmr_spec::extension::dependency::Dependency;
 use swarmr_spec::extension::init::InitContainer;
 use swarmr_spec::parse::ParseError;
 
+use crate::commands::service::heading;
+
 #[derive(Debug, Clone, Default, Args)]
+#[command(next_help_heading = heading::STARTUP)]
 pub(super) struct StartFlags {
     /// Start tasks only after another service is started, healthy or completed; with ",update",
     /// updates also wait; "none" removes all

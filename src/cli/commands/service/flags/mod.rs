@@ -11,6 +11,7 @@ use self::policies::PolicyFlags;
 use self::process::ProcessFlags;
 use super::extension::ExtensionFlags;
 use super::health::HealthFlags;
+use crate::commands::service::heading;
 use crate::commands::values;
 use crate::connect::context::Context;
 use crate::connect::login;
@@ -18,6 +19,7 @@ use crate::output::failure::Failure;
 
 /// Single-valued flags. An omitted flag leaves its setting unchanged.
 #[derive(Debug, Clone, Default, Args)]
+#[command(next_help_heading = None)]
 pub(super) struct CommonFlags {
     /// Number of tasks of a replicated service
     #[arg(long, value_name = "COUNT", value_parser = parse::count)]
@@ -26,7 +28,7 @@ pub(super) struct CommonFlags {
     #[arg(long, value_name = "COUNT", value_parser = parse::count)]
     pub(super) max_concurrent: Option<u64>,
     /// Maximum number of tasks per node; 0 for no limit
-    #[arg(long, value_name = "COUNT", value_parser = parse::count)]
+    #[arg(long, value_name = "COUNT", value_parser = parse::count, help_heading = heading::PLACEMENT)]
     replicas_max_per_node: Option<u64>,
     #[command(flatten)]
     resources: ResourceFlags,
@@ -39,24 +41,25 @@ pub(super) struct CommonFlags {
     #[command(flatten)]
     pub(super) extension: ExtensionFlags,
     /// Resolve the service's name to a virtual IP (vip) or to its tasks' addresses (dnsrr)
-    #[arg(long, value_parser = values::endpoint_mode())]
+    #[arg(long, value_parser = values::endpoint_mode(), help_heading = heading::NETWORKING)]
     endpoint_mode: Option<EndpointMode>,
     /// Logging driver
-    #[arg(long, value_name = "DRIVER")]
+    #[arg(long, value_name = "DRIVER", help_heading = heading::LOGGING)]
     log_driver: Option<String>,
     /// Logging driver option
-    #[arg(long, value_name = "KEY=VALUE", value_parser = parse::driver_opt)]
+    #[arg(long, value_name = "KEY=VALUE", value_parser = parse::driver_opt, help_heading = heading::LOGGING)]
     log_opt: Vec<(String, String)>,
     /// Send your registry credentials from "docker login" to the cluster, so that nodes need none
     /// of their own
-    #[arg(long)]
+    #[arg(long, help_heading = heading::IMAGE)]
     pub(super) with_registry_auth: bool,
     /// Do not pin the image to a digest: each node pulls the tag for every new task
-    #[arg(long)]
+    #[arg(long, help_heading = heading::IMAGE)]
     pub(super) no_resolve_image: bool,
 }
 
 #[derive(Debug, Clone, Default, Args)]
+#[command(next_help_heading = heading::RESOURCES)]
 struct ResourceFlags {
     /// Limit the CPUs of each task
     #[arg(long, value_name = "CPUS", value_parser = parse::cpus)]
@@ -142,21 +145,21 @@ impl CommonFlags {
         }
         match (&mut spec.mode, self.max_concurrent) {
             (_, None) => {}
-            (Mode::ReplicatedJob(job), Some(most)) => job.max_concurrent = Some(most),
+            (Mode::ReplicatedJob(job), Some(limit)) => job.max_concurrent = Some(limit),
             (_, Some(_)) => {
                 return Err(Failure::usage(
                     "--max-concurrent can only be used with the mode replicated-job",
                 ));
             }
         }
-        if let Some(most) = self.replicas_max_per_node {
+        if let Some(limit) = self.replicas_max_per_node {
             if matches!(spec.mode, Mode::Global(_) | Mode::GlobalJob(_)) {
                 return Err(Failure::usage(
                     "--replicas-max-per-node can only be used with the modes replicated and \
                      replicated-job",
                 ));
             }
-            placement(spec).max_replicas = most;
+            placement(spec).max_replicas = limit;
         }
         Ok(())
     }
@@ -198,9 +201,9 @@ impl ResourceFlags {
     }
 }
 
-fn set<T>(place: &mut T, value: Option<T>) {
+fn set<T>(field: &mut T, value: Option<T>) {
     if let Some(value) = value {
-        *place = value;
+        *field = value;
     }
 }
 

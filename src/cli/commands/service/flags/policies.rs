@@ -5,22 +5,24 @@ use swarmr_spec::policy::{RestartCondition, RestartPolicy, UpdateConfig};
 use swarmr_spec::{FailureAction, Mode, Nanos, ServiceSpec, UpdateOrder, UpdatePolicy, parse};
 
 use super::set;
+use crate::commands::service::heading;
 use crate::commands::values;
 use crate::output::failure::Failure;
 
 #[derive(Debug, Clone, Default, Args)]
+#[command(next_help_heading = heading::UPDATES)]
 pub(super) struct PolicyFlags {
     /// Condition under which a task is restarted
-    #[arg(long, value_parser = values::restart_condition())]
+    #[arg(long, value_parser = values::restart_condition(), help_heading = heading::RESTARTS)]
     restart_condition: Option<RestartCondition>,
     /// Delay before a restart
-    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration, help_heading = heading::RESTARTS)]
     restart_delay: Option<Nanos>,
     /// Maximum number of restarts; 0 for no limit
-    #[arg(long, value_name = "COUNT", value_parser = parse::count)]
+    #[arg(long, value_name = "COUNT", value_parser = parse::count, help_heading = heading::RESTARTS)]
     restart_max_attempts: Option<u64>,
     /// Window in which restarts are counted; 0 for no limit
-    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration, help_heading = heading::RESTARTS)]
     restart_window: Option<Nanos>,
     /// Maximum number of tasks updated simultaneously; 0 for all at once
     #[arg(long, value_name = "COUNT", value_parser = parse::count)]
@@ -101,7 +103,7 @@ impl PolicyFlags {
         let is_job = matches!(spec.mode, Mode::ReplicatedJob(_) | Mode::GlobalJob(_));
         if is_job && (update.any() || rollback.any()) {
             return Err(Failure::usage(
-                "--update-* and --rollback-* cannot be used with jobs, for they do not roll",
+                "--update-* and --rollback-* cannot be used with jobs, which have no rolling updates",
             ));
         }
         update.apply(&mut spec.update_config);

@@ -5,8 +5,10 @@ use serde_json::json;
 use swarmr_spec::{Nanos, ServiceSpec, parse};
 
 use super::{Words, set, words};
+use crate::commands::service::heading;
 
 #[derive(Debug, Clone, Default, Args)]
+#[command(next_help_heading = heading::CONTAINER)]
 pub(super) struct ProcessFlags {
     /// Container hostname
     #[arg(long, value_name = "NAME")]
@@ -36,13 +38,13 @@ pub(super) struct ProcessFlags {
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     stop_grace_period: Option<Nanos>,
     /// Adjust the OOM killer's score, -1000 to 1000
-    #[arg(long, value_name = "SCORE", allow_negative_numbers = true)]
+    #[arg(long, value_name = "SCORE", allow_negative_numbers = true, help_heading = heading::RESOURCES)]
     oom_score_adj: Option<i64>,
     /// Container isolation mode (Windows only)
-    #[arg(long, value_parser = ["default", "process", "hyperv"])]
+    #[arg(long, value_parser = ["default", "process", "hyperv"], help_heading = heading::SECURITY)]
     isolation: Option<String>,
     /// Credential spec (Windows only): config://, file:// or registry://
-    #[arg(long, value_name = "SPEC", value_parser = credential_spec)]
+    #[arg(long, value_name = "SPEC", value_parser = credential_spec, help_heading = heading::SECURITY)]
     credential_spec: Option<CredentialSpec>,
 }
 
@@ -97,5 +99,5 @@ fn credential_spec(text: &str) -> Result<CredentialSpec, String> {
             value: value.to_owned(),
         })
     })
-    .ok_or_else(|| "want config://NAME, file://NAME or registry://NAME".to_owned())
+    .ok_or_else(|| "expected config://NAME, file://NAME or registry://NAME".to_owned())
 }

@@ -86,8 +86,8 @@ fn write_service(
             for ip in spec.host_ips(port) {
                 writeln!(text, "  HostIP = {ip}")?;
             }
-            let said = spec.port_extension(port);
-            if let Some(proxy_protocol) = said.and_then(|said| said.proxy_protocol) {
+            let extension = spec.port_extension(port);
+            if let Some(proxy_protocol) = extension.and_then(|it| it.proxy_protocol) {
                 writeln!(text, "  ProxyProtocol = {}", word(&proxy_protocol))?;
             }
         }
@@ -150,7 +150,7 @@ fn write_schedule(text: &mut String, schedule: &Schedule, service: &Service) -> 
     writeln!(text, " Missed Window:\t{window}")?;
     let next = service.job_status.as_ref().and_then(|it| it.next_execution);
     match next {
-        _ if schedule.suspended => writeln!(text, " Next Run:\tnone, for it is suspended"),
+        _ if schedule.suspended => writeln!(text, " Next Run:\tnone (suspended)"),
         Some(next) => writeln!(text, " Next Run:\t{}", runs::local(&service.spec, next)),
         None => writeln!(text, " Next Run:\tnone within eight years"),
     }
@@ -225,7 +225,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn how_a_service_scales_is_shown() {
+    fn autoscale_settings_are_shown() {
         let words = "min=2,max=20,cpu=60%,requests=99.5/s,metric=queue:30,scale-down-after=90s";
         let mut autoscale = parse::autoscale(words, None).unwrap().unwrap();
         let schedule = parse::autoscale_schedule("0 8 * * mon-fri min=10").unwrap();
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_is_shown_for_people() {
+    fn a_service_is_pretty_printed() {
         let whole: Service = serde_json::from_value(json!({
             "ID": "c9p59oes2f3wjhdmms15ynh99",
             "Version": {"Index": 46},

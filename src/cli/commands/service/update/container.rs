@@ -6,34 +6,36 @@ use swarmr_spec::container::{ContainerSpec, Mount, Ulimit};
 use swarmr_spec::parse::{self, FileReference};
 
 use super::Resolved;
+use crate::commands::service::heading;
 use crate::commands::service::{create, merge, references};
 use crate::output::failure::Failure;
 
 #[derive(Debug, Default, Args)]
+#[command(next_help_heading = heading::CONTAINER)]
 pub(super) struct ContainerLists {
     /// Add an entry to /etc/hosts
-    #[arg(long, value_name = "NAME:ADDRESS", value_parser = parse::host)]
+    #[arg(long, value_name = "NAME:ADDRESS", value_parser = parse::host, help_heading = heading::NETWORKING)]
     host_add: Vec<String>,
     /// Remove an entry from /etc/hosts
-    #[arg(long, value_name = "NAME[:ADDRESS]")]
+    #[arg(long, value_name = "NAME[:ADDRESS]", help_heading = heading::NETWORKING)]
     host_rm: Vec<String>,
     /// Add a DNS server
-    #[arg(long, value_name = "ADDRESS")]
+    #[arg(long, value_name = "ADDRESS", help_heading = heading::NETWORKING)]
     dns_add: Vec<String>,
     /// Remove a DNS server
-    #[arg(long, value_name = "ADDRESS")]
+    #[arg(long, value_name = "ADDRESS", help_heading = heading::NETWORKING)]
     dns_rm: Vec<String>,
     /// Add a DNS search domain
-    #[arg(long, value_name = "DOMAIN")]
+    #[arg(long, value_name = "DOMAIN", help_heading = heading::NETWORKING)]
     dns_search_add: Vec<String>,
     /// Remove a DNS search domain
-    #[arg(long, value_name = "DOMAIN")]
+    #[arg(long, value_name = "DOMAIN", help_heading = heading::NETWORKING)]
     dns_search_rm: Vec<String>,
     /// Add a DNS option
-    #[arg(long, value_name = "OPTION")]
+    #[arg(long, value_name = "OPTION", help_heading = heading::NETWORKING)]
     dns_option_add: Vec<String>,
     /// Remove a DNS option
-    #[arg(long, value_name = "OPTION")]
+    #[arg(long, value_name = "OPTION", help_heading = heading::NETWORKING)]
     dns_option_rm: Vec<String>,
     /// Add or update an environment variable
     #[arg(long, value_name = "NAME[=VALUE]")]
@@ -42,25 +44,25 @@ pub(super) struct ContainerLists {
     #[arg(long, value_name = "NAME")]
     env_rm: Vec<String>,
     /// Add or update a mount
-    #[arg(long, value_name = "MOUNT", value_parser = parse::mount)]
+    #[arg(long, value_name = "MOUNT", value_parser = parse::mount, help_heading = heading::MOUNTS)]
     mount_add: Vec<Mount>,
     /// Remove a mount by its target path
-    #[arg(long, value_name = "TARGET")]
+    #[arg(long, value_name = "TARGET", help_heading = heading::MOUNTS)]
     mount_rm: Vec<String>,
     /// Set whether a mounted volume binds tasks to its node, without restarting them
-    #[arg(long, value_name = "VOLUME=true|false", value_parser = volume_pin)]
+    #[arg(long, value_name = "VOLUME=true|false", value_parser = volume_pin, help_heading = heading::MOUNTS)]
     volume_pin: Vec<(String, bool)>,
     /// Add or update a secret
-    #[arg(long, value_name = "SECRET", value_parser = parse::file_reference)]
+    #[arg(long, value_name = "SECRET", value_parser = parse::file_reference, help_heading = heading::MOUNTS)]
     pub(super) secret_add: Vec<FileReference>,
     /// Remove a secret
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", help_heading = heading::MOUNTS)]
     secret_rm: Vec<String>,
     /// Add or update a config
-    #[arg(long, value_name = "CONFIG", value_parser = parse::file_reference)]
+    #[arg(long, value_name = "CONFIG", value_parser = parse::file_reference, help_heading = heading::MOUNTS)]
     pub(super) config_add: Vec<FileReference>,
     /// Remove a config
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", help_heading = heading::MOUNTS)]
     config_rm: Vec<String>,
     /// Add a supplementary group to the container's user
     #[arg(long, value_name = "GROUP")]
@@ -69,10 +71,10 @@ pub(super) struct ContainerLists {
     #[arg(long, value_name = "GROUP")]
     group_rm: Vec<String>,
     /// Add a Linux capability, or undo an earlier --cap-drop
-    #[arg(long, value_name = "CAPABILITY", value_parser = parse::capability)]
+    #[arg(long, value_name = "CAPABILITY", value_parser = parse::capability, help_heading = heading::SECURITY)]
     cap_add: Vec<String>,
     /// Drop a Linux capability, or undo an earlier --cap-add
-    #[arg(long, value_name = "CAPABILITY", value_parser = parse::capability)]
+    #[arg(long, value_name = "CAPABILITY", value_parser = parse::capability, help_heading = heading::SECURITY)]
     cap_drop: Vec<String>,
     /// Add or update a sysctl
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse::sysctl)]
@@ -106,7 +108,7 @@ fn set_pin(mounts: &mut [Mount], volume: &str, pin: bool) -> Result<(), Failure>
             "--volume-pin: the service mounts no named volume {volume:?}"
         ))
         .next(
-            "Give the mount's source or target, as \"swarmr service inspect --pretty\" shows it.",
+            "Specify the mount's source or target, as \"swarmr service inspect --pretty\" shows it.",
         ));
     }
     for mount in mounts.iter_mut().filter(|mount| is_meant(mount)) {

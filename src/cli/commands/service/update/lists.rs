@@ -8,10 +8,12 @@ use swarmr_spec::service::{Labels, NetworkAttachmentConfig, PlacementPreference}
 
 use super::Resolved;
 use super::container::ContainerLists;
+use crate::commands::service::heading;
 use crate::commands::service::flags::{placement, reservations};
 use crate::commands::service::merge;
 
 #[derive(Debug, Default, Args)]
+#[command(next_help_heading = heading::LABELS)]
 pub(super) struct Lists {
     /// Add or update a service label
     #[arg(long, value_name = "KEY[=VALUE]", value_parser = parse::key_value)]
@@ -26,34 +28,34 @@ pub(super) struct Lists {
     #[arg(long, value_name = "KEY")]
     container_label_rm: Vec<String>,
     /// Add a placement constraint
-    #[arg(long, value_name = "CONSTRAINT")]
+    #[arg(long, value_name = "CONSTRAINT", help_heading = heading::PLACEMENT)]
     constraint_add: Vec<String>,
     /// Remove a placement constraint
-    #[arg(long, value_name = "CONSTRAINT")]
+    #[arg(long, value_name = "CONSTRAINT", help_heading = heading::PLACEMENT)]
     constraint_rm: Vec<String>,
     /// Add a placement preference
-    #[arg(long, value_name = "spread=LABEL", value_parser = parse::placement_preference)]
+    #[arg(long, value_name = "spread=LABEL", value_parser = parse::placement_preference, help_heading = heading::PLACEMENT)]
     placement_pref_add: Vec<PlacementPreference>,
     /// Remove a placement preference
-    #[arg(long, value_name = "spread=LABEL", value_parser = parse::placement_preference)]
+    #[arg(long, value_name = "spread=LABEL", value_parser = parse::placement_preference, help_heading = heading::PLACEMENT)]
     placement_pref_rm: Vec<PlacementPreference>,
     /// Add or update a generic resource reservation
-    #[arg(long, value_name = "KIND=COUNT|NAME", value_parser = parse::generic_resource)]
+    #[arg(long, value_name = "KIND=COUNT|NAME", value_parser = parse::generic_resource, help_heading = heading::RESOURCES)]
     generic_resource_add: Vec<GenericResource>,
     /// Remove a generic resource reservation
-    #[arg(long, value_name = "KIND")]
+    #[arg(long, value_name = "KIND", help_heading = heading::RESOURCES)]
     generic_resource_rm: Vec<String>,
     /// Attach to a network
-    #[arg(long, value_name = "NETWORK", value_parser = parse::network)]
+    #[arg(long, value_name = "NETWORK", value_parser = parse::network, help_heading = heading::NETWORKING)]
     pub(super) network_add: Vec<NetworkAttachmentConfig>,
     /// Detach from a network
-    #[arg(long, value_name = "NETWORK")]
+    #[arg(long, value_name = "NETWORK", help_heading = heading::NETWORKING)]
     pub(super) network_rm: Vec<String>,
     /// Publish a port, or a range such as 8000-8010:8000-8010/udp
-    #[arg(long, value_name = "PORT", value_parser = parse::port)]
+    #[arg(long, value_name = "PORT", value_parser = parse::port, help_heading = heading::NETWORKING)]
     publish_add: Vec<Ports>,
     /// Remove a published port by its target port
-    #[arg(long, value_name = "TARGET[/PROTOCOL]", value_parser = parse::ports_to_remove)]
+    #[arg(long, value_name = "TARGET[/PROTOCOL]", value_parser = parse::ports_to_remove, help_heading = heading::NETWORKING)]
     publish_rm: Vec<PortsToRemove>,
     #[command(flatten)]
     pub(super) container: ContainerLists,

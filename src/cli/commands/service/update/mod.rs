@@ -12,7 +12,7 @@ use swarmr_spec::ServiceSpec;
 use swarmr_spec::service::{NetworkAttachmentConfig, Platform};
 
 use super::flags::{CommonFlags, Words, words};
-use super::{image, planning, references, steer};
+use super::{image, planning, references, action};
 use crate::connect::context::Context;
 use crate::output::failure::Failure;
 use crate::progress::{self, Operation, ProgressFlags};
@@ -20,6 +20,19 @@ use lists::Lists;
 
 /// Maximum attempts at an update that conflicts with concurrent updates.
 const ATTEMPTS: usize = 8;
+
+pub(super) const EXAMPLES: &str = "Examples:
+  # Roll out a new image, and roll back if it fails
+  swarmr service update --image nginx:1.27 --update-failure-action rollback web
+
+  # Set one environment variable and remove another
+  swarmr service update --env-add LOG_LEVEL=debug --env-rm TRACE web
+
+  # Publish another port
+  swarmr service update --publish-add 8443:443 web
+
+  # Preview a change without applying it
+  swarmr service update --limit-memory 512m --dry-run web";
 
 #[derive(Debug, Args)]
 pub(crate) struct UpdateArgs {
@@ -44,11 +57,11 @@ pub(crate) struct UpdateArgs {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    common: CommonFlags,
+    progress: ProgressFlags,
     #[command(flatten)]
     lists: Lists,
     #[command(flatten)]
-    progress: ProgressFlags,
+    common: CommonFlags,
 }
 
 #[derive(Debug, Args)]
@@ -79,7 +92,7 @@ pub(super) async fn run(context: &Context, args: UpdateArgs) -> Result<(), Failu
         return roll_back_by_update(context, &args).await;
     }
     let resolved = resolve(context, &args).await?;
-    let (context, args) = &settled(context, args).await?;
+    let (context, args) = &prepare(context, args).await?;
     let before = write(context, &args.service, args.query(), |spec| {
         args.apply(spec, &resolved, &|name| std::env::var(name).ok())
     })
@@ -91,7 +104,7 @@ pub(super) async fn run(context: &Context, args: UpdateArgs) -> Result<(), Failu
 }
 
 /// Adds registry credentials to the context if requested, and pins a new image to its digest.
-async fn settled(
+async fn prepare(
     context: &Context,
     mut args: UpdateArgs,
 ) -> Result<(Context, UpdateArgs), Failure> {
@@ -120,7 +133,7 @@ async fn settled(
 /// Runs `service plan`, which shows what `service update` would do with the same flags.
 pub(super) async fn plan(context: &Context, args: UpdateArgs) -> Result<(), Failure> {
     let resolved = resolve(context, &args).await?;
-    let (context, args) = &settled(context, args).await?;
+    let (context, args) = &prepare(context, args).await?;
     let service: Service = context.get(&["services", &args.service], &[]).await?;
     let mut spec = ServiceSpec::clone(&service.spec);
     args.apply(&mut spec, &resolved, &|name| std::env::var(name).ok())?;
@@ -129,7 +142,7 @@ pub(super) async fn plan(context: &Context, args: UpdateArgs) -> Result<(), Fail
     } else {
         args.query()
     };
-    planning::rehearse_update(context, &service.id.to_string(), &spec, query).await
+    planning::dry_run_update(context, &service.id.to_string(), &spec, query).await
 }
 
 async fn resolve(context: &Context, args: &UpdateArgs) -> Result<Resolved, Failure> {
@@ -147,7 +160,7 @@ pub(super) async fn roll_back(context: &Context, args: RollbackArgs) -> Result<(
         Some(revision) => {
             let revision = revision.to_string();
             let query = [("revision", revision.as_str())];
-            steer::ask(context, &args.service, "rollback", &query).await?
+            action::request(context, &args.service, "rollback", &query).await?
         }
         None => {
             let query = [("rollback", "previous")];

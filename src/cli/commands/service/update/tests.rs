@@ -238,7 +238,7 @@ fn each_flag_changes_its_part_of_the_spec_only() {
 }
 
 #[test]
-fn where_connections_go_is_said_one_by_one_and_taken_back() {
+fn connection_flags_are_set_and_reset_independently() {
     let given = updated("--sticky --weight-label size").unwrap();
     let connections = &given["Swarmr"]["Connections"];
     assert_eq!(*connections, json!({"Sticky": true, "WeightLabel": "size"}));
@@ -250,7 +250,7 @@ fn where_connections_go_is_said_one_by_one_and_taken_back() {
 }
 
 #[test]
-fn how_a_service_scales_is_said_setting_by_setting_and_taken_back() {
+fn autoscale_settings_are_set_and_reset_independently() {
     let given = updated("--autoscale max=20,cpu=60%").unwrap();
     let autoscale = &given["Swarmr"]["Autoscale"];
     assert_eq!(*autoscale, json!({"Max": 20, "CpuPercent": 60}));
@@ -273,7 +273,7 @@ fn how_a_service_scales_is_said_setting_by_setting_and_taken_back() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused() {
+fn invalid_flags_are_rejected() {
     for words in [
         "--max-concurrent 3",
         "--publish-rm web",

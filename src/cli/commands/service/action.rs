@@ -20,7 +20,7 @@ pub(crate) struct PromoteArgs {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct SteerArgs {
+pub(crate) struct ActionArgs {
     /// Service ID or name
     service: String,
     #[command(flatten)]
@@ -36,7 +36,7 @@ pub(crate) struct NamesArgs {
 
 pub(super) async fn promote(context: &Context, args: PromoteArgs) -> Result<(), Failure> {
     let query: &[(&str, &str)] = if args.full { &[("full", "true")] } else { &[] };
-    ask(context, &args.service, "promote", query).await?;
+    request(context, &args.service, "promote", query).await?;
     wait(
         context,
         &args.service,
@@ -46,8 +46,8 @@ pub(super) async fn promote(context: &Context, args: PromoteArgs) -> Result<(), 
     .await
 }
 
-pub(super) async fn resume(context: &Context, args: SteerArgs) -> Result<(), Failure> {
-    let before = ask(context, &args.service, "resume", &[]).await?;
+pub(super) async fn resume(context: &Context, args: ActionArgs) -> Result<(), Failure> {
+    let before = request(context, &args.service, "resume", &[]).await?;
     let rolls_back = before
         .update_status
         .is_some_and(|update| crate::output::word(&update.state).starts_with("rollback"));
@@ -59,14 +59,14 @@ pub(super) async fn resume(context: &Context, args: SteerArgs) -> Result<(), Fai
     wait(context, &args.service, operation, &args.progress).await
 }
 
-pub(super) async fn restart(context: &Context, args: SteerArgs) -> Result<(), Failure> {
-    let before = ask(context, &args.service, "restart", &[]).await?;
+pub(super) async fn restart(context: &Context, args: ActionArgs) -> Result<(), Failure> {
+    let before = request(context, &args.service, "restart", &[]).await?;
     let operation = Operation::update(before.update_status);
     wait(context, &args.service, operation, &args.progress).await
 }
 
-pub(super) async fn start(context: &Context, args: SteerArgs) -> Result<(), Failure> {
-    let before = ask(context, &args.service, "start", &[]).await?;
+pub(super) async fn start(context: &Context, args: ActionArgs) -> Result<(), Failure> {
+    let before = request(context, &args.service, "start", &[]).await?;
     let operation = Operation::update(before.update_status);
     wait(context, &args.service, operation, &args.progress).await
 }
@@ -75,7 +75,7 @@ pub(super) async fn start(context: &Context, args: SteerArgs) -> Result<(), Fail
 pub(super) async fn each(context: &Context, args: NamesArgs, verb: &str) -> Result<(), Failure> {
     let mut failures = Vec::new();
     for service in &args.services {
-        match ask(context, service, verb, &[]).await {
+        match request(context, service, verb, &[]).await {
             Ok(_) => context.print(&format!("{service}\n"))?,
             Err(failure) => failures.push(failure),
         }
@@ -84,7 +84,7 @@ pub(super) async fn each(context: &Context, args: NamesArgs, verb: &str) -> Resu
 }
 
 /// Requests an action on a service, and returns the service as it was before.
-pub(super) async fn ask(
+pub(super) async fn request(
     context: &Context,
     name: &str,
     verb: &str,

@@ -9,12 +9,12 @@ use crate::output::word;
 
 /// The name of the argument in usage texts.
 pub(super) const NAME: &str = "SERVICE[.SLOT]";
-pub(super) const HELP: &str = "A service means one of its tasks that runs and is healthy. A task of its own is \
-    SERVICE.SLOT, SERVICE.NODE for a global service, or a task's id; it need not be healthy.";
+pub(super) const HELP: &str = "SERVICE selects one of its running, healthy tasks. To select a specific task, \
+    healthy or not, use SERVICE.SLOT, SERVICE.NODE for a global service, or a task ID.";
 
 /// A task that has a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct TaskContainer {
     /// The task's name, such as `web.1`.
     pub(super) name: String,
     pub(super) container: String,
@@ -22,7 +22,7 @@ pub(super) struct Place {
 
 /// Selects among a service's tasks.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Which {
+enum Selector {
     Healthy,
     /// The task in this slot, or on this node.
     In(String),
@@ -30,39 +30,39 @@ enum Which {
 }
 
 /// Finds the task that `reference` names, and its container.
-pub(super) async fn find(context: &Context, reference: &str) -> Result<Place, Failure> {
-    let (service, which) = read(context, reference).await?;
+pub(super) async fn find(context: &Context, reference: &str) -> Result<TaskContainer, Failure> {
+    let (service, selector) = read(context, reference).await?;
     let wanted = [("service".to_owned(), service.id.to_string())];
     let filters = filters(&wanted).unwrap_or_default();
     let tasks: Vec<Task> = context.get(&["tasks"], &[("filters", &filters)]).await?;
-    let nodes: Vec<Node> = match &which {
-        Which::In(_) => context.get(&["nodes"], &[]).await?,
-        Which::Healthy | Which::Task(_) => Vec::new(),
+    let nodes: Vec<Node> = match &selector {
+        Selector::In(_) => context.get(&["nodes"], &[]).await?,
+        Selector::Healthy | Selector::Task(_) => Vec::new(),
     };
-    choose(&service.spec.name, &which, tasks, &nodes)
+    choose(&service.spec.name, &selector, tasks, &nodes)
 }
 
-async fn read(context: &Context, reference: &str) -> Result<(Service, Which), Failure> {
+async fn read(context: &Context, reference: &str) -> Result<(Service, Selector), Failure> {
     let service = async |name: &str| match context.get(&["services", name], &[]).await {
         Ok(service) => Ok(Some(service)),
         Err(failure) if failure.exit == Exit::NotFound => Ok(None),
         Err(failure) => Err(failure),
     };
     if let Some(service) = service(reference).await? {
-        return Ok((service, Which::Healthy));
+        return Ok((service, Selector::Healthy));
     }
     // A container's name ends with its task's ID.
     let last = reference.rsplit('.').next().unwrap_or(reference);
     if let Ok(id) = last.parse::<TaskId>() {
         let task: Task = context.get(&["tasks", last], &[]).await?;
         if let Some(service) = service(&task.service_id.to_string()).await? {
-            return Ok((service, Which::Task(id)));
+            return Ok((service, Selector::Task(id)));
         }
     }
     if let Some((name, slot)) = reference.split_once('.')
         && let Some(service) = service(name).await?
     {
-        return Ok((service, Which::In(slot.to_owned())));
+        return Ok((service, Selector::In(slot.to_owned())));
     }
     Err(Failure::new(
         Exit::NotFound,
@@ -73,35 +73,35 @@ async fn read(context: &Context, reference: &str) -> Result<(Service, Which), Fa
 /// Picks the best matching task: running tasks first, then the newest.
 fn choose(
     service: &str,
-    which: &Which,
+    selector: &Selector,
     mut tasks: Vec<Task>,
     nodes: &[Node],
-) -> Result<Place, Failure> {
-    tasks.retain(|task| match which {
-        Which::Healthy => true,
-        Which::Task(id) => task.id == *id,
-        Which::In(place) => {
-            let on = |node: &Node| Some(node.id) == task.node_id && node.name() == place;
+) -> Result<TaskContainer, Failure> {
+    tasks.retain(|task| match selector {
+        Selector::Healthy => true,
+        Selector::Task(id) => task.id == *id,
+        Selector::In(selected) => {
+            let on = |node: &Node| Some(node.id) == task.node_id && node.name() == selected;
             match task.slot {
-                Some(slot) => slot.to_string() == *place,
+                Some(slot) => slot.to_string() == *selected,
                 None => {
                     let node = task.node_id.map(|node| node.to_string());
-                    node.as_ref() == Some(place) || nodes.iter().any(on)
+                    node.as_ref() == Some(selected) || nodes.iter().any(on)
                 }
             }
         }
     });
-    tasks.sort_by_key(|task| (!is_well(task), std::cmp::Reverse(task.meta.created_at)));
+    tasks.sort_by_key(|task| (!is_running(task), std::cmp::Reverse(task.meta.created_at)));
     let Some(task) = tasks.first() else {
-        return Err(match which {
-            Which::In(place) => Failure::new(
+        return Err(match selector {
+            Selector::In(selected) => Failure::new(
                 Exit::NotFound,
-                format!("service {service} has no task in slot {place}"),
+                format!("service {service} has no task in slot {selected}"),
             ),
             _ => Failure::new(Exit::Conflict, format!("service {service} has no tasks")),
         }
         .next(format!(
-            "See what there is with \"swarmr service ps {service}\"."
+            "List its tasks with \"swarmr service ps {service}\"."
         )));
     };
     let name = match (task.slot, task.node_id) {
@@ -111,24 +111,24 @@ fn choose(
     };
     let container = task.status.container_status.as_ref();
     let container = container.filter(|container| {
-        (*which != Which::Healthy || is_well(task)) && !container.container_id.is_empty()
+        (*selector != Selector::Healthy || is_running(task)) && !container.container_id.is_empty()
     });
     match container {
-        Some(container) => Ok(Place {
+        Some(container) => Ok(TaskContainer {
             name,
             container: container.container_id.clone(),
         }),
-        None => Err(not_there(service, &name, task)),
+        None => Err(unreachable_task(service, &name, task)),
     }
 }
 
 /// Returns whether the task is running. With a health check, that implies that it is healthy.
-fn is_well(task: &Task) -> bool {
+fn is_running(task: &Task) -> bool {
     word(&task.status.state) == "running"
 }
 
 /// Returns an error that explains from the task's status why it cannot be reached.
-fn not_there(service: &str, name: &str, task: &Task) -> Failure {
+fn unreachable_task(service: &str, name: &str, task: &Task) -> Failure {
     let state = word(&task.status.state);
     let why = match task.status.err.as_str() {
         "" => &task.status.message,
@@ -167,42 +167,42 @@ mod tests {
         .unwrap()
     }
 
-    fn container(which: &Which, tasks: &[Task]) -> Result<String, String> {
-        choose("web", which, tasks.to_vec(), &[])
+    fn container(selector: &Selector, tasks: &[Task]) -> Result<String, String> {
+        choose("web", selector, tasks.to_vec(), &[])
             .map(|place| place.container)
             .map_err(|failure| failure.message)
     }
 
     #[test]
-    fn a_service_means_a_task_that_is_well() {
+    fn a_service_selects_a_healthy_task() {
         let tasks = [
             task('1', Some(1), 1, "running", "old"),
             task('2', Some(2), 2, "running", "new"),
             task('3', Some(3), 3, "starting", "sick"),
         ];
-        assert_eq!(container(&Which::Healthy, &tasks), Ok("new".to_owned()));
-        let refused = container(&Which::Healthy, &tasks[2..]).unwrap_err();
+        assert_eq!(container(&Selector::Healthy, &tasks), Ok("new".to_owned()));
+        let refused = container(&Selector::Healthy, &tasks[2..]).unwrap_err();
         assert!(
             refused.ends_with("web.3 is starting (so it is)"),
             "{refused}"
         );
-        assert!(container(&Which::Healthy, &[]).is_err());
+        assert!(container(&Selector::Healthy, &[]).is_err());
     }
 
     #[test]
-    fn a_named_task_need_not_be_well() {
+    fn a_named_task_need_not_be_healthy() {
         let tasks = [
             task('1', Some(1), 1, "failed", "former"),
             task('2', Some(1), 2, "starting", "sick"),
             task('3', None, 3, "running", "everywhere"),
             task('4', Some(2), 3, "preparing", ""),
         ];
-        let slot = |slot: &str| container(&Which::In(slot.to_owned()), &tasks);
+        let slot = |slot: &str| container(&Selector::In(slot.to_owned()), &tasks);
         assert_eq!(slot("1"), Ok("sick".to_owned()));
         assert_eq!(slot(NODE), Ok("everywhere".to_owned()));
         assert!(slot("2").unwrap_err().contains("web.2 is preparing"));
         assert!(slot("7").unwrap_err().contains("no task in slot 7"));
-        let former = Which::Task("1".repeat(25).parse().unwrap());
+        let former = Selector::Task("1".repeat(25).parse().unwrap());
         assert_eq!(container(&former, &tasks), Ok("former".to_owned()));
     }
 }
