@@ -35,57 +35,57 @@ macro_rules! kinds {
 kinds! {
     // Nothing can be committed without a quorum, so each manager reports this itself, immediately.
     QUORUM_LOST      "quorum-lost"      Critical 0      0
-        "Too few managers answer: nothing can be changed. What runs goes on running."
+        "Too few managers are reachable, so the cluster accepts no changes. Running tasks are not affected."
     QUORUM_AT_RISK   "quorum-at-risk"   Critical 30     30
-        "Managers are missing, and without one more nothing can be changed."
+        "Some managers are unreachable, and one more failure would lose the quorum."
     DISK_FULL        "disk-full"        Critical 0      10
-        "The disks of too many managers are nearly full: what takes room is refused."
+        "Too many managers have nearly full disks, so changes that need disk space are rejected."
     MANAGER_SILENT   "manager-silent"   Warning  60     30
-        "A manager does not answer."
+        "A manager is unreachable."
     NODE_DOWN        "node-down"        Warning  60     30
-        "A worker does not respond."
+        "A worker is down or unreachable."
     NODE_CUT_OFF     "node-cut-off"     Warning  60     30
-        "A node did not hear of the cluster's new root and trusts no manager any more."
+        "A node missed an emergency root CA rotation and no longer trusts any manager."
     CERTIFICATE      "certificate"      Warning  60     60
-        "A node cannot renew its certificate, and is cut off when that expires."
+        "A node cannot renew its certificate, and will be unable to connect once it expires."
     ROOT_HELD_UP     "root-held-up"     Warning  3600   60
-        "The cluster's former root certificate cannot go, for a node knows no other."
+        "A root CA rotation cannot complete, because a node still depends on the old root certificate."
     DISK_FILLING     "disk-filling"     Warning  60     300
         "A node's disk is nearly full."
     CLOCK_OFF        "clock-off"        Warning  60     60
-        "A node's clock differs from the leader's: schedules and certificates go by it."
+        "A node's clock differs from the leader's. Job schedules and certificates depend on accurate clocks."
     KEY_EXPOSED      "key-exposed"      Warning  60     60
-        "A key lies beside what it opens."
+        "An encryption key is stored next to the data that it protects."
     TASKS_PENDING    "tasks-pending"    Warning  120    60
-        "Tasks of a service do not run, for the reason that is given."
+        "Tasks of a service are not running. The alert includes the reason."
     CRASH_LOOP       "crash-loop"       Warning  60     300
-        "Tasks of a service end again and again, each time soon after they were started."
+        "Tasks of a service repeatedly exit soon after they start."
     SERVICE_FLAPPING "service-flapping" Warning  0      600
-        "Tasks of a service have failed often lately, though they run in between."
+        "Tasks of a service have failed frequently in the last 10 minutes, although they run between failures."
     ROLLOUT_STUCK    "rollout-stuck"    Warning  30     30
-        "An update or rollback was paused, for too many new tasks failed or did not run in time."
+        "An update or rollback was paused, because too many new tasks failed or did not start in time."
     JOB_FAILED       "job-failed"       Warning  0      0
         "The last run of a job has failed."
     DRAIN_BLOCKED    "drain-blocked"    Warning  120    60
-        "A drained node keeps tasks, for there is no other place for them."
+        "A draining node still has tasks, because no other node can run them."
     VOLUME_LOST      "volume-lost"      Critical 0      0
         "A bound volume has disappeared from its node, or its node was removed."
     VOLUME_LEFT_BEHIND "volume-left-behind" Warning 0   0
         "A replica moved to another node and started without the data of its local volume."
     NETWORK_FULL     "network-full"     Warning  60     600
-        "A network has given out 80 % of its addresses."
+        "At least 80% of a network's addresses are allocated."
     NETWORK_CONFLICT "network-conflict" Warning  60     60
         "A node cannot install a network, usually because its subnet overlaps the node's own."
     NETWORK_FAULT    "network-fault"    Warning  30     60
         "A node's data path is not working: probes of other nodes fail, or a port is not served."
     MANAGERS_MISSING "managers-missing" Warning  300    60
-        "The cluster chooses its managers itself, and finds no node for one that is missing."
+        "Autopilot cannot find a node to replace a missing manager."
     BACKUP_OLD       "backup-old"       Warning  0      0
-        "The cluster was not backed up for a week, or never since it was made."
+        "The cluster has not been backed up for more than a week."
     WEBHOOK_FAILING  "webhook-failing"  Warning  300    30
-        "Events do not reach a webhook."
+        "Events cannot be delivered to a webhook."
     VERSIONS_DIFFER  "versions-differ"  Info     86400  60
-        "Nodes run different versions of swarmr: an upgrade was forgotten half-way."
+        "Nodes run different versions of swarmr, probably because an upgrade was not completed."
 }
 
 impl Kind {

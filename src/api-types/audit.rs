@@ -106,7 +106,7 @@ pub struct Operation {
 
 /// A write that is undecided after this long will never be applied, because managers time out
 /// sooner.
-const LONGEST: Nanos = Nanos::from_secs(30);
+const MAX_IN_FLIGHT: Nanos = Nanos::from_secs(30);
 /// Tolerated clock skew between the managers and clients that generate operation IDs.
 const CLOCKS_DIFFER: Nanos = Nanos::from_secs(60);
 
@@ -116,19 +116,19 @@ pub fn operation(trail: &AuditLog, id: OperationId, now: Timestamp) -> Operation
         return decided(AuditRecord::from(&entry.record));
     }
     let (made_at, forgotten) = (id.made_at(), trail.forgotten());
-    let is_young = made_at.is_some_and(|at| now < at + LONGEST && at < now + CLOCKS_DIFFER);
+    let is_young = made_at.is_some_and(|at| now < at + MAX_IN_FLIGHT && at < now + CLOCKS_DIFFER);
     let is_known = |forgotten: Timestamp| {
         made_at.is_some_and(|at| at > forgotten + CLOCKS_DIFFER && at <= now)
     };
     let (outcome, message) = match forgotten {
         _ if is_young => (
             Outcome::Pending,
-            format!("not taken so far; it may be on its way for {LONGEST} after it was sent"),
+            format!("not applied yet; it can be in flight for up to {MAX_IN_FLIGHT} after it was sent"),
         ),
         Some(forgotten) if !is_known(forgotten) => (
             Outcome::Unknown,
             format!(
-                "too old to be known, or never taken: changes since {} are remembered, and it is none of them",
+                "too old or never applied: it is not among the changes recorded since {}",
                 forgotten.whole_seconds()
             ),
         ),
@@ -136,12 +136,12 @@ pub fn operation(trail: &AuditLog, id: OperationId, now: Timestamp) -> Operation
         _ if made_at.is_none() => (
             Outcome::NeverTaken,
             format!(
-                "never taken: nothing was changed (if it was sent within {LONGEST}, ask again)"
+                "never applied: nothing was changed (if it was sent in the last {MAX_IN_FLIGHT}, check again)"
             ),
         ),
         _ => (
             Outcome::NeverTaken,
-            "never taken: nothing was changed, and it can be sent again".to_owned(),
+            "never applied: nothing was changed, and it is safe to retry".to_owned(),
         ),
     };
     Operation {

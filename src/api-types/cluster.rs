@@ -1,4 +1,4 @@
-//! The cluster: `GET /swarm`, and the bodies of `init`, `join` and `unlock`.
+//! Cluster types: the response to `GET /swarm`, and the bodies of `init`, `join` and `unlock`.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -14,7 +14,7 @@ use crate::Meta;
 use crate::certificate::issuer_and_key;
 use crate::trust::Roots;
 
-/// What `GET /swarm` answers; `/info` shows the same without the tokens.
+/// The response to `GET /swarm`. `/info` contains the same without the join tokens.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct Swarm {
@@ -34,20 +34,20 @@ pub struct Swarm {
     pub join_tokens: Option<JoinTokens>,
 }
 
-/// The root that certificates are signed by.
+/// The root CA that signs the cluster's certificates.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TlsInfo {
-    /// PEM.
+    /// PEM-encoded.
     pub trust_root: String,
-    /// DER in base 64.
+    /// Base64-encoded DER.
     pub cert_issuer_subject: String,
-    /// DER in base 64.
+    /// Base64-encoded DER.
     pub cert_issuer_public_key: String,
 }
 
 impl TlsInfo {
-    /// What there is to show of a root certificate.
+    /// Extracts the fields from a root certificate.
     pub fn of(root_pem: &str) -> Self {
         let (issuer, key) = issuer_and_key(root_pem).unwrap_or_default();
         Self {
@@ -125,11 +125,11 @@ impl std::fmt::Debug for SwarmJoin {
     }
 }
 
-/// What `GET /swarm/unlockkey` answers and `POST /swarm/unlock` takes.
+/// The response to `GET /swarm/unlockkey`, and the body of `POST /swarm/unlock`.
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct UnlockKey {
-    /// Empty: managers are not locked.
+    /// Empty if autolock is disabled.
     #[serde(deserialize_with = "nullable")]
     pub unlock_key: String,
 }
@@ -150,12 +150,12 @@ fn empty_is_active<'de, D: serde::Deserializer<'de>>(
         Some("pause") => Ok(Availability::Pause),
         Some("drain") => Ok(Availability::Drain),
         Some(other) => Err(serde::de::Error::custom(format_args!(
-            "invalid availability {other:?}: want active, pause or drain"
+            "invalid availability {other:?}: expected active, pause or drain"
         ))),
     }
 }
 
-/// The cluster without its tokens.
+/// Converts the cluster, without its join tokens.
 pub fn render(cluster: &swarmr_state::Cluster) -> Swarm {
     Swarm {
         id: cluster.id,
@@ -170,7 +170,7 @@ pub fn render(cluster: &swarmr_state::Cluster) -> Swarm {
     }
 }
 
-/// The cluster with its tokens: for managers' own clients only.
+/// Converts the cluster, with its join tokens. For admins only.
 pub fn render_with_tokens(cluster: &swarmr_state::Cluster) -> Swarm {
     Swarm {
         join_tokens: Some(JoinTokens {
@@ -181,8 +181,8 @@ pub fn render_with_tokens(cluster: &swarmr_state::Cluster) -> Swarm {
     }
 }
 
-/// Docker shows every setting, set or not. The Raft settings are Docker's own numbers: clients
-/// print them, nothing here follows them.
+/// Fills in defaults, because Docker returns every setting. The Raft settings are Docker's defaults:
+/// clients print them, but they have no effect.
 fn with_defaults(mut spec: ClusterSpec) -> ClusterSpec {
     spec.orchestration
         .task_history_retention_limit

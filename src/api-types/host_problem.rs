@@ -8,7 +8,7 @@ use swarmr_state::Node;
 
 /// One problem of a host, and its remedy.
 #[derive(Debug)]
-pub struct Remark {
+pub struct HostProblem {
     pub kind: &'static Kind,
     pub what: String,
     pub next: &'static str,
@@ -21,44 +21,44 @@ pub(crate) fn remarks(node: &Node) -> Vec<String> {
         return Vec::new();
     }
     let clock = node.description.condition.clock_ahead;
-    let all = clock.map(off).into_iter().chain(others(node));
+    let all = clock.map(clock_skew).into_iter().chain(others(node));
     let all = all.chain(network_remarks(node));
-    all.map(|Remark { what, next, .. }| format!("{what}: {next}"))
+    all.map(|HostProblem { what, next, .. }| format!("{what}: {next}"))
         .collect()
 }
 
-pub fn others(node: &Node) -> Vec<Remark> {
+pub fn others(node: &Node) -> Vec<HostProblem> {
     let condition = &node.description.condition;
     let shortage = condition.shortage.as_ref();
-    let shortage = shortage.map(|it| Remark {
+    let shortage = shortage.map(|it| HostProblem {
         kind: DISK_FILLING,
         what: format!("its disk is nearly full, {it}"),
-        next: "free some there",
+        next: "free up disk space on the node",
     });
     let keys = condition.exposed_keys.iter();
-    let keys = keys.map(|file| Remark {
+    let keys = keys.map(|file| HostProblem {
         kind: KEY_EXPOSED,
-        what: format!("{file} has a key in it and lies beside what that opens"),
-        next: "keep it elsewhere",
+        what: format!("{file} contains an encryption key and is stored next to the data that it protects"),
+        next: "move it to another location",
     });
     shortage.into_iter().chain(keys).collect()
 }
 
 /// Returns at most one remark of each kind, because an alert is identified by its kind and its
 /// node.
-pub fn network_remarks(node: &Node) -> Vec<Remark> {
+pub fn network_remarks(node: &Node) -> Vec<HostProblem> {
     let blocked: Vec<_> = node
         .blocked_networks
         .values()
         .map(ToString::to_string)
         .collect();
-    let conflict = Remark {
+    let conflict = HostProblem {
         kind: NETWORK_CONFLICT,
         what: blocked.join("; "),
-        next: "it takes no new tasks on that network. Recreate the network with another --subnet, \
+        next: "the node accepts no new tasks on that network. Recreate the network with another --subnet, \
                or upgrade or readdress the node",
     };
-    let fault = Remark {
+    let fault = HostProblem {
         kind: NETWORK_FAULT,
         what: node.description.condition.network_faults.join("; "),
         next: "run \"swarmr network doctor\" for details",
@@ -67,7 +67,7 @@ pub fn network_remarks(node: &Node) -> Vec<Remark> {
     all.filter(|remark| !remark.what.is_empty()).collect()
 }
 
-pub fn off(ahead: Nanos) -> Remark {
+pub fn clock_skew(ahead: Nanos) -> HostProblem {
     const TENTH: i64 = 100_000_000;
     // Truncate to tenths of a second for readability.
     let length = Nanos(ahead.0.saturating_abs() / TENTH * TENTH);
@@ -76,9 +76,9 @@ pub fn off(ahead: Nanos) -> Remark {
     } else {
         "ahead of"
     };
-    Remark {
+    HostProblem {
         kind: CLOCK_OFF,
         what: format!("its clock is {length} {way} the leader's"),
-        next: "set it, for example with chrony or systemd-timesyncd",
+        next: "synchronize it, for example with chrony or systemd-timesyncd",
     }
 }

@@ -61,8 +61,8 @@ pub fn render(standing: &LocalNodeState, state: &State, consensus: &Consensus) -
             .to_owned(),
             error: match standing {
                 LocalNodeState::Twin { of } => format!(
-                    "This machine runs with a copy of the disk of the node at {of}. Use \"swarmr leave\", then \"swarmr \
-                     join\", to make it a node of its own."
+                    "This host is a clone of the node at {of}. Use \"swarmr leave\", then \"swarmr \
+                     join\", to add it as a separate node."
                 ),
                 _ => String::new(),
             },
@@ -99,6 +99,6 @@ pub fn render(standing: &LocalNodeState, state: &State, consensus: &Consensus) -
     info
 }
 
-const NO_LEADER: &str = "The swarm does not have a leader: too few managers answer. Start managers again until more than half of them are up.";
+const NO_LEADER: &str = "The swarm does not have a leader: too few managers are reachable. Restart managers until more than half of them are online.";
 const TWO_MANAGERS: &str =
-    "WARNING: with two managers the loss of either stops every change: add a third, or demote one";
+    "WARNING: with two managers, the failure of either one blocks all changes: add a third, or demote one";

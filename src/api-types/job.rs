@@ -114,11 +114,11 @@ pub fn runs(job: &Job) -> Vec<JobRun> {
             Record::Run(run) => run_of(run),
             Record::Omission(omission) => {
                 let (state, message) = match omission.why {
-                    Why::Overlap { run } => (RunState::Skipped, format!("run {run} went on")),
-                    Why::TooMany { runs } => (RunState::Skipped, format!("{runs} runs went on")),
+                    Why::Overlap { run } => (RunState::Skipped, format!("run {run} was still running")),
+                    Why::TooMany { runs } => (RunState::Skipped, format!("{runs} runs were still running")),
                     Why::Missed => (
                         RunState::Missed,
-                        "no manager led until it was too late".to_owned(),
+                        "the cluster had no leader before the start deadline".to_owned(),
                     ),
                 };
                 let several = omission.count > 1;

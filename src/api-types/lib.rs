@@ -1,4 +1,4 @@
-//! Types for the JSON of Docker's Engine API. Part of the I/O layer, but performs no I/O.
+//! Types for the JSON of Docker's Engine API. Performs no I/O.
 //!
 //! The server serializes them, after the `render` functions have built them from the state. The
 //! client and the CLI deserialize them. They follow recorded engine responses field by field,

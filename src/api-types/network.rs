@@ -53,7 +53,7 @@ pub struct Network {
     pub labels: Option<Labels>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peers: Option<Vec<Peer>>,
-    /// Only where the client asked for it with `verbose=true`.
+    /// Present only if requested with `verbose=true`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub services: Option<BTreeMap<String, ServiceInfo>>,
 }
@@ -177,7 +177,7 @@ pub struct NetworkCreate {
     pub labels: Labels,
 }
 
-/// What `create` answers.
+/// The response to creating a network.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NetworkCreated {

@@ -1,4 +1,4 @@
-//! A service: `GET /services`.
+//! Service types: the response to `GET /services`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -33,34 +33,34 @@ pub struct Service {
     pub endpoint: Endpoint,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub update_status: Option<UpdateStatus>,
-    /// Only where the client asked for it with `status=true`.
+    /// Present only if requested with `status=true`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service_status: Option<ServiceStatus>,
-    /// Only of jobs.
+    /// Present only for jobs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job_status: Option<JobStatus>,
-    /// Only where it stands otherwise than Docker's services can.
+    /// Present only if the service is in a state that Docker's fields cannot express.
     #[serde(default, skip_serializing_if = "is_default")]
     pub swarmr: ServiceCondition,
 }
 
-/// `Swarmr` of a service: how it stands, beyond what Docker's fields can say.
+/// A service's `Swarmr` field: status that Docker's fields cannot express.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 #[schemars(rename = "Standing")]
 pub struct ServiceCondition {
-    /// Has no tasks until it is started.
+    /// The service is stopped, and has no tasks until it is started.
     #[serde(skip_serializing_if = "is_default")]
     pub stopped: bool,
-    /// Why its update does not go on.
+    /// Why the service's update is on hold.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hold: Option<HoldWord>,
-    /// Only where the client asked for it with `settled=true`.
+    /// Present only if requested with `settled=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub settled: Option<Settled>,
 }
 
-/// Why a service stays as it is, with fewer running tasks than a client would wait for.
+/// The reason why a service has settled with fewer running tasks than a client would wait for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Settled {
@@ -72,13 +72,13 @@ pub enum Settled {
     Idle,
 }
 
-/// Why an update does not go on, in a word.
+/// The reason why an update is on hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum HoldWord {
-    /// A step is done; somebody must promote it.
+    /// A step is complete, and the update awaits promotion.
     Promotion,
-    /// Somebody paused it.
+    /// A user paused the update.
     User,
     /// New tasks failed.
     Failure,
@@ -100,7 +100,7 @@ impl From<Hold> for HoldWord {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Endpoint {
-    /// Empty as long as nothing was allocated.
+    /// Empty until the endpoint is allocated.
     pub spec: EndpointSpec,
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub ports: Vec<PortConfig>,
@@ -117,7 +117,7 @@ pub struct Endpoint {
 pub struct VirtualIp {
     #[serde(rename = "NetworkID")]
     pub network_id: NetworkId,
-    /// With the subnet's length: `10.0.1.2/24`. Empty for `dnsrr`.
+    /// In CIDR notation: `10.0.1.2/24`. Empty for `dnsrr`.
     #[serde(default)]
     pub addr: String,
 }
@@ -145,7 +145,7 @@ pub struct ServiceStatus {
     pub crash_looping: u64,
 }
 
-/// What an update answers.
+/// The response to a service update.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceUpdated {
@@ -153,7 +153,7 @@ pub struct ServiceUpdated {
     pub warnings: Option<Vec<String>>,
 }
 
-/// A service, without its counts.
+/// Converts a service, without its task counts.
 pub fn render(service: &swarmr_state::Service, state: &State) -> Service {
     Service {
         id: service.id,
@@ -201,7 +201,7 @@ fn endpoint(service: &swarmr_state::Service, state: &State) -> Endpoint {
             Some((!network.spec.ingress, vip))
         })
         .collect();
-    // Clients take the first address for the routing mesh's.
+    // Clients assume that the first address is on the ingress network.
     virtual_ips.sort_by_key(|(not_ingress, _)| *not_ingress);
     Endpoint {
         spec: service.spec.endpoint_spec.clone().unwrap_or_default(),
@@ -210,7 +210,7 @@ fn endpoint(service: &swarmr_state::Service, state: &State) -> Endpoint {
     }
 }
 
-/// How many of a service's tasks run, should run, and are done.
+/// Counts a service's running, desired and completed tasks.
 pub fn status(service: &swarmr_state::Service, state: &State) -> ServiceStatus {
     if let Some(job) = &service.job {
         return job_counts(service, job, state);
@@ -235,7 +235,7 @@ pub fn status(service: &swarmr_state::Service, state: &State) -> ServiceStatus {
     counts
 }
 
-/// How many of a service's tasks are what its rollout leads to.
+/// Counts the tasks that a rollout has brought up to date.
 pub fn arrived(service: &swarmr_state::Service, rollout: &Rollout, state: &State) -> usize {
     let tasks = state.tasks_of(service.id);
     let arrived =
@@ -243,8 +243,8 @@ pub fn arrived(service: &swarmr_state::Service, rollout: &Rollout, state: &State
     arrived.count()
 }
 
-/// Of a job: what runs of all its runs, and what the newest one has done. A global job wants as many
-/// tasks as it has, done or not.
+/// Counts a job's running tasks over all runs, and the completed tasks of the latest run. A global
+/// job's desired count is its number of tasks, completed or not.
 fn job_counts(service: &swarmr_state::Service, job: &Job, state: &State) -> ServiceStatus {
     let (mut done, mut wanted) = (BTreeSet::new(), BTreeSet::new());
     let mut counts = ServiceStatus::default();
@@ -273,7 +273,7 @@ fn job_counts(service: &swarmr_state::Service, job: &Job, state: &State) -> Serv
     counts
 }
 
-/// What `insertDefaults=true` shows: the spec with the defaults that it leaves unsaid.
+/// Fills unset fields with their defaults, for `insertDefaults=true`.
 pub fn insert_defaults(spec: &ServiceSpec) -> ServiceSpec {
     let mut spec = spec.clone();
     let template = &mut spec.task_template;

@@ -7,32 +7,32 @@ use swarmr_state::Alert;
 
 use crate::alert_kind::Kind;
 
-/// What `GET /swarmr/v1/status` answers: one screen.
+/// A summary of the cluster's health: the response to `GET /swarmr/v1/status`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StatusReport {
-    /// By the clock of the node that answers.
+    /// The time of the report, by the responding node's clock.
     #[serde(default)]
     pub at: Timestamp,
     pub node: String,
     pub role: String,
     pub cluster: String,
-    /// Whether managers need the unlock key when they start; `None` where that is not known.
+    /// Whether managers need the unlock key when they start; `None` if unknown.
     #[serde(default)]
     pub locks_managers: Option<bool>,
     pub has_quorum: bool,
     pub leader: Option<String>,
-    /// How far the cluster is with the managers that it chooses itself: `wants 3 and has 2: no other ready
-    /// node`. `None` where users choose them, or where there is no quorum.
+    /// The status of autopilot: the desired and actual number of managers, and the reason for any
+    /// difference. `None` if autopilot is disabled or there is no quorum.
     #[serde(default)]
     pub autopilot: Option<String>,
     pub managers: Vec<StatusNode>,
     pub workers: Vec<StatusNode>,
-    /// `web: 4/6 running, update in progress (2 of 6 slots)`.
+    /// Changes in progress, such as `web: 4/6 running, update in progress (2 of 6 tasks)`.
     pub converging: Vec<String>,
-    /// What is wrong, each with what to do next.
+    /// Current problems, each with a suggested fix.
     pub problems: Vec<StatusProblem>,
     pub warnings: Vec<String>,
-    /// What of it has lasted, most urgent first: for whoever watches the cluster.
+    /// The firing alerts, most severe first.
     #[serde(default)]
     pub alerts: Vec<Alert>,
 }

@@ -1,4 +1,4 @@
-//! What the API needs of the daemon: a trait, so that the API knows neither the manager nor Raft.
+//! The daemon's interface for front ends. It is a trait, so that they depend on neither the manager nor Raft.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -25,66 +25,66 @@ use tokio::sync::watch;
 
 use crate::metrics::values::NodeMetrics;
 
-/// The daemon as the API sees it.
+/// The operations that the daemon provides to the API.
 #[async_trait]
 pub trait Control: Send + Sync + std::fmt::Debug + 'static {
-    /// This node's part in a cluster, from memory.
+    /// Returns this node's cluster membership, without any I/O.
     fn standing(&self) -> LocalNodeState;
 
-    /// Where this node listens for others, and so for clients from elsewhere; `None` outside of a
-    /// cluster.
+    /// Returns the address on which this node listens for other nodes and remote clients; `None`
+    /// outside a cluster.
     fn listen_ip(&self) -> Option<IpAddr>;
 
-    /// The newest state this manager has applied, without asking anybody; empty on a worker.
+    /// Returns the latest state that this manager has applied, which may be stale. Empty on a worker.
     fn local_state(&self) -> Arc<State>;
 
-    /// Every state that this manager applies from now on, newest only.
+    /// Subscribes to the states that this manager applies. A slow receiver sees only the latest.
     fn watch_state(&self) -> watch::Receiver<Arc<State>>;
 
-    /// A state that holds every write acknowledged before the call, from any manager.
+    /// Performs a linearizable read: the state contains every write acknowledged before the call.
     async fn read(&self) -> Result<Arc<State>, Unavailable>;
 
-    /// How far `local_state` may be behind.
+    /// Returns how stale `local_state` may be.
     fn lag(&self) -> Lag;
 
-    /// Proposes a change from any manager, for whom it was asked. When it returns `Ok`, the change is
-    /// durable on a majority and `local_state` shows it. The same operation is done once.
+    /// Proposes a change from any manager, on behalf of `origin`. On `Ok`, the change is durable on a
+    /// majority and visible in `local_state`. An operation ID is applied at most once.
     async fn propose(&self, op: Op, origin: Option<Origin>) -> Result<Reply, ProposeError>;
 
-    /// The part of the audit trail that this manager has on its disk, as `state::audit` writes it.
+    /// Returns the contents of the audit log on this manager's disk.
     async fn written_trail(&self) -> Result<String, String>;
 
-    /// Makes a cluster of this one node.
+    /// Initializes a new single-node cluster.
     async fn init(&self, request: InitRequest) -> Result<NodeId, LifecycleError>;
 
     /// Joins a cluster.
     async fn join(&self, request: JoinRequest) -> Result<NodeId, LifecycleError>;
 
-    /// Leaves the cluster and forgets it.
+    /// Leaves the cluster and deletes its local state.
     async fn leave(&self, force: bool) -> Result<(), LifecycleError>;
 
-    /// Makes a cluster of this node that goes on from a backup.
+    /// Restores a cluster from a backup, with this node as its manager.
     async fn restore(&self, request: RestoreRequest) -> Result<NodeId, LifecycleError>;
 
-    /// Lets a locked manager take up its place in the cluster.
+    /// Unlocks this manager, so that it rejoins its cluster.
     async fn unlock(&self, key: UnlockKey) -> Result<(), LifecycleError>;
 
-    /// Lets that manager lead.
+    /// Transfers the leadership to a manager.
     async fn hand_over(&self, to: NodeId) -> Result<(), Unavailable>;
 
-    /// New join tokens for a role, in written form (the secret is fresh, the digest the cluster's).
+    /// Generates an encoded join token from a new secret and the cluster's CA digest.
     fn fresh_token(&self) -> Result<String, Unavailable>;
 
-    /// 128 fresh random bits, for the id of a new object.
+    /// Generates 128 random bits for the ID of a new object.
     fn fresh_id(&self) -> u128;
 
-    /// The wall clock.
+    /// Returns the wall-clock time.
     fn now(&self) -> Timestamp;
 
-    /// Why a service's tasks wait, and what would let them run.
+    /// Explains why a service's tasks are pending, and suggests fixes.
     fn explain(&self, state: &State, service: &Service) -> Explanation;
 
-    /// The tasks that a client waits for. The default compares only versions, so it misses the tasks
+    /// Returns the tasks that a client waits for. The default compares only versions, so it misses the tasks
     /// that an update leaves running.
     fn current_tasks(&self, state: &State, service: &Service) -> BTreeSet<TaskId> {
         let tasks = state.tasks_of(service.id);
@@ -95,12 +95,12 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
         current.map(|task| task.id).collect()
     }
 
-    /// Why a service stays as it is although not all of its tasks run.
+    /// Returns why a service has settled although not all of its tasks are running.
     fn settled(&self, _state: &State, _service: &Service) -> Option<Settled> {
         None
     }
 
-    /// What a change of a service would do, by its id and name. Nothing is done.
+    /// Simulates a change to the service with this ID and name (a dry run).
     fn rehearse(
         &self,
         state: &State,
@@ -108,12 +108,11 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
         service: (ServiceId, &str),
     ) -> Result<DryRun, Rejected>;
 
-    /// How a node's networks compare with what is wanted of them, after mending if it is to; else why
-    /// that is not known.
+    /// Compares a node's networks with their desired state, after repairing them if `mend` is set.
     async fn examine(&self, node: NodeId, addr: &str, mend: bool) -> Result<DriftReport, String>;
 
-    /// A connection on which another node's engine is asked about the containers of tasks, within a few
-    /// seconds; else why there is none.
+    /// Connects to another node's engine, for requests about task containers. Times out after a few
+    /// seconds.
     async fn reach_engine(&self, node: NodeId, addr: &str) -> Result<Pipe, String>;
 
     /// This node's current assignment. It is all that a worker knows of the cluster's networks.
@@ -126,16 +125,16 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
         None
     }
 
-    /// The images of a node's engine; else why they are not known.
+    /// Lists the images of a node's engine.
     async fn images(&self, node: NodeId, addr: &str) -> Result<Vec<HeldImage>, String>;
 
-    /// The nodes that have an image under this reference. Nodes that do not answer within a few
-    /// seconds are left out.
+    /// Returns the nodes that have an image with this reference. Nodes that do not respond within a
+    /// few seconds are omitted.
     async fn image_holders(&self, _reference: &str) -> Vec<ImageHolder> {
         Vec::new()
     }
 
-    /// Which of these paths a node's machine lacks; else why that is not known.
+    /// Returns those of `paths` that do not exist on a node.
     async fn missing_paths(
         &self,
         node: NodeId,
@@ -143,16 +142,16 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
         paths: Vec<String>,
     ) -> Result<Vec<String>, String>;
 
-    /// What these nodes and their tasks use, as of a few seconds ago. Waits 2 s at most for those that do not
-    /// answer.
+    /// Returns the resource usage of these nodes and their tasks, as of a few seconds ago. Waits at
+    /// most 2 s for unresponsive nodes.
     async fn loads(&self, nodes: &[NodeId]) -> Result<Loads, Unavailable>;
 
-    /// What becomes of the number of a service's tasks that it changes by itself, and why: a line for each figure.
+    /// Explains the autoscaler's current decision for a service, one line per metric.
     async fn scaling(&self, _state: &State, _service: &Service) -> Vec<String> {
         Vec::new()
     }
 
-    /// What a node or tasks on it have used; else why that is not known.
+    /// Returns the usage history of a node or of tasks on it.
     async fn load_history(
         &self,
         node: NodeId,
@@ -160,44 +159,44 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
         want: HistoryQuery,
     ) -> Result<LoadHistory, String>;
 
-    /// Takes an image, or a name of it, away from a node; else says why it stays.
+    /// Removes or untags an image on a node.
     async fn remove_image(&self, node: NodeId, addr: &str, image: &str) -> Result<(), String>;
 
-    /// The named volumes of a node's engine, with their sizes; else why they are not known.
+    /// Lists the named volumes of a node's engine, with their sizes.
     async fn volumes_of(&self, _node: NodeId) -> Result<Vec<HeldVolume>, String> {
         Ok(Vec::new())
     }
 
-    /// Removes a volume from a node, with the containers of ended tasks that mount it; else says why
-    /// it stays. A volume that does not exist is success.
+    /// Removes a volume from a node, with the containers of terminated tasks that mount it. Succeeds
+    /// if the volume does not exist.
     async fn remove_volume(&self, _node: NodeId, _name: &str) -> Result<(), String> {
         Ok(())
     }
 
-    /// A stream to a node for one backup or restore of a volume; else why there is none.
+    /// Opens a stream to a node for one backup or restore of a volume.
     async fn reach_volumes(&self, _node: NodeId) -> Result<Pipe, String> {
-        Err("this daemon has no volumes".to_owned())
+        Err("this daemon does not support volumes".to_owned())
     }
 
-    /// Leadership and membership as this manager sees them now; works without a quorum.
+    /// Returns this manager's current view of leadership and membership. Works without a quorum.
     fn consensus(&self) -> Consensus;
 
-    /// How far the cluster is with the managers that it chooses itself; `None` where users do.
+    /// Returns the status of autopilot; `None` if it is disabled.
     fn autopilot(&self, _state: &State) -> Option<String> {
         None
     }
 
-    /// What this node counts. What does not answer within a second or two is left out.
+    /// Collects this node's metrics. Components that do not respond within a second or two are omitted.
     async fn figures(&self) -> NodeMetrics {
         NodeMetrics::default()
     }
 
-    /// Where `/metrics` is answered to anybody, if it is.
+    /// Returns the address of the unauthenticated `/metrics` listener, if there is one.
     fn metrics_address(&self) -> Option<SocketAddr> {
         None
     }
 
-    /// Who is told how long requests take, if anybody is.
+    /// Returns the trace collector, if one is configured.
     fn traces(&self) -> Option<Target> {
         None
     }
@@ -207,7 +206,7 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
         false
     }
 
-    /// Why this node cannot renew its certificate although it is time.
+    /// Returns the error, if a due renewal of this node's certificate is failing.
     fn certificate_trouble(&self) -> Option<String> {
         None
     }
@@ -219,7 +218,7 @@ pub trait StandaloneControl: Send + Sync {
     /// Reserves an address, and returns when the network is installed on this node.
     async fn reserve(&self, request: AttachRequest) -> Result<ReservedAttachment, AttachError>;
 
-    /// The name servers for a new container on `overlay` whose user asked for `requested`.
+    /// Returns the name servers for a new container on `overlay` whose user specified `requested`.
     fn name_servers(&self, overlay: &OverlayAddress, requested: &[String]) -> Vec<String>;
 
     /// Waits a few seconds at most until the resolver and the managers know the engine's current
@@ -231,14 +230,14 @@ pub trait StandaloneControl: Send + Sync {
 pub struct InitRequest {
     /// `ADDR:PORT` or interface, empty for the default 0.0.0.0:2377.
     pub listen_addr: String,
-    /// Empty: chosen when there is exactly one candidate.
+    /// If empty, it is detected, provided that there is exactly one candidate.
     pub advertise_addr: String,
     pub data_path_addr: String,
     /// 0 for 4789.
     pub data_path_port: u16,
     /// Empty for 10.0.0.0/8.
     pub address_pools: Vec<Subnet>,
-    /// 0 for 20, or for 24 in pools that are named.
+    /// 0 for the default: 20, or 24 if pools are specified.
     pub subnet_prefix: u8,
     pub availability: Availability,
     pub force_new_cluster: bool,
@@ -255,22 +254,22 @@ pub struct JoinRequest {
     pub availability: Availability,
 }
 
-/// How this node takes up a cluster that was written down.
+/// Parameters for restoring a cluster from a backup.
 #[derive(Debug)]
 pub struct RestoreRequest {
     pub backup: Backup,
-    /// What is in it.
+    /// The state that the backup contains.
     pub state: State,
     /// `ADDR:PORT` or interface, empty for the default 0.0.0.0:2377.
     pub listen_addr: String,
     pub advertise_addr: String,
     pub data_path_addr: String,
-    /// The manager in the backup whose place it takes; `None` for the one that had its address, or else
-    /// for a node of its own.
+    /// The manager in the backup that this node replaces. If `None`, it replaces the one that had its
+    /// address, or else becomes a new node.
     pub instead_of: Option<NodeId>,
 }
 
-/// Why this node could not enter or leave a cluster: each names what, got, allowed, what next.
+/// The reason why this node could not join or leave a cluster. Each message includes a remedy.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LifecycleError {
     #[error(
@@ -283,19 +282,19 @@ pub enum LifecycleError {
     NotLocked,
     #[error("swarm could not be unlocked: invalid key provided")]
     WrongKey,
-    /// A bad argument: nothing was tried.
+    /// An argument is invalid. Nothing was attempted.
     #[error("{0}")]
     Invalid(String),
-    /// The token was refused.
+    /// The join token was rejected.
     #[error("{0}")]
     Denied(String),
-    /// The other side, or a port, cannot be reached.
+    /// The peer or a port is unreachable.
     #[error("{0}")]
     Unreachable(String),
-    /// Refused, for it would harm the cluster; `--force` does it all the same.
+    /// Rejected because it would harm the cluster. `--force` overrides this.
     #[error("{0}")]
     Unsafe(String),
-    /// This machine is not fit, or its disk failed.
+    /// The host does not meet the requirements, or its disk failed.
     #[error("{0}")]
     Failed(String),
 }

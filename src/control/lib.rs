@@ -1,4 +1,4 @@
-//! What all front ends share: the write path, admission, the status report, alerts, events and webhooks.
+//! The logic that all front ends share: the write path, admission, status, alerts, events and webhooks.
 //!
 //! A front end decodes a request in its own protocol, and then reads and writes the cluster through a
 //! [`request::RequestContext`]. The daemon implements [`daemon::Control`], so this crate depends on

@@ -1,4 +1,4 @@
-//! What clients send.
+//! Fuzzing entry points for client input.
 
 use serde_json::Value;
 use swarmr_access::Denied;
@@ -13,10 +13,10 @@ use crate::http::query::{Query, split_version};
 
 pub use crate::handlers::logs::fuzzing::log;
 
-/// What operators send to an engine, and the folders that they may mount.
-type Judge = fn(&mut Value, &[String]) -> Result<(), Denied>;
+/// Authorizes the body of an operator's engine request, given the directories that operators may mount.
+type Authorize = fn(&mut Value, &[String]) -> Result<(), Denied>;
 
-/// The path and query of a request.
+/// Parses the path and query of a request.
 pub fn request_line(bytes: &[u8]) -> Option<()> {
     let text = std::str::from_utf8(bytes).ok()?;
     let (path, query) = text.split_once('?').unwrap_or((text, ""));
@@ -36,23 +36,23 @@ pub fn filters(bytes: &[u8]) -> Option<()> {
     Some(())
 }
 
-/// A body, taken for each thing that clients write and operators are judged by.
+/// Decodes a body as every request type, and runs it through each authorization check.
 pub fn body(bytes: &[u8]) -> Option<()> {
     let value = lenient::parse(bytes).ok()?;
-    let judges: [Judge; 3] = [
+    let judges: [Authorize; 3] = [
         swarmr_access::new_container,
         |body, _| swarmr_access::exec(body),
         |body, _| swarmr_access::new_volume(body),
     ];
     for judge in judges {
         let mut judged = value.clone();
-        // What is left when it is allowed is allowed.
+        // Authorization is idempotent: the sanitized body is allowed too.
         if judge(&mut judged, &[]).is_ok() {
             assert_eq!(judge(&mut judged, &[]), Ok(()));
         }
     }
     let service = admit::service(value.clone(), None).ok();
-    // What is admitted can be examined for mistakes.
+    // Computing warnings must not fail for an admitted body.
     assert!(service.is_none() || admit::service_warnings(bytes).is_ok());
     let cluster = admit::cluster(value).ok();
     let network = lenient::read::<NetworkCreate>(bytes).and_then(admit::network);

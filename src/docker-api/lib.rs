@@ -1,8 +1,8 @@
-//! The HTTP surface: Docker's Engine API, plus swarmr's own verbs under `/swarmr/v1/`. Layer: shell.
+//! The HTTP server: Docker's Engine API, plus swarmr's own endpoints under `/swarmr/v1/`.
 //!
-//! A request comes in at `server`, gets its route from `route`, is read and checked by `admit`,
-//! and is answered by the file of its subject (`services`, `nodes`, …) through the [`Control`]
-//! trait, or handed to the local engine by `engine`. The shapes are in [`wire`].
+//! `server` accepts and routes a request, and `admit` decodes and validates its body. One of the
+//! `handlers` serves it through [`swarmr_control`], or `engine` forwards it to the local engine.
+//! The routes and JSON types are in [`swarmr_api_types`].
 
 mod admit;
 mod context;
@@ -24,11 +24,11 @@ pub use server::ui::{InProcessClient, PATH as PAGE, Refusal, is_of_another_page}
 pub use server::ui::{UiHandler, UiRequest};
 pub use server::{serve, serve_with_tasks};
 
-/// The body of every answer, ours or the engine's.
+/// The body of a response, from a handler or the engine.
 pub type Body = http_body_util::combinators::UnsyncBoxBody<
     bytes::Bytes,
     Box<dyn std::error::Error + Send + Sync>,
 >;
 
-/// What a handler comes to.
+/// The result of a handler.
 pub type HandlerResult = Result<hyper::Response<Body>, error::ApiError>;

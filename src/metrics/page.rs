@@ -52,23 +52,23 @@ impl Page {
         });
         let names = metric.labels.iter().copied().zip(labels.iter().copied());
         let all = names.chain(bound.map(|bound| ("le", bound)));
-        let said = all.filter(|(_, value)| !value.is_empty());
-        let said: Vec<String> = said
+        let pairs = all.filter(|(_, value)| !value.is_empty());
+        let pairs: Vec<String> = pairs
             .map(|(name, value)| format!("{name}=\"{}\"", escaped(value)))
             .collect();
         let samples = &mut family.samples;
         samples.push_str(metric.name);
         samples.push_str(suffix);
-        if !said.is_empty() {
+        if !pairs.is_empty() {
             // Writing into a string cannot fail.
-            let _ = write!(samples, "{{{}}}", said.join(","));
+            let _ = write!(samples, "{{{}}}", pairs.join(","));
         }
         let _ = writeln!(samples, " {value}");
     }
 
     /// Returns the complete text.
     pub fn finish(&self) -> String {
-        let told = self.families.values().map(|family| {
+        let rendered = self.families.values().map(|family| {
             let Metric {
                 name, kind, help, ..
             } = family.metric;
@@ -82,7 +82,7 @@ impl Page {
                 family.samples
             )
         });
-        told.collect()
+        rendered.collect()
     }
 }
 

@@ -48,93 +48,93 @@ macro_rules! metrics {
 metrics! {
     Cluster {
         NODES Gauge "swarmr_nodes" [role state availability]
-            "Nodes."
+            "Number of nodes."
         SERVICES Gauge "swarmr_services" [mode]
-            "Services."
+            "Number of services."
         SERVICE_TASKS_WANTED Gauge "swarmr_service_tasks_wanted" [service]
-            "Tasks that a service is to have."
+            "Desired number of tasks of a service."
         SERVICE_TASKS_RUNNING Gauge "swarmr_service_tasks_running" [service]
-            "Tasks of a service that run."
+            "Number of running tasks of a service."
         TASKS Gauge "swarmr_tasks" [state]
-            "Tasks, those too that have ended and are remembered."
+            "Number of tasks, including terminated tasks in the task history."
         TASKS_WAITING Gauge "swarmr_tasks_waiting" [reason]
-            "Tasks that are not further, by what they wait for."
+            "Number of waiting tasks, by reason."
         ROLLOUTS Gauge "swarmr_rollouts" [state]
-            "Services by the state of their last update or rollback."
+            "Number of services, by the state of their last update or rollback."
         ALERT Gauge "swarmr_alert" [id severity about]
-            "1 for each alert that stands. swarmr status says what to do."
+            "1 for each firing alert. Run swarmr status for details."
         BACKUP Gauge "swarmr_last_backup_timestamp_seconds" []
-            "When the cluster was last backed up, in seconds since 1970. Missing where it never was."
+            "Unix time of the last cluster backup. Absent if there has been none."
     }
     Manager {
         RAFT_LEADER Gauge "swarmr_raft_leader" []
-            "1 on the manager that leads, 0 on the others."
+            "1 if this manager is the Raft leader, 0 otherwise."
         RAFT_TERM Gauge "swarmr_raft_term" []
-            "The term that this manager is in. It grows with each election."
+            "Current Raft term of this manager. Increases with each election."
         RAFT_VOTERS Gauge "swarmr_raft_voters" [state]
-            "Managers that vote, as this one sees them: answering or silent."
+            "Number of Raft voters as seen by this manager, by state: answering (reachable) or silent (unreachable)."
         RAFT_INDEX Gauge "swarmr_raft_index" [of]
-            "Index of the last log entry that was written, committed, applied, or is in a snapshot."
+            "Index of the last Raft log entry that was written, committed, applied or included in a snapshot."
         RAFT_PROPOSAL Histogram "swarmr_raft_proposal_seconds" []
-            "From a proposal to its reply, on the manager that leads: writes to a majority's disks and more."
+            "Latency of Raft proposals on the leader, including the disk writes of a majority of managers."
         RAFT_PROPOSALS_FAILED Counter "swarmr_raft_proposals_failed_total" []
-            "Proposals that were not taken, or whose outcome was not heard of."
+            "Total Raft proposals that failed or whose outcome is unknown."
         RAFT_FLUSH Histogram "swarmr_raft_log_flush_seconds" []
-            "What the disk takes to make log entries durable."
+            "Latency of flushing Raft log entries to disk."
         RAFT_LOG_WRITTEN Counter "swarmr_raft_log_written_bytes_total" []
-            "What was written to the log."
+            "Total bytes written to the Raft log."
         SCHEDULER_STAGE Histogram "swarmr_scheduler_stage_seconds" [stage]
-            "Looks that came to changes, on the manager that leads: plan decides, propose agrees, assign tells nodes."
+            "Duration of the leader's reconciliation passes that made changes, by stage: plan, propose or assign."
         SCHEDULER_CHANGES Counter "swarmr_scheduler_changes_total" [result]
-            "What was decided, by whether it still fitted when it was applied: taken or skipped."
+            "Total scheduler changes, by result: taken (applied) or skipped (out of date when committed)."
     }
     Node {
         BUILD Gauge "swarmr_build_info" [version level]
-            "1, with the version of this program and the newest level that it understands."
+            "Always 1. The labels are the swarmr version and the highest cluster version (level) that it supports."
         API_REQUESTS Counter "swarmr_api_requests_total" [method path status]
-            "Requests to this node's API. Those that are not swarmr's own are of the path other."
+            "Total requests to this node's API. The path label is other for requests that swarmr does not handle itself."
         API_REQUEST Histogram "swarmr_api_request_seconds" [method path]
-            "From a request to the beginning of its answer."
+            "Latency of API requests, until the start of the response."
         DNS_QUESTIONS Counter "swarmr_dns_questions_total" [answer]
-            "Questions of containers for names: found, empty, not_found, refused or forwarded."
+            "Total DNS queries from containers, by result: found, empty, not_found, refused or forwarded."
         NETWORK_BACKENDS Gauge "swarmr_network_backends" []
-            "Places that this node balances connections over."
+            "Number of load balancer backends on this node."
         NETWORK_CHANGES Counter "swarmr_network_changes_total" []
-            "Changes of this node's tables."
+            "Total updates of this node's network tables."
         NETWORK_MENDED Counter "swarmr_network_mended_total" [part]
-            "What was not as it was left, and was mended without being asked."
+            "Total automatic repairs of drift in this node's network configuration."
         TUNNEL_PEERS Gauge "swarmr_tunnel_peers" []
-            "Nodes that encrypted networks are shared with."
+            "Number of nodes that share an encrypted network with this node."
         TUNNEL_BYTES Counter "swarmr_tunnel_bytes_total" [direction]
-            "What has passed through encrypted networks between nodes."
+            "Total bytes exchanged with other nodes over encrypted networks."
         GOSSIP_MEMBERS Gauge "swarmr_gossip_members" [state]
-            "Nodes, as this one sees them: present, suspected or gone."
+            "Number of gossip members as seen by this node, by state: present, suspected or gone."
         GOSSIP_FALSE_ALARMS Counter "swarmr_gossip_false_alarms_total" []
-            "How many times a node was suspected that answered after all."
+            "Total times that a node was suspected of failure but then responded."
         NODE_CORES Gauge "swarmr_node_cores" []
-            "Processor cores of the machine."
+            "Number of CPU cores of the node."
         NODE_CORES_USED Gauge "swarmr_node_cores_used" []
-            "Processor cores in use: 0.5 is half of one."
+            "CPU usage of the node in cores: 0.5 is half a core."
         NODE_MEMORY Gauge "swarmr_node_memory_bytes" []
-            "Memory of the machine."
+            "Total memory of the node in bytes."
         NODE_MEMORY_USED Gauge "swarmr_node_memory_used_bytes" []
-            "Memory in use, without what the kernel only keeps of files."
+            "Memory usage of the node in bytes, excluding the page cache."
         NODE_DISK Gauge "swarmr_node_disk_bytes" [disk]
-            "Size of the disks that hold the engine's images and containers, and swarmr's state."
+            "Size in bytes of the disks that hold the engine's images and containers, and swarmr's state."
         NODE_DISK_USED Gauge "swarmr_node_disk_used_bytes" [disk]
-            "What of them is in use."
+            "Bytes used on the disks that hold the engine's images and containers, and swarmr's state."
         NODE_TRAFFIC Gauge "swarmr_node_traffic_bytes_per_second" [direction]
-            "What the machine receives and sends, over the last seconds."
+            "Network throughput of the node, averaged over the last few seconds."
         TASK_COUNT Gauge "swarmr_node_tasks" [service]
-            "Tasks of a service that run on this node."
+            "Number of running tasks of a service on this node."
         TASK_CORES_USED Gauge "swarmr_task_cores_used" [service task]
-            "Processor cores that tasks on this node use: of a service together, of each with ?tasks=1."
+            "CPU usage in cores of the tasks on this node: per service, or per task with ?tasks=1."
         TASK_MEMORY_USED Gauge "swarmr_task_memory_used_bytes" [service task]
-            "Memory that they use."
+            "Memory usage in bytes of the tasks on this node."
         TASK_TRAFFIC Gauge "swarmr_task_traffic_bytes_per_second" [service task direction]
-            "What they receive and send, over the last seconds."
+            "Network throughput of the tasks on this node, averaged over the last few seconds."
         TASK_CONNECTIONS Gauge "swarmr_task_connections" [service task]
-            "TCP connections that they have."
+            "Number of open TCP connections of the tasks on this node."
     }
 }
 

@@ -22,14 +22,14 @@ pub(crate) struct Chart<'a> {
 }
 
 impl Chart<'_> {
-    pub(crate) fn draw(&self) -> Markup {
+    pub(crate) fn render(&self) -> Markup {
         let figures = self.with_now();
-        let told = [
+        let stats = [
             (self.now, "now"),
-            (mean(&figures), "on average"),
-            (most(&figures), "at most"),
+            (mean(&figures), "average"),
+            (most(&figures), "peak"),
         ];
-        let known = told.into_iter().filter(|(figure, _)| figure.is_some());
+        let known = stats.into_iter().filter(|(figure, _)| figure.is_some());
         let known: Vec<String> = known
             .map(|(figure, words)| format!("{} {words}", (self.write)(figure)))
             .collect();
@@ -38,7 +38,7 @@ impl Chart<'_> {
             figure.chart {
                 figcaption id=(self.id) {
                     strong { (self.title) } " "
-                    @if known.is_empty() { "not measured" } @else { (known.join(", ")) }
+                    @if known.is_empty() { "no data" } @else { (known.join(", ")) }
                 }
                 @if !known.is_empty() {
                     svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } preserveAspectRatio="none" role="img"
@@ -101,8 +101,8 @@ mod tests {
         }
     }
 
-    fn told(now: Option<f64>, figures: &[Option<f64>]) -> String {
-        let drawn = chart(now, figures).draw().into_string();
+    fn stats(now: Option<f64>, figures: &[Option<f64>]) -> String {
+        let drawn = chart(now, figures).render().into_string();
         let (_, words) = drawn.split_once("</strong> ").unwrap();
         words.split("</figcaption>").next().unwrap().to_owned()
     }
@@ -124,22 +124,22 @@ mod tests {
     fn words_say_what_is_known() {
         let figures = [Some(0.0), Some(2.0), None, Some(1.0)];
         assert_eq!(
-            told(Some(0.5), &figures),
+            stats(Some(0.5), &figures),
             "0.5 now, 1 on average, 2 at most"
         );
-        assert_eq!(told(None, &figures), "1 on average, 2 at most");
-        assert_eq!(told(None, &[None]), "not measured");
-        assert!(!chart(None, &[]).draw().into_string().contains("<svg"));
+        assert_eq!(stats(None, &figures), "1 on average, 2 at most");
+        assert_eq!(stats(None, &[None]), "no data");
+        assert!(!chart(None, &[]).render().into_string().contains("<svg"));
     }
 
     #[test]
     fn there_is_never_more_now_than_at_most() {
         let all: [&[Option<f64>]; 4] = [&[], &[None], &[Some(2.0), None], &[Some(2.0), Some(1.0)]];
         for figures in all {
-            let told = told(Some(3.0), figures);
+            let stats = stats(Some(3.0), figures);
             assert!(
-                told.starts_with("3 now") && told.ends_with(", 3 at most"),
-                "{told}"
+                stats.starts_with("3 now") && stats.ends_with(", 3 at most"),
+                "{stats}"
             );
         }
     }

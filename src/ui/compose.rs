@@ -21,7 +21,7 @@ use tokio::task::spawn_blocking;
 use crate::asset::COMPOSE;
 use crate::frame::Frame;
 use crate::gate::Visitor;
-use crate::parts::{Mood, count, path, state};
+use crate::parts::{Tone, count, path, state};
 use crate::reply;
 
 /// Virtual directory of the Compose file and its variables.
@@ -29,8 +29,8 @@ const FOLDER: &str = "/";
 const FILE: &str = "/compose.yaml";
 const VARIABLES: &str = "/.env";
 /// The error for references to other files, which exist only on the user's computer, if at all.
-const NO_FILES: &str = "no other file comes along with this one. Write what is in it here: configs and secrets have \
-    \"content\", services have \"environment\"";
+const NO_FILES: &str = "the web UI cannot read other files. Put the content inline: use \"content\" for configs and \
+                        secrets, and \"environment\" for services";
 
 /// Allows only one draft to be parsed at a time.
 static TURN: Semaphore = Semaphore::const_new(1);
@@ -46,7 +46,7 @@ struct Draft {
 
 /// The result of checking a draft.
 #[derive(Default)]
-struct Verdict {
+struct CheckResult {
     findings: Vec<Finding>,
     /// An error that prevents the deployment, apart from the findings.
     refusal: Option<Refusal>,
@@ -57,11 +57,11 @@ struct Verdict {
 impl Draft {
     fn read(form: &Query) -> Self {
         // Browsers submit line breaks as CRLF.
-        let said = |name| form.get(name).unwrap_or_default().replace("\r\n", "\n");
+        let param = |name| form.get(name).unwrap_or_default().replace("\r\n", "\n");
         Self {
-            name: said("stack").trim().to_owned(),
-            file: said("file"),
-            variables: said("variables"),
+            name: param("stack").trim().to_owned(),
+            file: param("file"),
+            variables: param("variables"),
             prunes: form.get("prune").is_some(),
         }
     }
@@ -119,39 +119,39 @@ pub(crate) fn show(visitor: &Visitor, query: &Query) -> Response<Body> {
         name: query.get("stack").unwrap_or_default().to_owned(),
         ..Draft::default()
     };
-    draw(visitor, &draft, StatusCode::OK, &Verdict::default())
+    render(visitor, &draft, StatusCode::OK, &CheckResult::default())
 }
 
 /// Handles the submitted form: validates the file, runs a dry run, or deploys it.
-pub(crate) async fn take(visitor: &Visitor, form: &Query) -> Response<Body> {
+pub(crate) async fn submit(visitor: &Visitor, form: &Query) -> Response<Body> {
     let draft = Draft::read(form);
     let role = visitor.insider.role();
     if role < ClientRole::Operator {
         let refusal = Refusal {
             status: StatusCode::FORBIDDEN,
-            message: format!("you are here as {role}, and deploying needs the role operator"),
+            message: format!("you are signed in as {role}, but deploying requires the operator role"),
         };
-        let verdict = Verdict {
+        let verdict = CheckResult {
             refusal: Some(refusal),
-            ..Verdict::default()
+            ..CheckResult::default()
         };
-        return draw(visitor, &draft, StatusCode::FORBIDDEN, &verdict);
+        return render(visitor, &draft, StatusCode::FORBIDDEN, &verdict);
     }
     let wanted = form.get("do").unwrap_or_default();
     let made = draft.understood().await;
     if wanted == "check" {
         // The script sends this while the user types.
         let findings = made.map_or_else(|found| found, |(_, found)| found);
-        return reply::html(StatusCode::OK, told(&findings));
+        return reply::html(StatusCode::OK, render_findings(&findings));
     }
     let (stack, findings) = match made {
         Ok(made) => made,
         Err(findings) => {
-            let verdict = Verdict {
+            let verdict = CheckResult {
                 findings,
-                ..Verdict::default()
+                ..CheckResult::default()
             };
-            return draw(visitor, &draft, StatusCode::BAD_REQUEST, &verdict);
+            return render(visitor, &draft, StatusCode::BAD_REQUEST, &verdict);
         }
     };
     let doing = match wanted {
@@ -160,19 +160,19 @@ pub(crate) async fn take(visitor: &Visitor, form: &Query) -> Response<Body> {
     };
     let (plan, placed) = match stack_name(&draft.name) {
         Ok(_) => deploy(visitor, stack, draft.prunes, doing).await,
-        Err(why) => (Vec::new(), Err(bad(format!("the stack's name: {why}")))),
+        Err(why) => (Vec::new(), Err(bad(format!("invalid stack name: {why}")))),
     };
     if placed.is_ok() && doing == Doing::Make {
         let list = format!("{}?stack={}", path(&["services"]), encode(&draft.name));
         return reply::redirect(&list);
     }
     let status = placed.as_ref().err().map_or(StatusCode::OK, |it| it.status);
-    let verdict = Verdict {
+    let verdict = CheckResult {
         findings,
         refusal: placed.err(),
         plan: Some(plan),
     };
-    draw(visitor, &draft, status, &verdict)
+    render(visitor, &draft, status, &verdict)
 }
 
 /// Deploys the stack or runs a dry run. Returns the progress lines and the result.
@@ -182,7 +182,7 @@ async fn deploy(
     prunes: bool,
     doing: Doing,
 ) -> (Vec<String>, Result<(), Refusal>) {
-    let (client, heard) = (visitor.insider.client(), Heard::default());
+    let (client, heard) = (visitor.insider.client(), ProgressLog::default());
     let order = Order {
         client: &client,
         // A dry run need not wait for registries.
@@ -211,9 +211,9 @@ const fn bad(message: String) -> Refusal {
 
 /// Collects progress lines for the response.
 #[derive(Debug, Default)]
-struct Heard(Mutex<Vec<String>>);
+struct ProgressLog(Mutex<Vec<String>>);
 
-impl Heard {
+impl ProgressLog {
     fn note(&self, line: &str) {
         let mut lines = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         lines.push(line.trim_end().to_owned());
@@ -224,7 +224,7 @@ impl Heard {
     }
 }
 
-impl Audience for Heard {
+impl Audience for ProgressLog {
     fn hear(&self, line: &str) -> io::Result<()> {
         self.note(line);
         Ok(())
@@ -235,49 +235,49 @@ impl Audience for Heard {
     }
 }
 
-fn draw(visitor: &Visitor, draft: &Draft, status: StatusCode, verdict: &Verdict) -> Response<Body> {
+fn render(visitor: &Visitor, draft: &Draft, status: StatusCode, verdict: &CheckResult) -> Response<Body> {
     let body = html! {
         form.compose method="post" {
             input type="hidden" name="token" value=(visitor.token);
             label { "Stack " input name="stack" required value=(draft.name) autocomplete="off"; }
             label for="file" { "Compose file" }
             textarea #file name="file" rows="24" spellcheck="false" required { "\n" (draft.file) }
-            div #findings role="status" { (told(&verdict.findings)) }
+            div #findings role="status" { (render_findings(&verdict.findings)) }
             details open[!draft.variables.is_empty()] {
                 summary { "Variables" }
-                textarea name="variables" rows="6" spellcheck="false" aria-label="Variables, one NAME=VALUE a line" {
+                textarea name="variables" rows="6" spellcheck="false" aria-label="Variables, one NAME=VALUE per line" {
                     "\n" (draft.variables)
                 }
             }
             label {
                 input type="checkbox" name="prune" value="1" checked[draft.prunes];
-                " Remove services that the file does not have"
+                " Remove services that are no longer in the file"
             }
             div.buttons {
-                button name="do" value="plan" { "Show what that would do" }
-                @if verdict.can_be_made() { button.main name="do" value="deploy" { "Deploy it" } }
+                button name="do" value="plan" { "Preview" }
+                @if verdict.can_be_made() { button.main name="do" value="deploy" { "Deploy" } }
             }
         }
         script type="module" src=(COMPOSE.href()) {}
         (done(verdict))
-        p { a href=(path(&["stacks"])) { "Back to the stacks" } }
+        p { a href=(path(&["stacks"])) { "Back to stacks" } }
     };
     Frame::of(visitor, "Deploy a stack").answer(status, body)
 }
 
-impl Verdict {
+impl CheckResult {
     /// Returns whether to offer the deploy button, which requires a successful dry run.
     fn can_be_made(&self) -> bool {
         self.plan.is_some() && self.refusal.is_none()
     }
 }
 
-fn done(verdict: &Verdict) -> Markup {
+fn done(verdict: &CheckResult) -> Markup {
     html! {
         @if let Some(refusal) = &verdict.refusal { p.refusal role="alert" { (refusal.message) } }
         @if let Some(plan) = &verdict.plan {
-            h2 { "What that does" }
-            @if plan.is_empty() { p { "Nothing has to change." } } @else {
+            h2 { "Planned changes" }
+            @if plan.is_empty() { p { "No changes." } } @else {
                 pre tabindex="0" { (plan.join("\n")) }
             }
         }
@@ -285,11 +285,11 @@ fn done(verdict: &Verdict) -> Markup {
 }
 
 /// Renders the findings, each with a link that the script uses to jump to its line.
-fn told(findings: &[Finding]) -> Markup {
+fn render_findings(findings: &[Finding]) -> Markup {
     let errors = findings.iter().filter(|it| it.is_error).count();
     html! {
         @if !findings.is_empty() {
-            p { (count(errors, "mistake")) ", " (count(findings.len() - errors, "warning")) }
+            p { (count(errors, "error")) ", " (count(findings.len() - errors, "warning")) }
             ul { @for finding in findings { li { (one(finding)) } } }
         }
     }
@@ -297,10 +297,10 @@ fn told(findings: &[Finding]) -> Markup {
 
 fn one(finding: &Finding) -> Markup {
     let line = finding.place.line;
-    let mood = if finding.is_error {
-        Mood::Bad
+    let tone = if finding.is_error {
+        Tone::Bad
     } else {
-        Mood::Busy
+        Tone::Busy
     };
     html! {
         @match &*finding.place.file {
@@ -308,10 +308,10 @@ fn one(finding: &Finding) -> Markup {
             _ => a href="#file" data-line=(line) { "Line " (line) },
         }
         " " @if !finding.key.is_empty() { code { (finding.key) } " " }
-        (state(mood, &finding.message))
+        (state(tone, &finding.message))
         @if !finding.known.is_empty() {
             details {
-                summary { (count(finding.known.len(), "known key")) }
+                summary { (count(finding.known.len(), "valid key")) }
                 (finding.known.join(", "))
             }
         }

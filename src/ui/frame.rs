@@ -6,7 +6,7 @@ use swarmr_docker_api::{Body, PAGE, UiRequest};
 
 use crate::asset::{FEED, ICON, SCRIPT, STYLE};
 use crate::gate::Visitor;
-use crate::parts::{Drawing, path};
+use crate::parts::{RenderedView, path};
 use crate::view::View;
 use crate::{feed, live, reply};
 
@@ -68,7 +68,7 @@ impl<'a> Frame<'a> {
                     script src=(SCRIPT.href()) defer {}
                 }
                 body {
-                    a.skip href="#main" { "Skip to the content" }
+                    a.skip href="#main" { "Skip to content" }
                     @if let Some(visitor) = self.visitor { (self.header(visitor)) }
                     main #main tabindex="-1" data-live=[self.live.as_deref()]
                         data-feed=[self.feed.as_deref()] {
@@ -86,9 +86,9 @@ impl<'a> Frame<'a> {
         html! {
             header {
                 a.brand href=(PAGE) { img src=(ICON.href()) alt=""; "swarmr" }
-                form role="search" aria-label="Everything" action=(path(&["find"])) {
-                    label for="find" { "Find" }
-                    input #find type="search" name="q" aria-keyshortcuts="/" placeholder="Find by name"
+                form role="search" aria-label="Cluster" action=(path(&["find"])) {
+                    label for="find" { "Search" }
+                    input #find type="search" name="q" aria-keyshortcuts="/" placeholder="Search by name"
                         autocomplete="off";
                     div #found role="status" {}
                 }
@@ -102,11 +102,11 @@ impl<'a> Frame<'a> {
                     }
                 }
                 div.visitor {
-                    p { "Here as " (visitor.insider.role()) }
-                    @if visitor.is_guest {
+                    p { "Signed in as " (visitor.insider.role()) }
+                    @if visitor.has_session {
                         form method="post" action=(path(&["logout"])) {
                             input type="hidden" name="token" value=(visitor.token);
-                            button { "Leave" }
+                            button { "Sign out" }
                         }
                     }
                 }
@@ -134,19 +134,19 @@ pub(crate) fn show(
     visitor: &Visitor,
     visit: &UiRequest,
     view: &View,
-    drawing: &Drawing,
+    rendered: &RenderedView,
 ) -> Response<Body> {
-    let changes = !drawing.parts.is_empty();
+    let changes = !rendered.parts.is_empty();
     let frame = Frame {
         view: Some(view),
-        live: changes.then(|| live::href(visit, drawing)),
-        feed: drawing.feed.as_ref().map(|_| feed::href(visit)),
-        ..Frame::of(visitor, &drawing.title)
+        live: changes.then(|| live::href(visit, rendered)),
+        feed: rendered.feed.as_ref().map(|_| feed::href(visit)),
+        ..Frame::of(visitor, &rendered.title)
     };
     let body = html! {
-        (drawing.tools)
-        @if changes { div #parts.(drawing.shape) { (parts(drawing)) } }
-        @if let Some(lines) = &drawing.feed {
+        (rendered.tools)
+        @if changes { div #parts.(rendered.shape) { (parts(rendered)) } }
+        @if let Some(lines) = &rendered.feed {
             (lines)
             script type="module" src=(FEED.href()) {}
         }
@@ -154,8 +154,8 @@ pub(crate) fn show(
     frame.answer(StatusCode::OK, body)
 }
 
-pub(crate) fn parts(drawing: &Drawing) -> Markup {
-    html! { @for part in &drawing.parts { (part.markup) } }
+pub(crate) fn parts(rendered: &RenderedView) -> Markup {
+    html! { @for part in &rendered.parts { (part.markup) } }
 }
 
 /// Redirects to the start page.

@@ -15,10 +15,10 @@ use swarmr_spec::{Nanos, Timestamp};
 pub(crate) const LINK_LIFETIME: Nanos = Nanos::from_secs(600);
 /// Maximum number of links, and of sessions, per issuer. Beyond that, the issuer's entry that
 /// expires first is evicted.
-const MOST: usize = 1000;
+const MAX_PER_ISSUER: usize = 1000;
 
 /// The hash of a secret. Secrets themselves are not stored.
-type Mark = [u8; 32];
+type SecretHash = [u8; 32];
 
 /// The unused sign-in links and the active sessions.
 #[derive(Debug)]
@@ -30,10 +30,10 @@ pub(crate) struct Gate {
 }
 
 /// Permissions by the hash of their secret.
-type Table = BTreeMap<Mark, Pass>;
+type Table = BTreeMap<SecretHash, Grant>;
 
 #[derive(Debug, Clone)]
-struct Pass {
+struct Grant {
     until: Timestamp,
     invitation: Arc<Invitation>,
 }
@@ -45,7 +45,7 @@ pub(crate) struct Visitor {
     /// The CSRF token in all of this user's forms.
     pub(crate) token: String,
     /// Whether the user has a session, and so can sign out.
-    pub(crate) is_guest: bool,
+    pub(crate) has_session: bool,
 }
 
 impl Gate {
@@ -70,7 +70,7 @@ impl Gate {
     }
 
     /// Returns what a link grants, without consuming it.
-    pub(crate) fn look(&self, code: &str, now: Timestamp) -> Option<Arc<Invitation>> {
+    pub(crate) fn peek(&self, code: &str, now: Timestamp) -> Option<Arc<Invitation>> {
         find(&self.links, code, now)
     }
 
@@ -98,7 +98,7 @@ impl Gate {
             Some((session, visit.as_guest(invitation)?))
         });
         // A session takes precedence over a certificate, because the user chose the link's role.
-        let (who, insider, is_guest) = match guest {
+        let (who, insider, has_session) = match guest {
             Some((session, insider)) => (session.to_owned(), insider, true),
             None => {
                 let insider = visit.as_client()?;
@@ -108,7 +108,7 @@ impl Gate {
         Some(Visitor {
             token: hex(&mark(&format!("{:032x} {who}", self.secret))),
             insider,
-            is_guest,
+            has_session,
         })
     }
 
@@ -150,13 +150,13 @@ fn keep(
     table.retain(|_, pass| pass.until > now);
     let own = table.iter();
     let own = own.filter(|(_, pass)| pass.invitation.by == invitation.by);
-    if own.clone().count() >= MOST {
+    if own.clone().count() >= MAX_PER_ISSUER {
         let first = own.min_by_key(|(_, pass)| pass.until);
         if let Some(first) = first.map(|(mark, _)| *mark) {
             table.remove(&first);
         }
     }
-    table.insert(mark(&secret), Pass { until, invitation });
+    table.insert(mark(&secret), Grant { until, invitation });
     secret
 }
 
@@ -170,11 +170,11 @@ fn lock(table: &Mutex<Table>) -> MutexGuard<'_, Table> {
     table.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn mark(secret: &str) -> Mark {
+fn mark(secret: &str) -> SecretHash {
     Sha256::digest(secret.as_bytes()).into()
 }
 
-fn hex(mark: &Mark) -> String {
+fn hex(mark: &SecretHash) -> String {
     mark.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
@@ -201,17 +201,17 @@ mod tests {
         assert!(!gate.has_guests(begin));
         let code = gate.invite(invitation(), begin);
         assert!(gate.has_guests(begin));
-        assert_eq!(gate.look("", begin), None);
-        assert_eq!(*gate.look(&code, begin).unwrap(), invitation());
+        assert_eq!(gate.peek("", begin), None);
+        assert_eq!(*gate.peek(&code, begin).unwrap(), invitation());
         let (session, _) = gate.enter(&code, begin).unwrap();
-        assert!(gate.look(&code, begin).is_none() && gate.enter(&code, begin).is_none());
+        assert!(gate.peek(&code, begin).is_none() && gate.enter(&code, begin).is_none());
         // Link codes and session secrets are not interchangeable.
         assert!(find(&gate.sessions, &code, begin).is_none());
         assert!(gate.enter(&session, begin).is_none());
 
         let late = begin + LINK_LIFETIME;
         let code = gate.invite(invitation(), begin);
-        assert!(gate.look(&code, late).is_none() && gate.enter(&code, late).is_none());
+        assert!(gate.peek(&code, late).is_none() && gate.enter(&code, late).is_none());
     }
 
     #[test]
@@ -235,12 +235,12 @@ mod tests {
         let other = gate.invite(other, Timestamp(0));
         let first = gate.invite(invitation(), Timestamp(0));
         let second = gate.invite(invitation(), Timestamp(1));
-        for _ in 1..MOST {
+        for _ in 1..MAX_PER_ISSUER {
             gate.invite(invitation(), Timestamp(2));
         }
         let now = Timestamp(2);
-        assert_eq!(lock(&gate.links).len(), MOST + 1);
-        assert!(gate.look(&first, now).is_none() && gate.look(&second, now).is_some());
-        assert!(gate.look(&other, now).is_some());
+        assert_eq!(lock(&gate.links).len(), MAX_PER_ISSUER + 1);
+        assert!(gate.peek(&first, now).is_none() && gate.peek(&second, now).is_some());
+        assert!(gate.peek(&other, now).is_some());
     }
 }

@@ -1,12 +1,12 @@
-//! The web UI, which every manager serves. Part of the I/O layer, next to `api`.
+//! The web UI, which every manager serves.
 //!
-//! A request arrives from [`crate::api`] as a [`UiRequest`]. `gate` authenticates it, `view` renders
-//! the view from a `scene`, `frame` adds the layout, and `live` pushes later changes. `feed`
+//! A request arrives from [`swarmr_docker_api`] as a [`UiRequest`]. `auth` authenticates it, `view` renders
+//! the view from a `context`, `layout` wraps it in a page, and `live` pushes later changes. `feed`
 //! streams logs and events. Each action in `change` is an API request, which is authorized like any
 //! other client's. `compose` deploys stacks, and `shell` opens a shell in a task's container.
 //!
-//! To add a view, add a variant of `View`, its path in `View::parse`, and a function from a `Scene`
-//! to a `Drawing`.
+//! To add a view, add a variant of `View`, its path in `View::parse`, and a function from a `ViewContext`
+//! to a `RenderedView`.
 
 mod asset;
 mod change;
@@ -14,13 +14,12 @@ mod chart;
 mod compose;
 mod feed;
 mod frame;
-pub mod fuzzing;
 mod gate;
 mod live;
 mod login;
 mod parts;
 mod reply;
-mod scene;
+mod context;
 mod search;
 mod shell;
 #[cfg(test)]
@@ -43,12 +42,12 @@ use tokio::sync::Semaphore;
 use self::feed::Feed;
 use self::frame::Frame;
 use self::gate::{Gate, Visitor};
-use self::scene::Scene;
+use self::context::ViewContext;
 use self::view::View;
 
-const TOO_MANY: &str = "Too many browsers follow this manager.";
+const TOO_MANY: &str = "This manager has too many open streams. Try again later.";
 
-/// The web UI's handler, to which [`crate::api::serve`] passes browser requests.
+/// The web UI's handler, to which the API server passes browser requests.
 #[derive(Debug)]
 pub struct Page {
     gate: Arc<Gate>,
@@ -61,8 +60,8 @@ impl Default for Page {
     fn default() -> Self {
         Self {
             gate: Arc::new(Gate::new()),
-            places: Arc::new(Semaphore::new(live::MOST)),
-            shells: Arc::new(Semaphore::new(shell::MOST)),
+            places: Arc::new(Semaphore::new(live::MAX_STREAMS)),
+            shells: Arc::new(Semaphore::new(shell::SHELLS_MAX)),
         }
     }
 }
@@ -87,10 +86,10 @@ impl UiHandler for Page {
         let gate = &*self.gate;
         let parts = match (visit.method.as_str(), parts.as_slice()) {
             (_, []) => return frame::home(),
-            ("GET", ["page", "login"]) => return login::ask(gate, &visit),
-            ("POST", ["page", "login"]) => return login::enter(gate, &visit),
+            ("GET", ["page", "login"]) => return login::confirm(gate, &visit),
+            ("POST", ["page", "login"]) => return login::sign_in(gate, &visit),
             (_, ["page", parts @ ..]) => parts,
-            _ => return login::stranger(StatusCode::NOT_FOUND),
+            _ => return login::unauthenticated(StatusCode::NOT_FOUND),
         };
         if let [name] = parts
             && let Some(asset) = asset::find(name)
@@ -98,20 +97,20 @@ impl UiHandler for Page {
             return asset.answer();
         }
         let Some(visitor) = gate.visitor(&visit) else {
-            return login::stranger(StatusCode::UNAUTHORIZED);
+            return login::unauthenticated(StatusCode::UNAUTHORIZED);
         };
         match visit.method.as_str() {
-            "GET" => self.look(&visitor, visit, parts).await,
+            "GET" => self.handle_get(&visitor, visit, parts).await,
             "POST" if !Gate::is_own_form(&visit, &visitor) => login::forged(),
-            "POST" => take(gate, &visitor, &visit, parts).await,
-            _ => missing(&visitor, "This page is only looked at, or sent a form."),
+            "POST" => handle_form(gate, &visitor, &visit, parts).await,
+            _ => missing(&visitor, "The web UI supports only GET and POST requests."),
         }
     }
 }
 
 impl Page {
     /// Handles a `GET`: a view, a stream of its updates, or a confirmation page.
-    async fn look(&self, visitor: &Visitor, visit: UiRequest, parts: &[&str]) -> Response<Body> {
+    async fn handle_get(&self, visitor: &Visitor, visit: UiRequest, parts: &[&str]) -> Response<Body> {
         match parts {
             ["live" | "feed"] => return self.follow(visitor, visit),
             ["tasks", task, "shell", rest @ ..] => return self.shell(visitor, visit, task, rest),
@@ -121,14 +120,14 @@ impl Page {
             _ => {}
         }
         if let Some(view) = View::parse(parts) {
-            let scene = Scene::begin(&visitor.insider, (&view, &visit.query)).await;
-            return match view.draw(&scene) {
-                Ok(drawing) => frame::show(visitor, &visit, &view, &drawing),
+            let ctx = ViewContext::begin(&visitor.insider, (&view, &visit.query)).await;
+            return match view.render(&ctx) {
+                Ok(rendered) => frame::show(visitor, &visit, &view, &rendered),
                 Err(error) => missing(visitor, &error.to_string()),
             };
         }
-        match wish(visitor, &visit.query, parts) {
-            Ok(Some(plan)) => change::ask(visitor, &plan).await,
+        match pending_change(visitor, &visit.query, parts) {
+            Ok(Some(plan)) => change::show_confirmation(visitor, &plan).await,
             Ok(None) => missing(visitor, "There is no such page."),
             Err(error) => missing(visitor, &error.to_string()),
         }
@@ -152,7 +151,7 @@ impl Page {
         }
         match Feed::of(&view, &visitor.insider.state(), &query) {
             Some(feed) => feed::follow(gate, visitor, visit, &feed, place),
-            None => missing(visitor, "Nothing grows there."),
+            None => missing(visitor, "This view has no log or event stream."),
         }
     }
 
@@ -179,45 +178,45 @@ impl Page {
         match (rest, self.shells.clone().try_acquire_owned()) {
             ([], _) => shell::show(visitor, task),
             (["stream"], Ok(place)) => shell::open(self.gate.clone(), visitor, visit, task, place),
-            (["stream"], Err(_)) => full(visitor, "Too many shells are open at this manager."),
+            (["stream"], Err(_)) => full(visitor, "Too many shells are open on this manager."),
             _ => missing(visitor, "There is no such page."),
         }
     }
 }
 
 /// Handles a form that has passed the CSRF check.
-async fn take(gate: &Gate, visitor: &Visitor, visit: &UiRequest, parts: &[&str]) -> Response<Body> {
+async fn handle_form(gate: &Gate, visitor: &Visitor, visit: &UiRequest, parts: &[&str]) -> Response<Body> {
     match parts {
-        ["logout"] => return login::leave(gate, visit),
-        ["stacks", "deploy"] => return compose::take(visitor, &visit.form).await,
+        ["logout"] => return login::sign_out(gate, visit),
+        ["stacks", "deploy"] => return compose::submit(visitor, &visit.form).await,
         _ => {}
     }
-    match wish(visitor, &visit.form, parts) {
-        Ok(Some(plan)) => change::make(visitor, visit, plan).await,
-        Ok(None) => missing(visitor, "There is nothing of that kind to be done."),
+    match pending_change(visitor, &visit.form, parts) {
+        Ok(Some(plan)) => change::apply(visitor, visit, plan).await,
+        Ok(None) => missing(visitor, "There is no such action."),
         Err(error) => missing(visitor, &error.to_string()),
     }
 }
 
 /// Builds the change that a path describes.
-fn wish(
+fn pending_change(
     visitor: &Visitor,
-    said: &Query,
+    params: &Query,
     parts: &[&str],
-) -> Result<Option<change::Plan>, FindError> {
+) -> Result<Option<change::PendingChange>, FindError> {
     let state = visitor.insider.state();
     match parts {
-        [kind, name, word] => change::wish(&state, [kind, name, word], said),
+        [kind, name, word] => change::from_path(&state, [kind, name, word], params),
         _ => Ok(None),
     }
 }
 
 fn missing(visitor: &Visitor, why: &str) -> Response<Body> {
     let body = html! { p { (why) } };
-    Frame::of(visitor, "Not here").answer(StatusCode::NOT_FOUND, body)
+    Frame::of(visitor, "Not found").answer(StatusCode::NOT_FOUND, body)
 }
 
 fn full(visitor: &Visitor, why: &str) -> Response<Body> {
     let body = html! { p { (why) } };
-    Frame::of(visitor, "Not now").answer(StatusCode::SERVICE_UNAVAILABLE, body)
+    Frame::of(visitor, "Temporarily unavailable").answer(StatusCode::SERVICE_UNAVAILABLE, body)
 }

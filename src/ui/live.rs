@@ -20,13 +20,13 @@ use tokio::time::sleep;
 
 use crate::frame::parts;
 use crate::gate::{Gate, Visitor};
-use crate::parts::{Drawing, path};
+use crate::parts::{RenderedView, path};
 use crate::reply;
-use crate::scene::{Memory, Scene};
+use crate::context::{NodeDataCache, ViewContext};
 use crate::view::View;
 
 /// Maximum number of concurrent streams. Further browsers get only the initial page.
-pub(crate) const MOST: usize = 200;
+pub(crate) const MAX_STREAMS: usize = 200;
 /// Rendering for all browsers together uses at most about 1/`SHARE` of one CPU, because the
 /// cluster's heartbeats run on the same threads.
 const SHARE: u32 = 5;
@@ -40,16 +40,16 @@ const FIRST_GUESS: Duration = Duration::from_millis(5);
 const REFRESH: Duration = Duration::from_secs(10);
 
 /// Returns the URL of the updates for a browser that already has this rendering.
-pub(crate) fn href(visit: &UiRequest, drawing: &Drawing) -> String {
-    let (view, seen) = (encode(&visit.target), digest(&marks(drawing)));
+pub(crate) fn href(visit: &UiRequest, rendered: &RenderedView) -> String {
+    let (view, seen) = (encode(&visit.target), digest(&marks(rendered)));
     format!("{}?of={view}&seen={seen}", path(&["live"]))
 }
 
 /// A part's ID and the hash of its content.
-type Mark = (String, u64);
+type PartDigest = (String, u64);
 
-fn marks(drawing: &Drawing) -> Vec<Mark> {
-    let parts = drawing.parts.iter();
+fn marks(rendered: &RenderedView) -> Vec<PartDigest> {
+    let parts = rendered.parts.iter();
     parts
         .map(|part| (part.id.clone(), digest(&part.markup.0)))
         .collect()
@@ -68,9 +68,9 @@ struct Live {
     view: View,
     query: Query,
     states: watch::Receiver<Arc<State>>,
-    memory: Memory,
+    memory: NodeDataCache,
     /// The parts that the browser has. `None` until the first rendering.
-    has: Option<Vec<Mark>>,
+    has: Option<Vec<PartDigest>>,
     /// Average delay between a change and the next rendering.
     pause: Duration,
     place: OwnedSemaphorePermit,
@@ -90,7 +90,7 @@ pub(crate) fn follow(
         visit,
         view,
         query,
-        memory: Memory::default(),
+        memory: NodeDataCache::default(),
         has: None,
         pause: pause(followers(&place), FIRST_GUESS),
         place,
@@ -99,10 +99,10 @@ pub(crate) fn follow(
     let events = stream::unfold(Some(live), |live| async move {
         let mut live = live?;
         let events = live.next().await;
-        let goes_on = events.is_some();
+        let continues = events.is_some();
         // The object is gone or access was revoked. Reloading the page shows which.
         let events = events.unwrap_or_else(over);
-        Some((events, goes_on.then_some(live)))
+        Some((events, continues.then_some(live)))
     });
     let events = events.take_until(Box::pin(shutdown));
     let pieces = events.map(|events| Ok(Frame::data(Bytes::from(events))));
@@ -125,22 +125,22 @@ impl Live {
         let visitor = self.gate.visitor(&self.visit)?;
         let (view, query, memory) = (&self.view, &self.query, &mut self.memory);
         let drawn = async {
-            let scene = Scene::now(&visitor.insider, (view, query), memory).await;
-            view.draw(&scene)
+            let ctx = ViewContext::now(&visitor.insider, (view, query), memory).await;
+            view.render(&ctx)
         };
-        let (drawing, took) = measured(drawn).await;
-        let drawing = drawing.ok()?;
+        let (rendered, took) = measured(drawn).await;
+        let rendered = rendered.ok()?;
         self.pause = pause(followers(&self.place), took);
-        let marks = marks(&drawing);
-        let told = match &self.has {
+        let marks = marks(&rendered);
+        let update = match &self.has {
             None if seen(&self.visit) == Some(digest(&marks)) => String::new(),
-            None => all(&drawing, &marks),
-            Some(has) => changes(has, &marks, &drawing),
+            None => all(&rendered, &marks),
+            Some(has) => changes(has, &marks, &rendered),
         };
         self.has = Some(marks);
-        Some(match told.is_empty() {
+        Some(match update.is_empty() {
             true => ":\n\n".to_owned(),
-            false => told,
+            false => update,
         })
     }
 }
@@ -160,7 +160,7 @@ async fn measured<T>(work: impl Future<Output = T>) -> (T, Duration) {
 }
 
 fn followers(place: &OwnedSemaphorePermit) -> usize {
-    MOST.saturating_sub(place.semaphore().available_permits())
+    MAX_STREAMS.saturating_sub(place.semaphore().available_permits())
 }
 
 /// Returns the average delay before the next rendering, given the number of subscribers and the
@@ -178,20 +178,20 @@ fn seen(visit: &UiRequest) -> Option<u64> {
     last.or_else(|| visit.query.get("seen"))?.parse().ok()
 }
 
-fn changes(has: &[Mark], marks: &[Mark], drawing: &Drawing) -> String {
+fn changes(has: &[PartDigest], marks: &[PartDigest], rendered: &RenderedView) -> String {
     let (had_ids, ids) = (has.iter().map(|it| &it.0), marks.iter().map(|it| &it.0));
     if !had_ids.eq(ids) {
-        return all(drawing, marks);
+        return all(rendered, marks);
     }
-    let pairs = drawing.parts.iter().zip(has.iter().zip(marks));
+    let pairs = rendered.parts.iter().zip(has.iter().zip(marks));
     let changed = pairs.filter(|(_, (had, has))| had != has);
     let events = changed.map(|(part, _)| replacing(&part.id, &part.markup.0));
     with_id(events.collect(), marks)
 }
 
 /// Replaces all parts at once, for when the set of parts has changed.
-fn all(drawing: &Drawing, marks: &[Mark]) -> String {
-    with_id(vec![replacing("parts", &parts(drawing).0)], marks)
+fn all(rendered: &RenderedView, marks: &[PartDigest]) -> String {
+    with_id(vec![replacing("parts", &parts(rendered).0)], marks)
 }
 
 fn replacing(id: &str, html: &str) -> String {
@@ -199,7 +199,7 @@ fn replacing(id: &str, html: &str) -> String {
 }
 
 /// Puts the ID on the last event, because only then has the browser received all of them.
-fn with_id(mut events: Vec<String>, marks: &[Mark]) -> String {
+fn with_id(mut events: Vec<String>, marks: &[PartDigest]) -> String {
     if let Some(last) = events.last_mut() {
         last.insert_str(0, &format!("id: {}\n", digest(&marks)));
     }
@@ -224,12 +224,12 @@ mod tests {
     use super::*;
     use crate::parts::Part;
 
-    fn drawing(parts: &[(&str, &str)]) -> Drawing {
+    fn rendered(parts: &[(&str, &str)]) -> RenderedView {
         let parts = parts.iter().map(|(id, text)| Part {
             id: (*id).to_owned(),
             markup: html! { p id=(id) { (text) } },
         });
-        Drawing::new("Test", parts.collect())
+        RenderedView::new("Test", parts.collect())
     }
 
     #[test]
@@ -237,22 +237,22 @@ mod tests {
         let millis = Duration::from_millis;
         assert_eq!(pause(1, millis(5)), SHORTEST_PAUSE);
         assert_eq!(pause(50, millis(10)), millis(2500));
-        assert_eq!(pause(MOST, millis(100)), LONGEST_PAUSE);
+        assert_eq!(pause(MAX_STREAMS, millis(100)), LONGEST_PAUSE);
     }
 
     #[test]
     fn only_what_changed_is_told() {
-        let before = drawing(&[("a", "1"), ("b", "1")]);
-        let after = drawing(&[("a", "1"), ("b", "<\n")]);
-        let told = |one: &Drawing, other: &Drawing| changes(&marks(one), &marks(other), other);
-        assert_eq!(told(&before, &before), "");
+        let before = rendered(&[("a", "1"), ("b", "1")]);
+        let after = rendered(&[("a", "1"), ("b", "<\n")]);
+        let update = |one: &RenderedView, other: &RenderedView| changes(&marks(one), &marks(other), other);
+        assert_eq!(update(&before, &before), "");
         let event =
             "event: part\ndata: {\"html\":\"<p id=\\\"b\\\">&lt;\\n</p>\",\"id\":\"b\"}\n\n";
         let id = format!("id: {}\n", digest(&marks(&after)));
-        assert_eq!(told(&before, &after), id + event);
+        assert_eq!(update(&before, &after), id + event);
         // A new part replaces the whole set.
-        let more = drawing(&[("a", "1"), ("b", "1"), ("c", "1")]);
-        let all = told(&before, &more);
+        let more = rendered(&[("a", "1"), ("b", "1"), ("c", "1")]);
+        let all = update(&before, &more);
         assert!(
             all.contains("<p id=\\\"a") && all.contains("\"id\":\"parts\""),
             "{all}"

@@ -1,4 +1,4 @@
-//! Sign-in with a link that `swarmr page` prints. Opening the link only shows a confirmation, so
+//! Sign-in with a link that `swarmr ui` prints. Opening the link only shows a confirmation, so
 //! that link previews and scanners cannot consume it.
 
 use hyper::header::{HeaderValue, SET_COOKIE};
@@ -12,26 +12,26 @@ use crate::gate::{Gate, LINK_LIFETIME, cookie_name};
 use crate::parts::path;
 
 /// Shows what a link grants.
-pub(crate) fn ask(gate: &Gate, visit: &UiRequest) -> Response<Body> {
+pub(crate) fn confirm(gate: &Gate, visit: &UiRequest) -> Response<Body> {
     let code = visit.query.get("code").unwrap_or_default();
-    let Some(invitation) = gate.look(code, visit.now()) else {
+    let Some(invitation) = gate.peek(code, visit.now()) else {
         return used();
     };
     let lifetime = age::in_words(invitation.lifetime).to_lowercase();
     let body = html! {
-        p { "This lets you in as " strong { (invitation.role) } " for " (lifetime) "." }
+        p { "This link signs you in as " strong { (invitation.role) } " for " (lifetime) "." }
         form method="post" action=(path(&["login"])) {
             input type="hidden" name="code" value=(code);
-            button.main autofocus { "Come in" }
+            button.main autofocus { "Sign in" }
         }
     };
     Frame::for_strangers("swarmr").answer(StatusCode::OK, body)
 }
 
 /// Consumes a link and starts a session.
-pub(crate) fn enter(gate: &Gate, visit: &UiRequest) -> Response<Body> {
+pub(crate) fn sign_in(gate: &Gate, visit: &UiRequest) -> Response<Body> {
     if is_of_another_page(&visit.method, &visit.headers) {
-        return stranger(StatusCode::FORBIDDEN);
+        return unauthenticated(StatusCode::FORBIDDEN);
     }
     let code = visit.form.get("code").unwrap_or_default();
     let Some((session, invitation)) = gate.enter(code, visit.now()) else {
@@ -41,25 +41,25 @@ pub(crate) fn enter(gate: &Gate, visit: &UiRequest) -> Response<Body> {
     with_cookie(visit, &session, seconds)
 }
 
-pub(crate) fn leave(gate: &Gate, visit: &UiRequest) -> Response<Body> {
+pub(crate) fn sign_out(gate: &Gate, visit: &UiRequest) -> Response<Body> {
     gate.leave(visit);
     with_cookie(visit, "", 0)
 }
 
 /// Returns the page for a user without a valid session.
-pub(crate) fn stranger(status: StatusCode) -> Response<Body> {
+pub(crate) fn unauthenticated(status: StatusCode) -> Response<Body> {
     let body = html! {
-        p { "Run " code { "swarmr page" } " on a manager: it prints a link that lets you in." }
+        p { "Run " code { "swarmr ui" } " on a manager to get a sign-in link." }
     };
-    Frame::for_strangers("You are not logged in").answer(status, body)
+    Frame::for_strangers("You are not signed in").answer(status, body)
 }
 
 fn used() -> Response<Body> {
     let lifetime = age::in_words(LINK_LIFETIME);
     let body = html! {
-        p { "It was used before, or is older than " (lifetime) ". " code { "swarmr page" } " prints another." }
+        p { "It has already been used or is older than " (lifetime) ". Run " code { "swarmr ui" } " to get a new one." }
     };
-    Frame::for_strangers("This link lets nobody in").answer(StatusCode::FORBIDDEN, body)
+    Frame::for_strangers("Invalid sign-in link").answer(StatusCode::FORBIDDEN, body)
 }
 
 /// Sets the session cookie. It is restricted to the web UI's path, hidden from scripts, and not
@@ -80,7 +80,7 @@ fn with_cookie(visit: &UiRequest, session: &str, seconds: i64) -> Response<Body>
 /// Rejects a form that failed the CSRF check.
 pub(crate) fn forged() -> Response<Body> {
     let body = html! {
-        p { "This form was not sent by a page of this manager, or long ago. Go back, load the page anew and try again." }
+        p { "This form has expired or did not come from this manager. Go back, reload the page and try again." }
     };
     Frame::for_strangers("Nothing was changed").answer(StatusCode::FORBIDDEN, body)
 }

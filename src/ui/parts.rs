@@ -11,14 +11,14 @@ use swarmr_spec::Timestamp;
 use swarmr_state::objects::task::TaskState;
 use swarmr_state::{Named as _, Network, Node, Service, State, Task};
 
-use crate::scene::Scene;
+use crate::context::ViewContext;
 
 /// Number of items that a short list shows. The rest are only counted.
-const FEW: usize = 30;
+const MAX_LIST_ITEMS: usize = 30;
 
 /// A rendered view.
 #[derive(Debug)]
-pub(crate) struct Drawing {
+pub(crate) struct RenderedView {
     pub(crate) title: String,
     /// CSS class for the layout of the parts. Empty if they are stacked vertically.
     pub(crate) shape: &'static str,
@@ -37,7 +37,7 @@ pub(crate) struct Part {
     pub(crate) markup: Markup,
 }
 
-impl Drawing {
+impl RenderedView {
     pub(crate) fn new(title: impl Into<String>, parts: Vec<Part>) -> Self {
         Self {
             title: title.into(),
@@ -71,7 +71,7 @@ impl Part {
 
 /// The tone of a status. It is always conveyed by a word and a preceding symbol as well.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Mood {
+pub(crate) enum Tone {
     Good,
     /// In progress.
     Busy,
@@ -80,7 +80,7 @@ pub(crate) enum Mood {
     Idle,
 }
 
-impl Mood {
+impl Tone {
     pub(crate) const fn of(state: TaskState) -> Self {
         match state {
             TaskState::Running => Self::Good,
@@ -107,13 +107,13 @@ impl Mood {
     }
 }
 
-pub(crate) fn state(mood: Mood, words: &str) -> Markup {
-    html! { span.state.(mood.class()) { (words) } }
+pub(crate) fn state(tone: Tone, words: &str) -> Markup {
+    html! { span.state.(tone.class()) { (words) } }
 }
 
 /// Renders a task's state.
 pub(crate) fn task_state(task: &Task) -> Markup {
-    state(Mood::of(task.status.state), &word(&task.status.state))
+    state(Tone::of(task.status.state), &word(&task.status.state))
 }
 
 /// Renders how long ago a time was.
@@ -169,7 +169,7 @@ pub(crate) fn task_name(task: &Task, state: &State) -> String {
 }
 
 /// Finds the newest task of a slot by a name such as `web.1`.
-pub(crate) fn task_called<'a>(state: &'a State, name: &str) -> Option<&'a Arc<Task>> {
+pub(crate) fn find_task_by_slot<'a>(state: &'a State, name: &str) -> Option<&'a Arc<Task>> {
     let (service, slot) = name.rsplit_once('.')?;
     let service = state.find_service(service).ok()?;
     let number: u64 = slot.parse().ok()?;
@@ -179,7 +179,7 @@ pub(crate) fn task_called<'a>(state: &'a State, name: &str) -> Option<&'a Arc<Ta
 }
 
 /// Renders a list that the script appends to. `label` is its accessible name.
-pub(crate) fn growing(label: &str, lines: impl IntoIterator<Item = Markup>) -> Markup {
+pub(crate) fn feed_list(label: &str, lines: impl IntoIterator<Item = Markup>) -> Markup {
     // `tabindex` lets keyboard users scroll it.
     html! { ol #feed tabindex="0" aria-label=(label) { @for line in lines { (line) } } }
 }
@@ -220,23 +220,23 @@ pub(crate) fn unbroken(items: &str) -> Markup {
 pub(crate) fn none_yet(commands: &[&str]) -> Markup {
     html! {
         p {
-            "There are none. "
+            "None yet. Create one with "
             @for (place, command) in commands.iter().enumerate() {
                 @if place > 0 { " or " }
                 code { (command) }
             }
-            " makes one."
+            "."
         }
     }
 }
 
 /// Renders the first items of a possibly long list. Returns `None` if it is empty.
-pub(crate) fn few<T>(items: &[T], item: impl Fn(&T) -> Markup) -> Option<Markup> {
-    let left = items.len().saturating_sub(FEW);
+pub(crate) fn short_list<T>(items: &[T], item: impl Fn(&T) -> Markup) -> Option<Markup> {
+    let left = items.len().saturating_sub(MAX_LIST_ITEMS);
     (!items.is_empty()).then(|| {
         html! {
             ul {
-                @for shown in items.iter().take(FEW) { li { (item(shown)) } }
+                @for shown in items.iter().take(MAX_LIST_ITEMS) { li { (item(shown)) } }
                 @if left > 0 { li { "and " (left) " more" } }
             }
         }
@@ -244,13 +244,13 @@ pub(crate) fn few<T>(items: &[T], item: impl Fn(&T) -> Markup) -> Option<Markup>
 }
 
 /// Paginates a list. Returns the requested page's rows and the links to other pages.
-pub(crate) fn leaf<'a, T>(all: &'a [T], most: usize, scene: &Scene) -> (&'a [T], Markup) {
+pub(crate) fn paginate<'a, T>(all: &'a [T], most: usize, ctx: &ViewContext) -> (&'a [T], Markup) {
     let last = all.len().div_ceil(most).max(1);
-    let asked: Option<usize> = scene.query.get("page").and_then(|page| page.parse().ok());
-    let page = asked.unwrap_or(1).clamp(1, last);
+    let requested: Option<usize> = ctx.query.get("page").and_then(|page| page.parse().ok());
+    let page = requested.unwrap_or(1).clamp(1, last);
     let begin = (page - 1) * most;
     let rows = &all[begin..all.len().min(begin + most)];
-    let to = |page: usize| format!("?{}", scene.query.with("page", &page.to_string()));
+    let to = |page: usize| format!("?{}", ctx.query.with("page", &page.to_string()));
     let links = html! {
         @if last > 1 {
             nav.pages aria-label="Pages" {

@@ -10,12 +10,12 @@ use swarmr_state::{Named as _, State};
 
 use crate::frame::Frame;
 use crate::gate::Visitor;
-use crate::parts::{path, stack_of, task_called, task_name};
+use crate::parts::{path, stack_of, find_task_by_slot, task_name};
 use crate::reply;
 use crate::view::View;
 
 /// Maximum number of results.
-const MOST: usize = 12;
+const MAX_RESULTS: usize = 12;
 
 /// A search result.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,13 +37,13 @@ pub(crate) fn answer(visitor: &Visitor, query: &Query) -> Response<Body> {
     if let Some(hit) = hits.first().filter(is_meant) {
         return reply::redirect(&hit.href);
     }
-    let title = format!("What has \"{}\" in its name", text.trim());
+    let title = format!("Search results for \"{}\"", text.trim());
     Frame::of(visitor, &title).answer(StatusCode::OK, list(&hits))
 }
 
 fn list(hits: &[Hit]) -> Markup {
     html! {
-        @if hits.is_empty() { p { "Nothing." } } @else {
+        @if hits.is_empty() { p { "No results." } } @else {
             ul { @for hit in hits { li { a href=(hit.href) { (hit.name) } " " (hit.kind) } } }
         }
     }
@@ -54,9 +54,9 @@ fn hits(state: &State, text: &str) -> Vec<Hit> {
     if text.is_empty() {
         return Vec::new();
     }
-    let (said, text) = (text, text.to_lowercase());
+    let (original, text) = (text, text.to_lowercase());
     let mut found: Vec<(usize, Hit)> = Vec::new();
-    let mut look = |kind: &'static str, name: &str, href: &dyn Fn() -> String| {
+    let mut consider = |kind: &'static str, name: &str, href: &dyn Fn() -> String| {
         if let Some(at) = name.to_lowercase().find(&text) {
             let rank = if name.len() == text.len() { 0 } else { 1 + at };
             let (name, href) = (name.to_owned(), href());
@@ -64,37 +64,37 @@ fn hits(state: &State, text: &str) -> Vec<Hit> {
         }
     };
     for (words, parts, _) in View::MAIN {
-        look("view", words, &|| path(parts));
+        consider("view", words, &|| path(parts));
     }
     let mut stacks: Vec<&str> = state.services().map(|it| stack_of(it)).collect();
     stacks.sort_unstable();
     stacks.dedup();
     for service in state.services() {
         let name = service.name();
-        look("service", name, &|| path(&["services", name]));
+        consider("service", name, &|| path(&["services", name]));
     }
     for stack in stacks {
         let of = || format!("{}?stack={}", path(&["services"]), encode(stack));
-        look("stack", stack, &of);
+        consider("stack", stack, &of);
     }
     for node in state.nodes() {
         let id = node.id.to_string();
-        look("node", node.name_text(), &|| path(&["nodes", &id]));
+        consider("node", node.name_text(), &|| path(&["nodes", &id]));
     }
     for network in state.networks() {
         let name = network.name();
-        look("network", name, &|| path(&["networks", name]));
+        consider("network", name, &|| path(&["networks", name]));
     }
     for secret in state.secrets() {
         let name = &secret.spec.name;
-        look("secret", name, &|| path(&["secrets", name]));
+        consider("secret", name, &|| path(&["secrets", name]));
     }
     for config in state.configs() {
         let name = &config.spec.name;
-        look("config", name, &|| path(&["configs", name]));
+        consider("config", name, &|| path(&["configs", name]));
     }
     // Tasks are too many to scan, so they match only by exact name.
-    let task = task_called(state, said);
+    let task = find_task_by_slot(state, original);
     found.extend(task.map(|task| (0, hit("task", task_name(task, state), &task.id_text()))));
     if found.is_empty() {
         found.extend(by_id(state, &text).map(|hit| (0, hit)));
@@ -103,7 +103,7 @@ fn hits(state: &State, text: &str) -> Vec<Hit> {
         let names = || natural::compare(&one.name, &other.name);
         rank.cmp(other_rank).then_with(names)
     });
-    found.truncate(MOST);
+    found.truncate(MAX_RESULTS);
     found.into_iter().map(|(_, hit)| hit).collect()
 }
 

@@ -9,10 +9,10 @@ pub fn explained(explanation: &Explanation) -> String {
     let name = &explanation.service;
     let mut text = String::new();
     if explanation.waiting.is_empty() && explanation.rollout.is_empty() {
-        let _ = writeln!(text, "{name} waits for nothing");
+        let _ = writeln!(text, "{name} has no pending tasks");
     }
     for wait in &explanation.rollout {
-        let _ = writeln!(text, "{name}: the rollout: {wait}");
+        let _ = writeln!(text, "{name}: rollout: {wait}");
     }
     for waiting in &explanation.waiting {
         let _ = writeln!(
@@ -30,7 +30,7 @@ pub fn explained(explanation: &Explanation) -> String {
                 .map(|obstacle| obstacle.reason.as_str())
                 .collect();
             let reasons = if reasons.is_empty() {
-                "takes the task".to_owned()
+                "can run the task".to_owned()
             } else {
                 reasons.join("; ")
             };
@@ -42,14 +42,14 @@ pub fn explained(explanation: &Explanation) -> String {
             );
         }
         if waiting.remedies.is_empty() && !waiting.nodes.is_empty() {
-            text.push_str("  no small change was found that would let one run\n");
+            text.push_str("  no simple fix found\n");
         }
         for remedy in &waiting.remedies {
-            let _ = writeln!(text, "  to let one run: {remedy}");
+            let _ = writeln!(text, "  suggestion: {remedy}");
         }
     }
     if !explanation.scaling.is_empty() {
-        let _ = writeln!(text, "{name} scales by itself:");
+        let _ = writeln!(text, "{name} is autoscaled:");
     }
     for line in &explanation.scaling {
         let _ = writeln!(text, "  {line}");
@@ -62,18 +62,18 @@ pub fn rehearsed(rehearsal: &DryRun) -> String {
     let mut text = String::new();
     for step in &rehearsal.steps {
         let seconds = step.after.0 / 1_000_000_000;
-        let _ = writeln!(text, "+{seconds:<5} {}", told(step));
+        let _ = writeln!(text, "+{seconds:<5} {}", format_step(step));
     }
     if rehearsal.steps.is_empty() {
-        text.push_str("nothing would be started or stopped\n");
+        text.push_str("no tasks would be started or stopped\n");
     }
     if rehearsal.cut_short {
-        text.push_str("and so on: the rest is left out\n");
+        text.push_str("(further steps omitted)\n");
     }
     for waiting in &rehearsal.waiting {
         let _ = writeln!(
             text,
-            "in the end {} waits: {}",
+            "{} would remain pending: {}",
             waiting.task, waiting.reason
         );
     }
@@ -83,7 +83,7 @@ pub fn rehearsed(rehearsal: &DryRun) -> String {
     text
 }
 
-fn told(step: &Step) -> String {
+fn format_step(step: &Step) -> String {
     let Step {
         action,
         task,
@@ -95,7 +95,7 @@ fn told(step: &Step) -> String {
     match action.as_str() {
         "rollout" => message.clone(),
         "wait" => format!("{task:<8} wait   {message}"),
-        "make" => format!("{task:<8} make   {image}"),
+        "make" => format!("{task:<8} create {image}"),
         action => format!("{task:<8} {action:<6} {image} on {node}"),
     }
 }
@@ -135,19 +135,19 @@ mod tests {
         };
         assert_eq!(
             explained(&explanation),
-            "web: the rollout: waiting for 1 task to run\n\
+            "web: rollout: waiting for 1 task to run\n\
              web.1, web.2 (web:1): no suitable node (…)\n  \
              n1     one; two\n  \
-             node2  takes the task\n  \
-             to let one run: do it\n"
+             node2  can run the task\n  \
+             suggestion: do it\n"
         );
         let mut nothing = Explanation {
             service: "web".to_owned(),
             ..Explanation::default()
         };
-        assert_eq!(explained(&nothing), "web waits for nothing\n");
+        assert_eq!(explained(&nothing), "web has no pending tasks\n");
         nothing.scaling = vec!["stays at 3 (2-20)".to_owned()];
-        let told = "web waits for nothing\nweb scales by itself:\n  stays at 3 (2-20)\n";
+        let told = "web has no pending tasks\nweb is autoscaled:\n  stays at 3 (2-20)\n";
         assert_eq!(explained(&nothing), told);
     }
 
@@ -176,12 +176,12 @@ mod tests {
         };
         assert_eq!(
             rehearsed(&rehearsal),
-            "+0     web.1    make   web:2\n\
+            "+0     web.1    create web:2\n\
              +0     web.1    place  web:2 on n1\n\
              +12    update completed\n\
-             in the end web.2 waits: no suitable node\n"
+             web.2 would remain pending: no suitable node\n"
         );
         let nothing = rehearsed(&DryRun::default());
-        assert_eq!(nothing, "nothing would be started or stopped\n");
+        assert_eq!(nothing, "no tasks would be started or stopped\n");
     }
 }

@@ -10,7 +10,7 @@ use super::{AdmissionError, require_none};
 
 /// Sets up autoscaling for a new service from its labels.
 pub fn scale_new(spec: &mut ServiceSpec) -> Result<(), AdmissionError> {
-    heed_labels(spec, &ServiceSpec::default())
+    apply_labels(spec, &ServiceSpec::default())
 }
 
 /// Sets up autoscaling for an updated service from its labels.
@@ -23,7 +23,7 @@ pub fn scale_changed(
     service: &Service,
     knows_ours: bool,
 ) -> Result<(), AdmissionError> {
-    heed_labels(spec, &service.spec)?;
+    apply_labels(spec, &service.spec)?;
     let scales = spec.autoscale().is_some() && service.spec.autoscale().is_some();
     if let Mode::Replicated(mode) = &mut spec.mode
         && scales
@@ -35,7 +35,7 @@ pub fn scale_changed(
     Ok(())
 }
 
-fn heed_labels(spec: &mut ServiceSpec, stored: &ServiceSpec) -> Result<(), AdmissionError> {
+fn apply_labels(spec: &mut ServiceSpec, stored: &ServiceSpec) -> Result<(), AdmissionError> {
     spec.heed_autoscale_labels(&stored.labels)
         .map_err(|error| AdmissionError::Refused(error.to_string()))?;
     if spec.autoscale().is_none() {
@@ -49,14 +49,14 @@ fn heed_labels(spec: &mut ServiceSpec, stored: &ServiceSpec) -> Result<(), Admis
 
 /// Returns a notice about the effect of a replica count on an autoscaled service. `read` is the
 /// version of the service that the client read.
-pub fn asked_for(service: &Service, spec: &ServiceSpec, read: u64) -> Option<String> {
+pub fn replica_notice(service: &Service, spec: &ServiceSpec, read: u64) -> Option<String> {
     let bounds = spec.autoscale()?.widest();
     let asked = service.newly_asked(spec, read)?;
     let (name, from) = (&spec.name, bounds.nearest(asked));
     Some(match from == asked {
-        true => format!("{name} scales by itself, {bounds} tasks: it goes on from {from}"),
+        true => format!("{name} is autoscaled ({bounds} tasks): autoscaling continues from {from}"),
         false => {
-            format!("{name} scales by itself, {bounds} tasks: it goes on from {from}, not {asked}")
+            format!("{name} is autoscaled ({bounds} tasks): autoscaling continues from {from}, not {asked}")
         }
     })
 }

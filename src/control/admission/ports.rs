@@ -17,8 +17,8 @@ pub fn check_reserved(spec: &ServiceSpec, state: &State) -> Result<(), Admission
         Some(Problem {
             field: format!("EndpointSpec.Ports[{place}].PublishedPort"),
             got: format!("{}/{}", port.published_port, port.protocol),
-            allowed: format!("the nodes of the cluster need this port themselves, for {purpose}"),
-            fix: "publish another one".to_owned(),
+            allowed: format!("the nodes reserve this port for {purpose}"),
+            fix: "publish a different port".to_owned(),
         })
     });
     let problems: Vec<Problem> = taken.collect();
@@ -35,12 +35,12 @@ fn purpose(port: &PortConfig, state: &State) -> Option<&'static str> {
             .any(|node| port_of(&node.addr) == Some(number))
     };
     match port.protocol {
-        Protocol::Udp if number == cluster.data_path_port => Some("plain networks"),
-        Protocol::Udp if number == TUNNEL_PORT => Some("encrypted networks"),
-        Protocol::Udp if is_dialled() => Some("all control traffic"),
+        Protocol::Udp if number == cluster.data_path_port => Some("unencrypted overlay networks"),
+        Protocol::Udp if number == TUNNEL_PORT => Some("encrypted overlay networks"),
+        Protocol::Udp if is_dialled() => Some("control traffic between nodes"),
         Protocol::Tcp => {
             let remote = cluster.spec.remote_api()?;
-            (remote.port == number).then_some("clients from elsewhere")
+            (remote.port == number).then_some("remote API clients")
         }
         Protocol::Udp | Protocol::Sctp => None,
     }

@@ -9,7 +9,7 @@ use swarmr_state::{AnyNetwork, FindError, State};
 
 use super::AdmissionError;
 
-/// Puts the ids of networks where the client wrote names.
+/// Replaces network names with IDs, and merges duplicate attachments.
 pub fn resolve_networks(spec: &mut ServiceSpec, state: &State) -> Result<(), AdmissionError> {
     for network in &mut spec.task_template.networks {
         let found = match state.find_any_network(&network.target) {
@@ -38,7 +38,7 @@ pub fn resolve_networks(spec: &mut ServiceSpec, state: &State) -> Result<(), Adm
     Ok(())
 }
 
-/// Brings a service to the form in which it is stored and shown.
+/// Converts a spec to the canonical form in which it is stored and returned.
 pub fn normalise(spec: &mut ServiceSpec) {
     let template = &mut spec.task_template;
     let former: Vec<NetworkAttachmentConfig> = std::mem::take(&mut spec.networks);

@@ -45,7 +45,7 @@ pub(crate) fn differences(former: &State, state: &State, tasks_max: usize) -> Ve
 /// Returns events for alerts that were raised or resolved.
 fn alerts(former: &State, state: &State) -> Vec<Event> {
     let event = |action, at, alert: &Alert| {
-        let said = [
+        let pairs = [
             ("name", alert.id.clone()),
             ("about", alert.about.clone()),
             ("severity", alert.severity.word().to_owned()),
@@ -53,9 +53,9 @@ fn alerts(former: &State, state: &State) -> Vec<Event> {
             ("what", alert.what.clone()),
             ("next", alert.next.clone()),
         ];
-        let said = said.into_iter().filter(|(_, value)| !value.is_empty());
-        let attributes = said.map(|(key, value)| (key.to_owned(), value)).collect();
-        told(ALERT, action, alert.id.clone(), at, attributes)
+        let pairs = pairs.into_iter().filter(|(_, value)| !value.is_empty());
+        let attributes = pairs.map(|(key, value)| (key.to_owned(), value)).collect();
+        new_event(ALERT, action, alert.id.clone(), at, attributes)
     };
     let begun = state
         .alerts()
@@ -89,7 +89,7 @@ fn tasks(former: &State, state: &State, most: usize) -> Vec<Event> {
         // A service's name is in the state as long as the service has tasks.
         let names = if action == "remove" { former } else { state };
         let attributes = of_task(old.map(|old| &**old), task, names);
-        told(TASK, action, task.id.to_string(), at, attributes)
+        new_event(TASK, action, task.id.to_string(), at, attributes)
     };
     latest.map(event).collect()
 }
@@ -97,7 +97,7 @@ fn tasks(former: &State, state: &State, most: usize) -> Vec<Event> {
 /// Returns the attributes of a task event: what changed, and the keys of its container's labels.
 fn of_task(former: Option<&Task>, task: &Task, state: &State) -> Labels {
     let mut attributes = Labels::new();
-    let mut say = |key: &str, value: String| {
+    let mut set = |key: &str, value: String| {
         if !value.is_empty() {
             attributes.insert(key.to_owned(), value);
         }
@@ -105,21 +105,21 @@ fn of_task(former: Option<&Task>, task: &Task, state: &State) -> Labels {
     let service = state.service(task.service);
     let service = service.map(|service| service.name().to_owned());
     let service = service.unwrap_or_else(|| task.service.to_string());
-    say("name", format!("{service}.{}", task.slot));
-    say("com.docker.swarm.service.id", task.service.to_string());
-    say("com.docker.swarm.service.name", service);
+    set("name", format!("{service}.{}", task.slot));
+    set("com.docker.swarm.service.id", task.service.to_string());
+    set("com.docker.swarm.service.name", service);
     if let Some(node) = task.node {
-        say("com.docker.swarm.node.id", node.to_string());
+        set("com.docker.swarm.node.id", node.to_string());
         let node = state.node(node).map(|node| node.name_text().to_owned());
-        say("node", node.unwrap_or_default());
+        set("node", node.unwrap_or_default());
     }
     let status = &task.status;
     if task.has_ended()
         && let Some(container) = &status.container
     {
-        say("exitCode", container.exit_code.to_string());
+        set("exitCode", container.exit_code.to_string());
     }
-    say("error", status.err.to_string());
+    set("error", status.err.to_string());
     let state = |task: &Task| word(&task.status.state);
     let before = former.map(state).unwrap_or_default();
     note(&mut attributes, "state", &before, &state(task));
@@ -149,10 +149,10 @@ fn of<T: Observed>((old, new): Difference<'_, T>, now: Timestamp) -> Option<Even
 
 fn event<T: Observed>(object: &T, action: &str, at: Timestamp, mut attributes: Labels) -> Event {
     attributes.insert("name".to_owned(), object.name_text().to_owned());
-    told(object.kind(), action, object.id_text(), at, attributes)
+    new_event(object.kind(), action, object.id_text(), at, attributes)
 }
 
-fn told(kind: &str, action: &str, id: String, at: Timestamp, attributes: Labels) -> Event {
+fn new_event(kind: &str, action: &str, id: String, at: Timestamp, attributes: Labels) -> Event {
     Event {
         kind: kind.to_owned(),
         action: action.to_owned(),

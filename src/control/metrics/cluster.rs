@@ -20,7 +20,7 @@ use swarmr_state::objects::task::{TaskState, Waiting};
 /// A count for each combination of labels.
 type Counts<const LABELS: usize> = BTreeMap<[String; LABELS], u64>;
 
-pub fn tell(state: &State, report: &StatusReport, page: &mut Page) {
+pub fn collect(state: &State, report: &StatusReport, page: &mut Page) {
     let mut nodes = Counts::new();
     for node in state.nodes() {
         let labels = [
@@ -33,8 +33,8 @@ pub fn tell(state: &State, report: &StatusReport, page: &mut Page) {
     for ([role, state, availability], count) in &nodes {
         page.add(NODES, &[role, state, availability], count);
     }
-    tell_services(state, page);
-    tell_tasks(state, page);
+    collect_services(state, page);
+    collect_tasks(state, page);
     for alert in &report.alerts {
         let labels = [&*alert.id, alert.severity.word(), &*alert.about];
         page.add(ALERT, &labels, 1);
@@ -44,7 +44,7 @@ pub fn tell(state: &State, report: &StatusReport, page: &mut Page) {
     }
 }
 
-fn tell_services(state: &State, page: &mut Page) {
+fn collect_services(state: &State, page: &mut Page) {
     let (mut modes, mut rollouts) = (Counts::new(), Counts::new());
     for service in state.services() {
         let mode = match service.spec.mode {
@@ -70,7 +70,7 @@ fn tell_services(state: &State, page: &mut Page) {
     }
 }
 
-fn tell_tasks(state: &State, page: &mut Page) {
+fn collect_tasks(state: &State, page: &mut Page) {
     let mut states: BTreeMap<TaskState, u64> = BTreeMap::new();
     let mut reasons: BTreeMap<&str, u64> = BTreeMap::new();
     for task in state.tasks() {
@@ -104,7 +104,7 @@ const fn reason(waiting: &Waiting) -> &'static str {
 }
 
 /// Adds the metrics of this manager.
-pub fn tell_manager(
+pub fn collect_manager(
     here: NodeId,
     consensus: &Consensus,
     manager: &ManagerMetrics,

@@ -16,22 +16,22 @@ use swarmr_state::ClusterVersion;
 use super::values::{GossipMetrics, NodeMetrics, TaskMetrics};
 
 /// Adds the node's metrics. Usage is reported per task with `by_task`, and otherwise per service.
-pub fn tell(figures: &NodeMetrics, by_task: bool, page: &mut Page) {
+pub fn collect(figures: &NodeMetrics, by_task: bool, page: &mut Page) {
     let level = ClusterVersion::NEWEST.to_string();
     page.add(BUILD, &[env!("CARGO_PKG_VERSION"), &level], 1);
     if let Some(network) = &figures.network {
-        tell_network(network, page);
+        collect_network(network, page);
     }
     if let Some(gossip) = figures.gossip {
-        tell_gossip(gossip, page);
+        collect_gossip(gossip, page);
     }
     if let Some(load) = &figures.load {
-        tell_load(load, page);
+        collect_load(load, page);
     }
-    tell_tasks(&figures.tasks, by_task, page);
+    collect_tasks(&figures.tasks, by_task, page);
 }
 
-fn tell_network(network: &datapath::Stats, page: &mut Page) {
+fn collect_network(network: &datapath::Stats, page: &mut Page) {
     page.add(NETWORK_BACKENDS, &[], network.backends);
     page.add(NETWORK_CHANGES, &[], network.changes);
     for (part, count) in &network.mended {
@@ -55,7 +55,7 @@ fn tell_network(network: &datapath::Stats, page: &mut Page) {
     }
 }
 
-fn tell_gossip(gossip: GossipMetrics, page: &mut Page) {
+fn collect_gossip(gossip: GossipMetrics, page: &mut Page) {
     for (state, count) in [
         ("present", gossip.present),
         ("suspected", gossip.suspected),
@@ -66,7 +66,7 @@ fn tell_gossip(gossip: GossipMetrics, page: &mut Page) {
     page.add(GOSSIP_FALSE_ALARMS, &[], gossip.false_alarms);
 }
 
-fn tell_load(load: &NodeLoad, page: &mut Page) {
+fn collect_load(load: &NodeLoad, page: &mut Page) {
     let usage = &load.usage;
     let mut known = |metric: Metric, labels: &[&str], figure: Option<u64>| {
         if let Some(figure) = figure {
@@ -87,7 +87,7 @@ fn tell_load(load: &NodeLoad, page: &mut Page) {
     }
 }
 
-fn tell_tasks(tasks: &[TaskMetrics], by_task: bool, page: &mut Page) {
+fn collect_tasks(tasks: &[TaskMetrics], by_task: bool, page: &mut Page) {
     let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
     let mut usages: BTreeMap<(&str, &str), Usage> = BTreeMap::new();
     for figures in tasks {

@@ -182,9 +182,9 @@ fn page() -> String {
     };
     let report = status_report(&state, &consensus, &standing, state.clock());
     let mut page = Page::default();
-    node::tell(&figures, false, &mut page);
-    cluster::tell(&state, &report, &mut page);
-    cluster::tell_manager(HERE, &consensus, &figures.manager.unwrap(), &mut page);
+    node::collect(&figures, false, &mut page);
+    cluster::collect(&state, &report, &mut page);
+    cluster::collect_manager(HERE, &consensus, &figures.manager.unwrap(), &mut page);
     page.finish()
 }
 

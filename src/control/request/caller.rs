@@ -10,7 +10,7 @@ use swarmr_state::Client;
 
 #[derive(Debug, Clone)]
 pub enum Caller {
-    /// Whoever may open it could as well be root. The kernel tells who it is.
+    /// A user of the local socket, which is equivalent to root. The kernel reports the UID.
     Socket {
         uid: Option<u32>,
     },
@@ -18,11 +18,11 @@ pub enum Caller {
     Task {
         name: Arc<str>,
     },
-    Elsewhere {
+    Remote {
         client: Arc<Client>,
         from: IpAddr,
     },
-    /// Somebody at the page, who was let in by a link.
+    /// A web UI user who signed in with a link.
     Guest {
         invitation: Arc<Invitation>,
         from: IpAddr,
@@ -33,19 +33,19 @@ impl Caller {
     pub fn role(&self) -> ClientRole {
         match self {
             Self::Socket { .. } | Self::Task { .. } => ClientRole::Admin,
-            Self::Elsewhere { client, .. } => client.role,
+            Self::Remote { client, .. } => client.role,
             Self::Guest { invitation, .. } => invitation.role,
         }
     }
 
-    /// Who it is, as the audit trail says it. No client is called like a user of this machine, for names
-    /// have no colons.
+    /// Returns the caller's name in the audit log. Client names cannot contain colons, so they never
+    /// collide with those of local users.
     pub fn name(&self) -> String {
         match self {
             Self::Socket { uid: Some(uid) } => format!("uid:{uid}"),
             Self::Socket { uid: None } => "uid:unknown".to_owned(),
             Self::Task { name } => format!("task:{name}"),
-            Self::Elsewhere { client, .. } => client.name.clone(),
+            Self::Remote { client, .. } => client.name.clone(),
             Self::Guest { invitation, .. } => invitation.by.clone(),
         }
     }
@@ -55,19 +55,19 @@ impl Caller {
         from.unwrap_or_else(|| "socket".to_owned())
     }
 
-    /// Where a request comes from that came over a network.
+    /// Returns the source address of a request that arrived over the network.
     pub const fn ip(&self) -> Option<IpAddr> {
         match self {
             Self::Socket { .. } | Self::Task { .. } => None,
-            Self::Elsewhere { from, .. } | Self::Guest { from, .. } => Some(*from),
+            Self::Remote { from, .. } | Self::Guest { from, .. } => Some(*from),
         }
     }
 
-    /// The client by whose certificate all this is allowed, if it is by one.
+    /// Returns the client whose certificate authorizes the request, if there is one.
     pub fn client(&self) -> Option<ClientId> {
         match self {
             Self::Socket { .. } | Self::Task { .. } => None,
-            Self::Elsewhere { client, .. } => Some(client.id),
+            Self::Remote { client, .. } => Some(client.id),
             Self::Guest { invitation, .. } => invitation.client,
         }
     }
@@ -84,14 +84,14 @@ impl Caller {
     pub fn refuse(&self, denied: &Denied) -> Forbidden {
         Forbidden(match self {
             Self::Socket { .. } | Self::Task { .. } => denied.to_string(),
-            Self::Elsewhere { client, .. } => {
+            Self::Remote { client, .. } => {
                 format!(
                     "client {} has the role {}: {denied}",
                     client.name, client.role
                 )
             }
             Self::Guest { invitation, .. } => {
-                format!("you are here as {}: {denied}", invitation.role)
+                format!("you are signed in as {}: {denied}", invitation.role)
             }
         })
     }

@@ -22,7 +22,7 @@ use crate::daemon::Control;
 /// Capacity of the queue. Further denials are dropped.
 pub(crate) const QUEUE: usize = 64;
 /// Maximum length of a recorded request or reason.
-const MOST_CHARACTERS: usize = 300;
+const MAX_CHARACTERS: usize = 300;
 /// Maximum number of denials in one proposal.
 const BATCH: usize = 16;
 const PAUSE: Duration = Duration::from_secs(1);
@@ -33,7 +33,7 @@ impl RequestContext {
     /// Queues an audit record that the client at this address was denied a request.
     pub fn record_denial(&self, (by, from): (String, IpAddr), request: &str, why: &str) {
         let Some(manager) = self.here() else { return };
-        let short = |text: &str| text.chars().take(MOST_CHARACTERS).collect();
+        let short = |text: &str| text.chars().take(MAX_CHARACTERS).collect();
         let refusal = Refusal {
             origin: Origin {
                 operation: OperationId::fresh(self.control.now(), self.control.fresh_id()),
@@ -52,7 +52,7 @@ impl RequestContext {
 
 /// Returns whether an error is transient. A node that is no longer a manager must give up, or it
 /// could commit the records to another cluster later.
-const fn may_pass(error: &ProposeError) -> bool {
+const fn is_transient(error: &ProposeError) -> bool {
     matches!(
         error,
         ProposeError::Unknown(_) | ProposeError::Unavailable(Unavailable::NoQuorum(_))
@@ -70,8 +70,8 @@ pub(crate) async fn commit(
         while refusals.recv_many(&mut batch, BATCH).await > 0 {
             // Each has an ID, so a retry does not record it twice.
             while let Err(error) = control.propose(Op::NoteRefusals(batch.clone()), None).await {
-                tracing::debug!(%error, "refused requests are not in the audit trail");
-                if !may_pass(&error) {
+                tracing::debug!(%error, "failed to record denied requests in the audit log");
+                if !is_transient(&error) {
                     break;
                 }
                 sleep(RETRY).await;

@@ -140,7 +140,7 @@ impl RequestContext {
 
 fn timed_out() -> String {
     format!(
-        "the managers did not answer within {} s",
+        "the managers did not respond within {} s",
         MANAGER_DEADLINE.as_secs()
     )
 }

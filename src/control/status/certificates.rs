@@ -8,7 +8,7 @@ use super::alerts::{CERTIFICATE, NODE_CUT_OFF, ROOT_HELD_UP};
 use super::name;
 
 /// Maximum number of nodes that are listed individually.
-const MOST_NAMED: usize = 20;
+const MAX_LISTED: usize = 20;
 
 pub(crate) fn describe(state: &State, now: Timestamp, report: &mut StatusReport) {
     let troubled = state.nodes().filter_map(|node| {
@@ -16,7 +16,7 @@ pub(crate) fn describe(state: &State, now: Timestamp, report: &mut StatusReport)
         let is_told = !certificate.trouble.is_empty() && !node.is_down();
         is_told.then_some((node, certificate))
     });
-    for (node, certificate) in troubled.take(MOST_NAMED) {
+    for (node, certificate) in troubled.take(MAX_LISTED) {
         let name = name(node);
         let StatusProblem { what, next } =
             trouble(name, certificate.expires_at, now, &certificate.trouble);
@@ -29,11 +29,11 @@ pub(crate) fn describe(state: &State, now: Timestamp, report: &mut StatusReport)
             NODE_CUT_OFF,
             (name, None),
             format!(
-                "node {name} trusts no manager: it did not answer when the root was replaced in an emergency"
+                "node {name} trusts no manager: it was unreachable during an emergency root CA rotation"
             ),
             format!(
-                "run the command on {name} that swarmr join-token worker shows; if it is gone for good: swarmr node rm \
-                 {name}"
+                "rejoin {name} with the command from swarmr join-token worker; if it is permanently lost: swarmr node \
+                 rm {name}"
             ),
         );
     }
@@ -43,7 +43,7 @@ pub(crate) fn describe(state: &State, now: Timestamp, report: &mut StatusReport)
 pub(crate) fn of_this_node(why: &str) -> StatusProblem {
     StatusProblem {
         what: format!("this node cannot renew its certificate: {why}"),
-        next: "mend that: it tries again by itself".to_owned(),
+        next: "fix the cause; renewal is retried automatically".to_owned(),
     }
 }
 
@@ -57,8 +57,8 @@ fn trouble(node: &str, expires_at: Timestamp, now: Timestamp, why: &str) -> Stat
     StatusProblem {
         what: format!("node {node} cannot renew its certificate, which {end}: {why}"),
         next: format!(
-            "mend that: the node tries again by itself; without a certificate {node} is cut off when its \
-             connections end"
+            "fix the cause; renewal is retried automatically. Without a valid certificate, {node} cannot reconnect \
+             to the cluster"
         ),
     }
 }
@@ -70,35 +70,34 @@ fn describe_rotation(state: &State, report: &mut StatusReport) {
     let all = state.nodes().filter(|node| !node.status.has_left()).count();
     let waiting: Vec<_> = state.nodes_under_former_root().collect();
     report.converging.push(format!(
-        "root certificate: {} of {all} nodes have one under the new root",
+        "root CA rotation: {} of {all} nodes have a new certificate",
         all - waiting.len()
     ));
-    let stay = "to stay with the former root: swarmr ca --abort";
+    let stay = "to keep the old root: swarmr ca --abort";
     let down = waiting.iter().filter(|node| node.is_down());
-    for node in down.take(MOST_NAMED) {
+    for node in down.take(MAX_LISTED) {
         let name = name(node);
         report.problem(
             ROOT_HELD_UP,
             (name, None),
             format!(
-                "the former root certificate of cluster {} cannot go: node {name} is down and knows no other",
+                "the root CA rotation of cluster {} is blocked: node {name} is down and has only the old root",
                 cluster.id
             ),
-            format!("start {name}; if it is gone for good: swarmr node rm {name}; {stay}"),
+            format!("start {name}; if it is permanently lost: swarmr node rm {name}; {stay}"),
         );
     }
     // Nodes of older releases never report which certificate they have.
     let older = waiting
         .iter()
         .filter(|node| !node.is_down() && node.description.level() < ClusterVersion::SECOND);
-    for node in older.take(MOST_NAMED) {
+    for node in older.take(MAX_LISTED) {
         let name = name(node);
         report.problem(
             ROOT_HELD_UP,
             (name, None),
             format!(
-                "the former root certificate of cluster {} cannot go: the swarmr on node {name} is too old to do \
-                 without it",
+                "the root CA rotation of cluster {} is blocked: swarmr on node {name} is too old to support it",
                 cluster.id
             ),
             format!("upgrade swarmr on {name}; {stay}"),

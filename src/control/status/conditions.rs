@@ -1,6 +1,6 @@
 //! Host problems that nodes report, for the status report and for inspecting a node.
 
-use swarmr_api_types::host_problem::{Remark, network_remarks, off, others};
+use swarmr_api_types::host_problem::{HostProblem, network_remarks, clock_skew, others};
 use swarmr_api_types::status::{StatusProblem, StatusReport};
 use swarmr_protocol::status::Consensus;
 use swarmr_state::State;
@@ -12,7 +12,7 @@ pub(crate) fn describe(state: &State, consensus: &Consensus, report: &mut Status
     if let Some(why) = state.no_room() {
         let problem = StatusProblem {
             what: why.to_string(),
-            next: "free some, or have other nodes be managers: swarmr node promote, swarmr node demote".to_owned(),
+            next: "free up disk space, or move the manager role to other nodes: swarmr node promote, swarmr node demote".to_owned(),
         };
         report.alert(DISK_FULL, ("", None), &problem.what, &problem.next);
         report.problems.insert(0, problem);
@@ -23,10 +23,10 @@ pub(crate) fn describe(state: &State, consensus: &Consensus, report: &mut Status
         let condition = &node.description.condition;
         let clock = condition.clock_ahead.filter(|_| blamed.is_none());
         let name = name(node);
-        for Remark { kind, what, next } in clock.map(off).into_iter().chain(others(node)) {
+        for HostProblem { kind, what, next } in clock.map(clock_skew).into_iter().chain(others(node)) {
             report.warning(kind, name, &format!("node {name}: {what}"), next);
         }
-        for Remark { kind, what, next } in network_remarks(node) {
+        for HostProblem { kind, what, next } in network_remarks(node) {
             let what = format!("node {name}: {}", with_host_names(&what, state));
             report.problem(kind, (name, None), what, next.to_owned());
         }
@@ -34,7 +34,7 @@ pub(crate) fn describe(state: &State, consensus: &Consensus, report: &mut Status
     if let Some(leader) = blamed {
         let name = name(leader);
         let what = format!("the clocks of most nodes differ from that of the leader {name}");
-        let next = "look at its own first. Schedules and certificates go by it";
+        let next = "check the leader's clock first; job schedules and certificates depend on it";
         report.warning(CLOCK_OFF, name, &what, next);
     }
 }
@@ -131,7 +131,7 @@ mod tests {
         let [key, clock] = warnings.as_slice() else {
             panic!("{warnings:?}");
         };
-        assert!(key.starts_with("node n2: /k has a key"), "{key}");
+        assert!(key.starts_with("node n2: /k contains an encryption key"), "{key}");
         assert!(
             clock.starts_with("node n3: its clock is 1h1s behind the leader's"),
             "{clock}"

@@ -23,10 +23,10 @@ use nodes::{blocked_drains, describe_nodes, missing_managers, missing_workers};
 use services::describe_service;
 
 /// Maximum number of problems of one kind that are listed. The rest are only counted.
-const MOST_PROBLEMS: usize = 20;
+const MAX_PROBLEMS: usize = 20;
 
 /// Deadline for a quorum read, after which the report shows that there is no quorum.
-const AGREE_WITHIN: Duration = Duration::from_secs(2);
+const QUORUM_READ_DEADLINE: Duration = Duration::from_secs(2);
 
 /// Returns the current report, with the firing alerts.
 pub async fn now(context: &RequestContext) -> StatusReport {
@@ -40,7 +40,7 @@ pub async fn findings(context: &RequestContext) -> StatusReport {
     let mut consensus = context.control.consensus();
     if consensus.leader.is_some() {
         // A follower cannot know locally whether the leader it knows is still the leader.
-        let agreed = timeout(AGREE_WITHIN, context.control.read()).await;
+        let agreed = timeout(QUORUM_READ_DEADLINE, context.control.read()).await;
         if !matches!(agreed, Ok(Ok(_))) {
             consensus.leader = None;
         }
@@ -131,20 +131,20 @@ fn outside(standing: &LocalNodeState) -> StatusReport {
         ),
         LocalNodeState::Locked => (
             "locked",
-            "this manager is locked: it takes no part in its cluster, and its containers go on",
-            "run swarmr unlock, and give it the key that swarmr unlock-key shows on another manager",
+            "this manager is locked: it does not participate in the cluster, but its containers keep running",
+            "run swarmr unlock and enter the unlock key; swarmr unlock-key on another manager prints it",
         ),
         LocalNodeState::Twin { of } => {
             let what = format!(
-                "this machine runs with a copy of the disk of the node at {of}, which is that node: here nothing runs"
+                "this host is a clone of the node at {of} and has the same identity, so it runs no tasks"
             );
-            let next = "run swarmr leave, then swarmr join, and it is a node of its own";
+            let next = "run swarmr leave, then swarmr join, to add it as a separate node";
             return alone("twin", what, next);
         }
         _ => (
             "none",
-            "this node is in no cluster",
-            "run swarmr init to make one, or swarmr join to enter one",
+            "this node is not part of a cluster",
+            "run swarmr init to create one, or swarmr join to join one",
         ),
     };
     alone(role, what.to_owned(), next)
@@ -173,7 +173,7 @@ fn describe_worker(managers: &[(NodeId, String)], report: &mut StatusReport) {
         })
         .collect();
     report.warnings.push(
-        "this node is a worker: it does not know the state of the cluster; ask a manager"
+        "this node is a worker and does not have the cluster state; run swarmr status on a manager"
             .to_owned(),
     );
 }

@@ -10,7 +10,7 @@ use swarmr_state::objects::task::Waiting;
 use swarmr_state::{Node, State};
 
 use super::alerts::{DRAIN_BLOCKED, MANAGER_SILENT, NODE_DOWN, QUORUM_AT_RISK, QUORUM_LOST};
-use super::{MOST_PROBLEMS, answering, name, name_of};
+use super::{MAX_PROBLEMS, answering, name, name_of};
 
 pub(super) fn describe_nodes(state: &State, consensus: &Consensus, report: &mut StatusReport) {
     for node in state.nodes() {
@@ -72,9 +72,9 @@ pub(super) fn missing_managers(
         report.problem(
             MANAGER_SILENT,
             (&name, missed_since),
-            format!("manager {name} ({addr}) does not answer{since}"),
+            format!("manager {name} ({addr}) is unreachable{since}"),
             format!(
-                "start it again, or check that UDP traffic to {addr} passes; if it is lost for good: swarmr node rm --force {id}"
+                "restart it, or check that UDP traffic to {addr} is allowed; if it is permanently lost: swarmr node rm --force {id}"
             ),
         );
     }
@@ -83,12 +83,12 @@ pub(super) fn missing_managers(
     if !report.has_quorum {
         let voters = consensus.voters.len();
         let what = format!(
-            "no quorum: {} of {voters} managers must answer, {} do; nothing can be changed, what runs goes on running",
+            "no quorum: {} of {voters} managers are required, {} reachable; no changes are possible, but running tasks are not affected",
             consensus.quorum(),
             voters.saturating_sub(consensus.unreachable.len()),
         );
         let next = if consensus.unreachable.is_empty() {
-            "wait a moment: the managers are choosing a leader".to_owned()
+            "wait for the managers to elect a leader".to_owned()
         } else {
             let lost: Vec<String> = consensus
                 .unreachable
@@ -96,21 +96,21 @@ pub(super) fn missing_managers(
                 .map(|id| name_of(state, *id))
                 .collect();
             format!(
-                "start {} again; if they are lost for good, run swarmr init --force-new-cluster here",
+                "restart {}; if they are permanently lost, run swarmr init --force-new-cluster here",
                 lost.join(" or ")
             )
         };
         report.alert(QUORUM_LOST, ("", None), &what, &next);
         report.problems.insert(0, StatusProblem { what, next });
     } else if is_at_risk && lost.is_empty() {
-        let what = "no other manager may be lost until those are back that were shut down";
+        let what = "the cluster cannot tolerate another manager failure until the managers that were shut down are back";
         report.warnings.push(what.to_owned());
     } else if is_at_risk {
         report.problem(
             QUORUM_AT_RISK,
             ("", None),
-            "no other manager may be lost: without it nothing can be changed any more".to_owned(),
-            "start those that are missing, or let another node be a manager: swarmr node promote"
+            "the cluster cannot tolerate another manager failure: it would lose its quorum".to_owned(),
+            "start the missing managers, or promote another node: swarmr node promote"
                 .to_owned(),
         );
     }
@@ -124,7 +124,7 @@ pub(super) fn missing_workers(state: &State, now: Timestamp, report: &mut Status
     // Oldest first, so that a new failure does not displace a node that is still down and resolve
     // its alert.
     down.sort_by_key(|node| node.status.since);
-    for node in down.iter().take(MOST_PROBLEMS) {
+    for node in down.iter().take(MAX_PROBLEMS) {
         let (name, since) = (name(node), since(node, now));
         let why = match node.reason() {
             "" => String::new(),
@@ -133,11 +133,11 @@ pub(super) fn missing_workers(state: &State, now: Timestamp, report: &mut Status
         let (what, next) = match node.is_down() {
             true => (
                 "down",
-                format!("start it again. If it is gone for good: swarmr node rm {name}"),
+                format!("restart it; if it is permanently lost: swarmr node rm {name}"),
             ),
             false => (
                 "unreachable",
-                "start its daemon again before the node is declared down".to_owned(),
+                "restart its daemon before the node is declared down".to_owned(),
             ),
         };
         let what = format!("node {name} ({}) is {what}{since}{why}", node.addr);
@@ -145,12 +145,12 @@ pub(super) fn missing_workers(state: &State, now: Timestamp, report: &mut Status
     }
     if let Some(more) = down
         .len()
-        .checked_sub(MOST_PROBLEMS)
+        .checked_sub(MAX_PROBLEMS)
         .filter(|more| *more > 0)
     {
         report.problems.push(StatusProblem {
             what: format!("{more} more nodes are down"),
-            next: "swarmr node ls shows them".to_owned(),
+            next: "run swarmr node ls to list them".to_owned(),
         });
     }
 }
@@ -175,7 +175,7 @@ pub(super) fn blocked_drains(state: &State, report: &mut StatusReport) {
             (name, None),
             format!("node {name} is not drained: {count} {tasks} left: {first}"),
             format!(
-                "make room on other nodes, or stop what is left with swarmr node drain --force {name}"
+                "free up capacity on other nodes, or stop the remaining tasks with swarmr node drain --force {name}"
             ),
         );
     }

@@ -1,4 +1,4 @@
-//! What there is to say of a service: how far it is, and what holds it up.
+//! Status findings about services: their progress, and what blocks it.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use swarmr_state::objects::service::{Hold, Rollout};
 use swarmr_state::objects::task::{DesiredState, Slot, TaskState, Waiting};
 use swarmr_state::{Job, Service, State, Task};
 
-use super::MOST_PROBLEMS;
+use super::MAX_PROBLEMS;
 use super::alerts::{CRASH_LOOP, JOB_FAILED, Kind, ROLLOUT_STUCK, TASKS_PENDING};
 
 pub(super) fn describe_service(state: &State, service: &Service, report: &mut StatusReport) {
@@ -25,7 +25,7 @@ pub(super) fn describe_service(state: &State, service: &Service, report: &mut St
     let rolls = rollout.is_some_and(|rollout| rollout.state.is_active());
     if service.stopped {
         report.warnings.push(format!(
-            "service {0} is stopped: swarmr service start {0} starts it",
+            "service {0} is stopped: to start it, run swarmr service start {0}",
             service.name()
         ));
         return;
@@ -51,7 +51,7 @@ pub(super) fn describe_service(state: &State, service: &Service, report: &mut St
     stuck_tasks(state, service, report);
 }
 
-/// The replicas whose last task has succeeded, and that the restart policy does not run again.
+/// Counts the replicas whose last task succeeded and that the restart policy does not restart.
 fn completed_replicas(state: &State, service: &Service) -> u64 {
     let policy = service.spec.task_template.restart_policy.as_ref();
     if policy.is_none_or(|policy| policy.condition() == RestartCondition::Any) {
@@ -73,7 +73,7 @@ fn completed_replicas(state: &State, service: &Service) -> u64 {
     completed.count() as u64
 }
 
-/// Why a rollout does not go on, and who must do what.
+/// Reports why a rollout is on hold, and how to continue it.
 fn describe_hold(service: &Service, rollout: &Rollout, report: &mut StatusReport) {
     let name = service.name();
     if rollout.hold == Some(Hold::Promotion) {
@@ -82,7 +82,7 @@ fn describe_hold(service: &Service, rollout: &Rollout, report: &mut StatusReport
             .push(format!("{name}: {}", rollout.message));
     } else if rollout.state.is_paused() {
         let next = if rollout.hold == Some(Hold::User) {
-            format!("swarmr service resume {name} lets it go on")
+            format!("to continue, run swarmr service resume {name}")
         } else {
             format!(
                 "swarmr service ps {name} shows why; then swarmr service rollback {name}, update it again, or swarmr service resume {name}"
@@ -94,14 +94,14 @@ fn describe_hold(service: &Service, rollout: &Rollout, report: &mut StatusReport
             rollout.message
         );
         match rollout.hold {
-            // Whoever did it knows.
+            // A user paused it on purpose, so it raises no alert.
             Some(Hold::User) => report.problems.push(StatusProblem { what, next }),
             _ => report.problem(ROLLOUT_STUCK, (name, None), what, next),
         }
     }
 }
 
-/// What goes on of a job, and whether the last run that has ended failed.
+/// Reports a job's active runs, and whether its last finished run failed.
 fn describe_job(state: &State, service: &Service, job: &Job, report: &mut StatusReport) {
     let name = service.name();
     let counts = service::status(service, state);
@@ -111,7 +111,7 @@ fn describe_job(state: &State, service: &Service, job: &Job, report: &mut Status
             counts.running_tasks, counts.completed_tasks
         ));
     }
-    // That the next run has begun does not say that it is well: else each would end an alert and begin another.
+    // Ignore unfinished runs. Otherwise each new run would resolve the alert, and its failure raise it again.
     let mut runs = job.runs().rev();
     let last = runs.find_map(|run| Some((run.number, run.end.as_ref()?)));
     if let Some((run, end)) = last.filter(|(_, end)| end.outcome == Outcome::Failed) {
@@ -120,13 +120,13 @@ fn describe_job(state: &State, service: &Service, job: &Job, report: &mut Status
             (name, Some(end.at)),
             format!("run {run} of {name} has failed: {}", end.err),
             format!(
-                "swarmr service ps {name} shows which tasks; swarmr service run-now {name} runs it again"
+                "swarmr service ps {name} shows the failed tasks; swarmr service run-now {name} runs it again"
             ),
         );
     }
 }
 
-/// Why tasks of a service wait or fail, each reason once.
+/// Reports why a service's tasks are pending or failing, once per reason.
 fn stuck_tasks(state: &State, service: &Service, report: &mut StatusReport) {
     let mut reasons: BTreeMap<String, (&Kind, u64)> = BTreeMap::new();
     for task in state.tasks_of(service.id) {
@@ -135,7 +135,7 @@ fn stuck_tasks(state: &State, service: &Service, report: &mut StatusReport) {
         }
     }
     let name = service.name();
-    for (reason, (kind, count)) in reasons.into_iter().take(MOST_PROBLEMS) {
+    for (reason, (kind, count)) in reasons.into_iter().take(MAX_PROBLEMS) {
         let (tasks, verb) = match count {
             1 => ("task", "is"),
             _ => ("tasks", "are"),
@@ -143,10 +143,10 @@ fn stuck_tasks(state: &State, service: &Service, report: &mut StatusReport) {
         let what = format!("{count} {tasks} of {name} {verb} not running: {reason}");
         let next = match service.spec.mode {
             Mode::Global(_) | Mode::GlobalJob(_) => {
-                format!("swarmr service ps {name} shows on which nodes")
+                format!("swarmr service ps {name} shows the affected nodes")
             }
             Mode::Replicated(_) | Mode::ReplicatedJob(_) => {
-                format!("swarmr service ps {name} shows which")
+                format!("swarmr service ps {name} shows the affected tasks")
             }
         };
         report.problem(kind, (name, None), what, next);
@@ -158,11 +158,11 @@ fn stuck(task: &Task) -> Option<(&'static Kind, String)> {
         return None;
     }
     match task.waiting.as_deref() {
-        // These pass by themselves.
+        // These are transient.
         Some(Waiting::RestartDelay(_) | Waiting::Predecessor(_)) => None,
-        // It runs; that it cannot leave is its node's problem.
+        // The task is running. A blocked drain is reported for its node.
         Some(Waiting::Leaving(_)) => None,
-        // Their times differ; what is wrong does not.
+        // Omit the restart times, so that tasks with the same error are grouped.
         Some(Waiting::CrashLoop(crash_loop)) if task.restarts.rejections > 0 => {
             Some((CRASH_LOOP, format!("rejected: {}", crash_loop.last)))
         }

@@ -8,7 +8,7 @@ use swarmr_spec::NodeId;
 use swarmr_state::objects::volume::{Affinity, BindCause, Volume, VolumeProblem};
 use swarmr_state::{Service, State};
 
-use super::MOST_PROBLEMS;
+use super::MAX_PROBLEMS;
 use super::alerts::{VOLUME_LEFT_BEHIND, VOLUME_LOST};
 
 pub(super) fn describe_volumes(state: &State, report: &mut StatusReport) {
@@ -37,7 +37,7 @@ pub(super) fn describe_volumes(state: &State, report: &mut StatusReport) {
             outdated.extend(copies.map(|node| (&volume.name, node)));
         }
     }
-    for (name, node) in outdated.into_iter().take(MOST_PROBLEMS) {
+    for (name, node) in outdated.into_iter().take(MAX_PROBLEMS) {
         let host = state.volume_host(name, node);
         report.warnings.push(format!(
             "node {host} keeps an outdated copy of volume {name}: swarmr volume rm --node {host} {name} deletes it"

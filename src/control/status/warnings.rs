@@ -1,4 +1,4 @@
-//! What is not wrong yet, for the status report.
+//! Warnings in the status report: conditions that are not yet problems.
 
 use std::collections::BTreeMap;
 
@@ -16,17 +16,17 @@ use super::alerts::{
 };
 use super::name;
 
-/// Nodes of one version that are named one by one.
-const MOST_NAMED: usize = 5;
+/// Maximum number of nodes that are listed per version.
+const MAX_LISTED: usize = 5;
 
-/// A service whose tasks have failed so often in so long a time comes and goes.
+/// A service is flapping if this many of its tasks have failed within this period.
 const FLAPPING: (usize, Nanos) = (5, Nanos::from_secs(600));
-/// Tasks of which one may fail in that time: where there are thousands, a few always do.
+/// One failure per this many tasks is tolerated, because a few of thousands always fail.
 const TASKS_PER_FAILURE: usize = 50;
-/// A cluster should have been backed up since then.
+/// Maximum age of the last backup.
 const BACKED_UP_WITHIN: Nanos = Nanos::from_secs(7 * 24 * 3600);
 
-/// Adds all of it to `report`.
+/// Adds all warnings to `report`.
 pub(crate) fn add(state: &State, consensus: &Consensus, report: &mut StatusReport) {
     for service in state.services() {
         warn_of_weights(state, service, report);
@@ -45,11 +45,11 @@ pub(crate) fn add(state: &State, consensus: &Consensus, report: &mut StatusRepor
     {
         let name = &webhook.name;
         let what = format!(
-            "events do not reach webhook {name}: {}",
+            "cannot deliver events to webhook {name}: {}",
             webhook.progress.trouble
         );
         let next =
-            format!("swarmr webhook test {name} tries it; what waits is sent once it answers");
+            format!("check it with swarmr webhook test {name}; pending events are sent once it responds");
         report.warning(WEBHOOK_FAILING, name, &what, &next);
     }
 }
@@ -64,13 +64,13 @@ fn warn_of_failures(state: &State, service: &Service, report: &mut StatusReport)
         let name = service.name();
         let what = format!("{count} tasks of {name} have failed within 10 minutes");
         let next = format!(
-            "swarmr service ps {name} shows how, and swarmr service logs {name} what they said"
+            "swarmr service ps {name} shows the errors, and swarmr service logs {name} the output"
         );
         report.warning(SERVICE_FLAPPING, name, &what, &next);
     }
 }
 
-/// That they are missing stands above, in the planner's words.
+/// Adds only the alert, because the report's autopilot line already shows the shortage.
 fn warn_of_missing_managers(state: &State, report: &mut StatusReport) {
     let Some(wanted) = state.autopilot().map(|it| usize::from(it.managers)) else {
         return;
@@ -80,14 +80,14 @@ fn warn_of_missing_managers(state: &State, report: &mut StatusReport) {
         .filter(|node| node.member.is_some() && !node.is_down());
     let has = managers.count();
     if has < wanted {
-        let what = format!("the cluster wants {wanted} managers and has {has}");
+        let what = format!("the cluster has {has} of {wanted} desired managers");
         let next =
-            "add a node, or start those that are down; swarmr status says what is in the way";
+            "add a node, or start those that are down; swarmr status shows the cause";
         report.alert(MANAGERS_MISSING, ("", None), &what, next);
     }
 }
 
-/// The response to an update of the swarm has no place for warnings.
+/// Reported here, because the response to a swarm update cannot carry warnings.
 fn warn_of_raft_settings(state: &State, report: &mut StatusReport) {
     let changed = state.cluster().map(|it| changed_raft_settings(&it.spec));
     if let Some(names) = changed.filter(|names| !names.is_empty()) {
@@ -106,36 +106,36 @@ fn warn_of_old_backup(state: &State, report: &mut StatusReport) {
         Some(at) => (
             at,
             format!(
-                "the last backup of the cluster is of {}",
+                "the cluster was last backed up at {}",
                 at.whole_seconds()
             ),
         ),
         None => (
             cluster.meta.created_at,
-            "the cluster was never backed up".to_owned(),
+            "the cluster has never been backed up".to_owned(),
         ),
     };
     if report.at - since > BACKED_UP_WITHIN {
-        let next = "swarmr backup create writes all of its state into one file";
+        let next = "run swarmr backup create to save the cluster state to a file";
         report.warning(BACKUP_OLD, "", &what, next);
     }
 }
 
 fn warn_of_nodes(state: &State, consensus: &Consensus, report: &mut StatusReport) {
-    // Where the cluster chooses them, it does not stay at that.
+    // With autopilot, an even number of managers is only temporary.
     let voters = consensus.voters.len();
     if voters > 0 && voters.is_multiple_of(2) && state.autopilot().is_none() {
         report.warnings.push(match voters {
-            2 => "two managers tolerate the loss of none: add a third, or demote one".to_owned(),
+            2 => "two managers cannot tolerate any failure: add a third, or demote one".to_owned(),
             _ => format!(
-                "{voters} managers tolerate the loss of {}, as {} do: add one, or demote one",
+                "{voters} managers tolerate the loss of {}, the same as {} managers: add one, or demote one",
                 voters / 2 - 1,
                 voters - 1
             ),
         });
     }
     for node in state.nodes() {
-        // Of one that is down it is why.
+        // For a node that is down, the message is the cause, which is reported as a problem.
         if node.status.state == NodeState::Ready && !node.status.message.is_empty() {
             let warning = format!("node {}: {}", name(node), node.status.message);
             report.warnings.push(warning);
@@ -148,11 +148,11 @@ fn warn_of_nodes(state: &State, consensus: &Consensus, report: &mut StatusReport
     if idle > 0 && idle == state.nodes().count() {
         report
             .warnings
-            .push("no node takes tasks: all are paused or drained".to_owned());
+            .push("no node accepts tasks: all are paused or drained".to_owned());
     }
 }
 
-/// An upgrade goes on, or was forgotten half-way.
+/// Warns of an upgrade that is in progress or was not completed.
 fn warn_of_versions(state: &State, report: &mut StatusReport) {
     let mut releases: BTreeMap<Option<&Release>, Vec<&str>> = BTreeMap::new();
     for node in state.nodes().filter(|node| !node.status.has_left()) {
@@ -160,28 +160,28 @@ fn warn_of_versions(state: &State, report: &mut StatusReport) {
         releases.entry(release).or_default().push(name(node));
     }
     if releases.len() > 1 {
-        let told: Vec<String> = releases
+        let versions: Vec<String> = releases
             .iter()
             .map(|(release, nodes)| {
-                let version = release.map_or("an older one", |release| release.version.as_str());
+                let version = release.map_or("an older version", |release| release.version.as_str());
                 match nodes.as_slice() {
-                    [.., last] if nodes.len() > MOST_NAMED => {
-                        format!("{version} on {} nodes, {last} among them", nodes.len())
+                    [.., last] if nodes.len() > MAX_LISTED => {
+                        format!("{version} on {} nodes, including {last}", nodes.len())
                     }
                     nodes => format!("{version} on {}", nodes.join(", ")),
                 }
             })
             .collect();
-        let what = format!("not all nodes run the same swarmr: {}", told.join("; "));
-        report.alert(VERSIONS_DIFFER, ("", None), &what, "upgrade the others");
+        let what = format!("nodes run different versions of swarmr: {}", versions.join("; "));
+        report.alert(VERSIONS_DIFFER, ("", None), &what, "upgrade the remaining nodes");
         report.warnings.push(what);
     }
     if state.cluster().is_some_and(|it| it.spec.holds_level())
         && state.level() < ClusterVersion::NEWEST
     {
         report.warnings.push(format!(
-            "the cluster is held at level {}, without what is new since: \"swarmr update --hold-level=false\" lets \
-             it rise, and no node back to an older swarmr",
+            "the cluster is held at level {}, so newer features are disabled: \"swarmr update --hold-level=false\" \
+             enables them, after which nodes cannot be downgraded",
             state.level()
         ));
     }
@@ -202,9 +202,9 @@ fn warn_of_weights(state: &State, service: &Service, report: &mut StatusReport) 
         return;
     };
     for node in state.nodes() {
-        if let Some(said) = connections.no_weight(&node.spec.labels) {
+        if let Some(value) = connections.no_weight(&node.spec.labels) {
             report.warnings.push(format!(
-                "service {} gives node {} the weight 1: its label {}={said} is no number from 1 to {}",
+                "service {} uses weight 1 for node {}: its label {}={value} is not a number from 1 to {}",
                 service.name(),
                 name(node),
                 connections.weight_label,

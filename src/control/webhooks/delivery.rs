@@ -70,11 +70,11 @@ impl Delivery {
             (TIMESTAMP, Some(second.to_string())),
             (SIGNATURE, signature),
         ];
-        let said = all.into_iter().filter_map(|(name, value)| {
+        let pairs = all.into_iter().filter_map(|(name, value)| {
             let value = HeaderValue::from_str(&value?).ok()?;
             Some((name, value))
         });
-        said.collect()
+        pairs.collect()
     }
 }
 
@@ -98,10 +98,10 @@ mod tests {
             body: br#"{"test": 2432232314}"#.to_vec(),
         };
         let headers = delivery.headers(&want, Timestamp(1_614_265_330_000_000_000));
-        let said = |name: HeaderName| headers.get(name).unwrap().to_str().unwrap().to_owned();
-        assert_eq!(said(TIMESTAMP), "1614265330");
+        let pairs = |name: HeaderName| headers.get(name).unwrap().to_str().unwrap().to_owned();
+        assert_eq!(pairs(TIMESTAMP), "1614265330");
         assert_eq!(
-            said(SIGNATURE),
+            pairs(SIGNATURE),
             "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE="
         );
     }

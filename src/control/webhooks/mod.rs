@@ -19,12 +19,12 @@ use swarmr_state::{Op, State, Webhook};
 use tokio::time::sleep;
 
 use self::delivery::Delivery;
-use self::worker::Courier;
+use self::worker::DeliveryWorker;
 use crate::request::RequestContext;
 use crate::status::alerts::leads;
 
 /// Interval for checking the leadership and the set of webhooks.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Progress is committed once in this many checks. Events delivered in between may be sent twice.
 const NOTE_EVERY: u32 = 5;
 
@@ -39,10 +39,10 @@ pub(crate) async fn follow(context: RequestContext) {
 async fn deliver(context: &RequestContext) {
     let control = &context.control;
     let mut states = control.watch_state();
-    let mut couriers: BTreeMap<String, Courier> = BTreeMap::new();
+    let mut workers: BTreeMap<String, DeliveryWorker> = BTreeMap::new();
     let mut looks: u32 = 0;
     loop {
-        if couriers.is_empty() {
+        if workers.is_empty() {
             // Most clusters have no webhooks, so wait for one instead of polling.
             let has_some = |state: &Arc<State>| state.webhooks().next().is_some();
             if states.wait_for(has_some).await.is_err() {
@@ -51,31 +51,31 @@ async fn deliver(context: &RequestContext) {
         }
         let state = control.local_state();
         match leads(&control.consensus(), &control.standing()) {
-            true => employ(context, &state, &mut couriers),
-            false => couriers.clear(),
+            true => reconcile_workers(context, &state, &mut workers),
+            false => workers.clear(),
         }
         looks = looks.wrapping_add(1);
-        let news = news(&state, &couriers);
+        let news = news(&state, &workers);
         if looks.is_multiple_of(NOTE_EVERY) && !news.is_empty() {
             // A failed proposal is retried at the next interval.
             let noted = control.propose(Op::NoteDeliveries(news), None).await;
             if let Err(error) = noted {
-                tracing::debug!(%error, "it was not written down how far webhooks are");
+                tracing::debug!(%error, "failed to commit webhook delivery progress");
             }
         }
-        sleep(LOOK_EVERY).await;
+        sleep(CHECK_INTERVAL).await;
     }
 }
 
 /// Starts and stops workers so that each webhook has exactly one.
-fn employ(context: &RequestContext, state: &State, couriers: &mut BTreeMap<String, Courier>) {
-    couriers.retain(|name, courier| {
+fn reconcile_workers(context: &RequestContext, state: &State, workers: &mut BTreeMap<String, DeliveryWorker>) {
+    workers.retain(|name, worker| {
         let webhook = state.webhook(name);
-        webhook.is_some_and(|it| it.meta.created_at == courier.made_at)
+        webhook.is_some_and(|it| it.meta.created_at == worker.made_at)
     });
     for webhook in state.webhooks() {
-        couriers.entry(webhook.name.clone()).or_insert_with(|| {
-            Courier::start(
+        workers.entry(webhook.name.clone()).or_insert_with(|| {
+            DeliveryWorker::start(
                 context.control.clone(),
                 context.events.clone(),
                 webhook.clone(),
@@ -85,9 +85,9 @@ fn employ(context: &RequestContext, state: &State, couriers: &mut BTreeMap<Strin
 }
 
 /// Returns the progress of the workers that differs from the state.
-fn news(state: &State, couriers: &BTreeMap<String, Courier>) -> Vec<(String, Delivered)> {
-    let progress = couriers.iter().map(|(name, courier)| {
-        let progress = courier.progress.borrow().clone();
+fn news(state: &State, workers: &BTreeMap<String, DeliveryWorker>) -> Vec<(String, Delivered)> {
+    let progress = workers.iter().map(|(name, worker)| {
+        let progress = worker.progress.borrow().clone();
         (name.clone(), progress)
     });
     let is_news = |(name, progress): &(String, Delivered)| {

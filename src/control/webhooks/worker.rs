@@ -33,7 +33,7 @@ const TROUBLE_BYTES_MAX: usize = 500;
 
 /// A handle to the worker, which stops when this is dropped.
 #[derive(Debug)]
-pub(super) struct Courier {
+pub(super) struct DeliveryWorker {
     /// The webhook's creation time, which distinguishes it from one recreated under the same name.
     pub(super) made_at: Timestamp,
     pub(super) progress: watch::Receiver<Delivered>,
@@ -46,7 +46,7 @@ struct Work {
     progress: watch::Sender<Delivered>,
 }
 
-impl Courier {
+impl DeliveryWorker {
     /// Starts a worker that resumes from the previous leader's progress, as far as the events since
     /// then are still buffered.
     pub(super) fn start(
@@ -115,7 +115,7 @@ impl Work {
                 webhook = name,
                 id = delivery.id,
                 trouble,
-                "an event was not taken"
+                "webhook delivery failed"
             );
             refusals += u32::from(is_refusal(&error));
             if refusals == REFUSALS_MAX || now - Timestamp(event.time_nano) > OLD {
@@ -123,7 +123,7 @@ impl Work {
                     webhook = name,
                     id = delivery.id,
                     trouble,
-                    "an event was given up"
+                    "dropping an undeliverable webhook event"
                 );
                 return Some(trouble);
             }

@@ -1,4 +1,4 @@
-//! The cluster's settings, and entering it.
+//! Admission of cluster settings, and of init and join requests.
 
 use std::net::IpAddr;
 
@@ -16,7 +16,7 @@ use crate::http::lenient::{decode, is_trivial, parse, read, shape};
 
 const HOUR: Nanos = Nanos::from_secs(3600);
 
-/// The settings of a cluster.
+/// Decodes and validates a cluster spec.
 pub(crate) fn cluster(mut value: Value) -> Result<ClusterSpec, ApiError> {
     shape::CLUSTER.conform(&mut value)?;
     let mut spec: ClusterSpec = decode(value)?;
@@ -62,7 +62,7 @@ pub(crate) fn cluster(mut value: Value) -> Result<ClusterSpec, ApiError> {
     Ok(spec)
 }
 
-/// What `POST /swarm/init` asks for.
+/// Decodes the body of `POST /swarm/init`.
 pub(crate) fn init(body: &[u8]) -> Result<InitRequest, ApiError> {
     let mut value = parse(body)?;
     let spec = value
@@ -70,10 +70,10 @@ pub(crate) fn init(body: &[u8]) -> Result<InitRequest, ApiError> {
         .and_then(|body| body.remove("Spec"))
         .unwrap_or_else(|| Value::Object(serde_json::Map::new()));
     let mut spec = cluster(spec)?;
-    // A cluster begins with a root of its own; another can take over at once.
+    // A new cluster always generates its root CA, which can be rotated immediately afterwards.
     refuse_ca_config(&spec, &["SigningCACert", "SigningCAKey"])?;
     let init: SwarmInit = decode(value)?;
-    // Clients say it here, there, or twice.
+    // Clients set autolock in the request, in the spec, or in both.
     if init.auto_lock_managers {
         let config = spec.encryption_config.get_or_insert_default();
         config.auto_lock_managers = true;
@@ -121,7 +121,7 @@ pub(crate) fn init(body: &[u8]) -> Result<InitRequest, ApiError> {
     })
 }
 
-/// What `POST /swarm/join` asks for.
+/// Decodes the body of `POST /swarm/join`.
 pub(crate) fn join(body: &[u8]) -> Result<JoinRequest, ApiError> {
     let join: SwarmJoin = read(body)?;
     let remote_addrs: Vec<String> = join
@@ -141,7 +141,7 @@ pub(crate) fn join(body: &[u8]) -> Result<JoinRequest, ApiError> {
         problems.push(problem(
             "JoinToken",
             "nothing",
-            "a token, which swarmr join-token prints on a manager",
+            "expected a join token; run swarmr join-token on a manager to get one",
         ));
     }
     if !problems.is_empty() {
@@ -182,7 +182,7 @@ fn refuse_unbuilt_cluster(spec: &ClusterSpec) -> Result<(), ApiError> {
         .get("TaskDefaults")
         .is_some_and(|defaults| !is_trivial(defaults));
     if log_driver {
-        return Err(ApiError::not_built("defaults for tasks (TaskDefaults)"));
+        return Err(ApiError::not_built("task defaults (TaskDefaults)"));
     }
     Ok(())
 }

@@ -95,7 +95,7 @@ fn read_secret(body: &[u8]) -> Result<SecretSpec, ApiError> {
     let data = payload(data.as_ref())?;
     refuse_own_object(&value)?;
     if value.get("Driver").is_some_and(|it| !is_trivial(it)) {
-        return Err(ApiError::not_built("drivers of secrets (Driver)"));
+        return Err(ApiError::not_built("secret drivers (Driver)"));
     }
     Ok(SecretSpec {
         data,
@@ -104,7 +104,7 @@ fn read_secret(body: &[u8]) -> Result<SecretSpec, ApiError> {
 }
 
 fn payload(data: Option<&Value>) -> Result<SecretPayload, ApiError> {
-    let wrong = || ApiError::bad_request("invalid request: Data: want a text in base 64");
+    let wrong = || ApiError::bad_request("invalid request: Data: expected a base64-encoded string");
     let Some(data) = data else {
         return Ok(SecretPayload::default());
     };

@@ -1,6 +1,7 @@
-//! What a request must be before anything is proposed: pure functions from what a client sent to
-//! what is stored. Docker's spellings are brought to one form here, so that a spec that a client
-//! reads and sends back unchanged is no change; what is not built yet is refused by name.
+//! Decodes and validates request bodies before anything is proposed. Performs no I/O.
+//!
+//! Docker's alternative spellings are normalized here, so that a spec that a client reads and sends
+//! back unchanged is not a change. Unimplemented features are rejected by name.
 
 mod cluster;
 mod file;
@@ -23,8 +24,8 @@ pub(crate) use registry::{registry, registry_name};
 pub(crate) use service::{service, service_warnings, with_name};
 pub(crate) use webhook::webhook;
 
-/// A node's settings. Role and availability must be said: a client that forgets one would demote
-/// or activate the node.
+/// Decodes a node spec. Role and availability are required, because a client that omits one would
+/// otherwise demote or activate the node.
 pub(crate) fn node(body: &[u8]) -> Result<NodeSpec, ApiError> {
     let mut value = parse(body)?;
     refuse_own_object(&value)?;
@@ -41,7 +42,7 @@ pub(crate) fn node(body: &[u8]) -> Result<NodeSpec, ApiError> {
             problems.push(Problem {
                 field: field.to_owned(),
                 got: format!("{got:?}"),
-                allowed: format!("want {}", words.join(", ")),
+                allowed: format!("expected {}", words.join(", ")),
                 fix: "send the whole node spec".to_owned(),
             });
         }
@@ -74,7 +75,7 @@ fn unknown_field(path: &str) -> String {
     )
 }
 
-/// swarmr's own object at the top of a spec that has none: only services do.
+/// Rejects a `Swarmr` object in a spec that has no swarmr extensions.
 fn refuse_own_object(value: &Value) -> Result<(), ApiError> {
     match value.get("Swarmr") {
         Some(own) if !is_trivial(own) => {

@@ -1,4 +1,4 @@
-//! Networks of the cluster.
+//! Admission of cluster networks.
 
 use hyper::StatusCode;
 use swarmr_api_types::NetworkCreate;
@@ -10,7 +10,7 @@ use swarmr_spec::validate::{validate_local_network, validate_network};
 
 use crate::http::error::ApiError;
 
-/// A network of the cluster.
+/// Validates an overlay network.
 pub(crate) fn network(create: NetworkCreate) -> Result<NetworkSpec, ApiError> {
     if create.scope == "local" {
         let why = "cannot downgrade network scope for overlay networks: remove --scope local";
@@ -23,7 +23,7 @@ pub(crate) fn network(create: NetworkCreate) -> Result<NetworkSpec, ApiError> {
     }
     refuse_unbuilt_network(&create)?;
     let mut options = create.options;
-    // Listings say it of every network.
+    // Listings show this option for every network.
     let said = options.entry(NetworkSpec::ENCRYPTED.to_owned());
     said.or_insert_with(|| "true".to_owned());
     let ipam = create.ipam.unwrap_or_default();
@@ -55,7 +55,7 @@ pub(crate) fn network(create: NetworkCreate) -> Result<NetworkSpec, ApiError> {
     Ok(spec)
 }
 
-/// A network of scope `swarm` whose driver works on one node.
+/// Validates a swarm-scoped network with a node-local driver.
 pub(crate) fn local_network(create: NetworkCreate) -> Result<LocalNetworkSpec, ApiError> {
     if create.ingress {
         return Err(ApiError::bad_request(format!(

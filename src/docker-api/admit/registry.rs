@@ -30,45 +30,45 @@ pub(crate) fn registry(body: &[u8]) -> Result<(String, Credential), ApiError> {
         Some(Value::String(text)) => text,
         Some(_) => {
             return Err(ApiError::bad_request(
-                "invalid request: Password: want a text",
+                "invalid request: Password: expected a string",
             ));
         }
     };
-    let asked: RegistryLogin = decode(value)?;
+    let req: RegistryLogin = decode(value)?;
     let mut problems = Vec::new();
-    let name = registry_name(&asked.name).unwrap_or_else(|problem| {
+    let name = registry_name(&req.name).unwrap_or_else(|problem| {
         problems.push(problem);
         String::new()
     });
-    let has_login = !asked.username.is_empty() && !password.is_empty();
-    let is_half = asked.username.is_empty() != password.is_empty();
-    if is_half || has_login != asked.helper.is_empty() {
+    let has_login = !req.username.is_empty() && !password.is_empty();
+    let is_half = req.username.is_empty() != password.is_empty();
+    if is_half || has_login != req.helper.is_empty() {
         problems.push(problem(
             "Username",
-            &format!("{:?}", asked.username),
-            "want Username and Password, or Helper alone",
+            &format!("{:?}", req.username),
+            "expected either Username and Password, or Helper",
         ));
     }
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
-    if !asked.helper.bytes().all(is_allowed) {
+    if !req.helper.bytes().all(is_allowed) {
         problems.push(problem(
             "Helper",
-            &format!("{:?}", asked.helper),
-            "want NAME of a program docker-credential-NAME, such as ecr-login",
+            &format!("{:?}", req.helper),
+            "expected the NAME of a credential helper docker-credential-NAME, such as ecr-login",
         ));
     }
     if !problems.is_empty() {
         return Err(ApiError::invalid("registry", problems));
     }
     if !has_login {
-        return Ok((name, Credential::Helper(asked.helper)));
+        return Ok((name, Credential::Helper(req.helper)));
     }
-    let login = AuthConfig::new(asked.username.clone(), password, credential::server(&name));
+    let login = AuthConfig::new(req.username.clone(), password, credential::server(&name));
     let auth = login
         .to_json()
-        .map_err(|_| ApiError::bad_request("this login cannot be written as JSON"))?;
+        .map_err(|_| ApiError::bad_request("cannot encode the credentials as JSON"))?;
     let credential = Credential::Login {
-        username: asked.username,
+        username: req.username,
         auth: SecretPayload::new(auth),
     };
     Ok((name, credential))
@@ -87,7 +87,7 @@ pub(crate) fn registry_name(text: &str) -> Result<String, Problem> {
         false => Err(problem(
             "Name",
             &format!("{text:?}"),
-            "want a registry's host as images name it, such as registry.example.com or localhost:5000",
+            "expected a registry host as it appears in image names, such as registry.example.com or localhost:5000",
         )),
     }
 }

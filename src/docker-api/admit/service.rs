@@ -1,4 +1,4 @@
-//! Services: brought to the one form in which they are stored, networks by id.
+//! Admission of service specs: decoding, validation and normalization.
 
 use serde_json::Value;
 use swarmr_control::admission::service::normalise;
@@ -9,7 +9,7 @@ use super::{problem, unknown_field};
 use crate::http::error::ApiError;
 use crate::http::lenient::{decode, is_trivial, parse, shape};
 
-/// A service as it is stored, but for the ids of its networks.
+/// Decodes a service spec into its stored form, except that network names are not resolved.
 /// `stored` is the spec that it replaces.
 pub(crate) fn service(
     mut value: Value,
@@ -44,7 +44,7 @@ pub(crate) fn service_warnings(body: &[u8]) -> Result<Vec<String>, ApiError> {
         .other
         .retain(|name, _| name == "Privileges");
     let mut kept = serde_json::to_value(&spec).unwrap_or_default();
-    // Unknown settings of swarmr's own are refused.
+    // Unknown swarmr settings have already been rejected.
     kept["Swarmr"] = sent["Swarmr"].take();
     unknown.extend(shape::dropped(&sent, &kept, ""));
     normalise(&mut spec);
@@ -54,7 +54,7 @@ pub(crate) fn service_warnings(body: &[u8]) -> Result<Vec<String>, ApiError> {
         .collect())
 }
 
-/// The same body with a name, if it has none.
+/// Adds a name to a body that has none.
 pub(crate) fn with_name(body: &[u8], name: impl FnOnce() -> String) -> Result<Value, ApiError> {
     let mut value = parse(body)?;
     let named = value.get("Name").is_some_and(|name| name != "");
@@ -64,7 +64,7 @@ pub(crate) fn with_name(body: &[u8], name: impl FnOnce() -> String) -> Result<Va
     Ok(value)
 }
 
-/// Takes an empty mode for none, and says what is wrong with one that names several.
+/// Treats an empty mode as unset, and reports a problem if several modes are specified.
 fn read_mode(value: &mut Value) -> Vec<Problem> {
     let Some(body) = value.as_object_mut() else {
         return Vec::new();
@@ -95,7 +95,7 @@ fn refuse_unbuilt_service(value: &Value) -> Result<(), ApiError> {
     for (pointer, name) in [
         (
             "/TaskTemplate/PluginSpec",
-            "plugins as services (PluginSpec)",
+            "plugin services (PluginSpec)",
         ),
         (
             "/TaskTemplate/NetworkAttachmentSpec",
@@ -114,7 +114,7 @@ fn refuse_unbuilt_service(value: &Value) -> Result<(), ApiError> {
     let mut configs = configs.and_then(Value::as_array).into_iter().flatten();
     if configs.any(|config| config.get("Runtime").is_some()) {
         return Err(ApiError::not_built(
-            "configs for the runtime instead of a file (Configs.Runtime)",
+            "runtime configs (Configs.Runtime)",
         ));
     }
     match value

@@ -26,35 +26,35 @@ pub(crate) fn webhook(body: &[u8]) -> Result<(String, WebhookSpec), ApiError> {
     // Remove the secret and the URL before decoding, because decoding errors quote their input.
     let mut take = |key: &str| value.as_object_mut().and_then(|it| it.remove(key));
     let (secret, url) = (take("Secret"), take("URL"));
-    let asked: WebhookCreate = decode(value)?;
-    let mut problems: Vec<Problem> = validate_client_name(&asked.name).into_iter().collect();
+    let req: WebhookCreate = decode(value)?;
+    let mut problems: Vec<Problem> = validate_client_name(&req.name).into_iter().collect();
     let url = url.as_ref().and_then(Value::as_str).unwrap_or_default();
     if let Err(error) = url.parse::<Target>() {
-        problems.push(problem("URL", "another text", &error.to_string()));
+        problems.push(problem("URL", "an invalid value", &error.to_string()));
     }
     let secret = match secret.as_ref().map(Value::as_str) {
         None | Some(Some("")) => None,
         Some(text) => {
             let key = text.and_then(key);
             if key.is_none() {
-                let allowed = "want whsec_ and 24 to 64 bytes in base 64, or none";
-                problems.push(problem("Secret", "another text", allowed));
+                let allowed = "expected whsec_ followed by 24 to 64 base64-encoded bytes, or no secret";
+                problems.push(problem("Secret", "an invalid value", allowed));
             }
             key
         }
     };
-    for kind in asked
+    for kind in req
         .events
         .iter()
         .filter(|it| !OURS.contains(&it.as_str()))
     {
-        let allowed = format!("want {}", OURS.join(", "));
+        let allowed = format!("expected {}", OURS.join(", "));
         problems.push(problem("Events", &format!("{kind:?}"), &allowed));
     }
     if !problems.is_empty() {
         return Err(ApiError::invalid("webhook", problems));
     }
-    let mut events = asked.events;
+    let mut events = req.events;
     if events.is_empty() {
         events.push(USUAL_EVENTS.to_owned());
     }
@@ -62,7 +62,7 @@ pub(crate) fn webhook(body: &[u8]) -> Result<(String, WebhookSpec), ApiError> {
     events.dedup();
     let url = url.to_owned();
     Ok((
-        asked.name,
+        req.name,
         WebhookSpec {
             url,
             events,

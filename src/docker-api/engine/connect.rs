@@ -24,7 +24,7 @@ use crate::http::upload::Upload;
 /// manager's other requests.
 static PLACES: Semaphore = Semaphore::const_new(128);
 /// Deadline for inspecting the container.
-const LOOK_DEADLINE: Duration = Duration::from_secs(10);
+const INSPECT_DEADLINE: Duration = Duration::from_secs(10);
 /// Deadline for the container to accept the connection.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
 /// Idle timeout after the client has half-closed, because it may have disconnected entirely.
@@ -41,18 +41,18 @@ pub(crate) async fn connect(
     let port = query.get("port").unwrap_or_default();
     let Some(port) = port.parse::<u16>().ok().filter(|port| *port > 0) else {
         return Err(ApiError::bad_request(format!(
-            "invalid port: got {port:?}, want a number from 1 to 65535"
+            "invalid port: got {port:?}, expected a number from 1 to 65535"
         )));
     };
     if !wants_upgrade(request.headers()) {
         return Err(ApiError::bad_request(
-            "this request becomes a connection: it needs the header Upgrade: tcp",
+            "this endpoint requires the header Upgrade: tcp",
         ));
     }
     let Ok(place) = PLACES.try_acquire() else {
         return Err(ApiError::new(
             StatusCode::SERVICE_UNAVAILABLE,
-            "too many connections to containers of this node: close some first",
+            "too many open connections to containers on this node: close some first",
         ));
     };
     let network = network_of(engine, container).await?;
@@ -60,7 +60,7 @@ pub(crate) async fn connect(
     let stream = connected.map_err(|error| {
         ApiError::new(
             StatusCode::BAD_GATEWAY,
-            format!("port {port} of container {container} cannot be reached: {error}"),
+            format!("cannot connect to port {port} of container {container}: {error}"),
         )
     })?;
     let client = hyper::upgrade::on(&mut request);
@@ -70,7 +70,7 @@ pub(crate) async fn connect(
             Err(error) => Err(std::io::Error::other(error)),
         };
         if let Err(error) = carried {
-            tracing::debug!(%error, "a connection to a container ended");
+            tracing::debug!(%error, "container connection closed");
         }
         drop(place);
     });
@@ -101,8 +101,8 @@ async fn network_of(engine: &Engine, container: &str) -> Result<Inside, ApiError
 
 async fn process_of(engine: &Engine, container: &str) -> Result<Option<i64>, ApiError> {
     let path = format!("/containers/{}/json", encode(container));
-    let asked = engine.ask(Method::GET, &path, HeaderMap::new(), LOOK_DEADLINE);
-    let (status, found) = asked.await?;
+    let req = engine.ask(Method::GET, &path, HeaderMap::new(), INSPECT_DEADLINE);
+    let (status, found) = req.await?;
     if !status.is_success() {
         return Err(engine_message(status, &found));
     }

@@ -24,7 +24,7 @@ pub(super) async fn couple(
     tokio::select! {
         ended = copied => {
             if let Err(error) = ended {
-                tracing::debug!(%error, "an upgraded connection ended");
+                tracing::debug!(%error, "upgraded connection closed");
             }
         }
         () = shutdown.cancelled() => {}

@@ -8,7 +8,7 @@ pub(crate) mod proxy;
 mod translate;
 pub(crate) mod usage;
 pub(crate) mod versions;
-mod way;
+mod transport;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,7 +35,7 @@ use swarmr_control::status::name;
 use swarmr_state::Node;
 
 use self::versions::{Endpoint, Gap};
-use self::way::{CONNECT_DEADLINE, Way};
+use self::transport::{CONNECT_DEADLINE, Transport};
 use crate::Body;
 use crate::http::error::ApiError;
 use crate::http::query::ApiVersion;
@@ -56,14 +56,14 @@ struct EngineVersions {
 /// The reason why the engine did not respond.
 #[derive(Debug, thiserror::Error)]
 pub enum EngineError {
-    #[error("there is no Docker engine behind this daemon: it runs with --engine fake")]
+    #[error("this daemon has no Docker engine: it runs with --engine fake")]
     Fake,
     /// `engine` is the engine's location: `at unix:///run/docker.sock`, `of node web1`.
     #[error("cannot reach the Docker engine {engine}: {reason}")]
     Unreachable { engine: String, reason: String },
-    #[error("the Docker engine {engine} did not answer within {} s", limit.as_secs())]
+    #[error("the Docker engine {engine} did not respond within {} s", limit.as_secs())]
     Slow { engine: String, limit: Duration },
-    #[error("the Docker engine {engine} broke off its answer: {reason}")]
+    #[error("the Docker engine {engine} sent an incomplete response: {reason}")]
     Broken { engine: String, reason: String },
 }
 
@@ -90,7 +90,7 @@ struct Outgoing {
 /// A client of one engine.
 #[derive(Debug)]
 pub struct Engine {
-    way: Way,
+    way: Transport,
     /// Cached until a request fails, because the engine may then have been upgraded.
     versions: ArcSwapOption<EngineVersions>,
     tasks: TaskTracker,
@@ -99,12 +99,12 @@ pub struct Engine {
 
 impl Engine {
     pub fn new(address: EngineAddress, tasks: TaskTracker, shutdown: CancellationToken) -> Self {
-        Self::with_way(Way::Here(address), tasks, shutdown)
+        Self::with_way(Transport::Here(address), tasks, shutdown)
     }
 
     /// Returns a client of another node's engine.
     pub fn of_node(&self, node: &Node, control: Arc<dyn Control>) -> Self {
-        let way = Way::There {
+        let way = Transport::There {
             node: node.id,
             hostname: name(node).to_owned(),
             addr: node.addr.clone(),
@@ -113,7 +113,7 @@ impl Engine {
         Self::with_way(way, self.tasks.clone(), self.shutdown.clone())
     }
 
-    fn with_way(way: Way, tasks: TaskTracker, shutdown: CancellationToken) -> Self {
+    fn with_way(way: Transport, tasks: TaskTracker, shutdown: CancellationToken) -> Self {
         Self {
             way,
             versions: ArcSwapOption::empty(),
@@ -124,7 +124,7 @@ impl Engine {
 
     /// Returns whether this is the fake engine, which only simulates containers.
     pub(crate) fn is_fake(&self) -> bool {
-        matches!(self.way, Way::Here(EngineAddress::Fake))
+        matches!(self.way, Transport::Here(EngineAddress::Fake))
     }
 
     /// Spawns a task that is cancelled when the server shuts down.
@@ -176,22 +176,22 @@ impl Engine {
     }
 
     /// Forwards a request that is already buffered.
-    pub async fn pass(&self, asked: &BufferedRequest) -> Result<Response<Body>, EngineError> {
-        let (path, query) = match asked.target.split_once('?') {
+    pub async fn pass(&self, req: &BufferedRequest) -> Result<Response<Body>, EngineError> {
+        let (path, query) = match req.target.split_once('?') {
             Some((path, query)) => (path, Some(query.to_owned())),
-            None => (asked.target.as_str(), None),
+            None => (req.target.as_str(), None),
         };
-        let difference = self.difference(asked.version, &asked.method, path).await?;
+        let difference = self.difference(req.version, &req.method, path).await?;
         let request = Outgoing {
-            method: asked.method.clone(),
-            version: asked.version,
+            method: req.method.clone(),
+            version: req.version,
             path: path.to_owned(),
             query,
-            headers: asked.headers.clone(),
-            body: reply::whole(asked.body.clone()),
+            headers: req.headers.clone(),
+            body: reply::whole(req.body.clone()),
             upgrade: None,
         };
-        self.relay(difference, request, Some(asked.body.clone()))
+        self.relay(difference, request, Some(req.body.clone()))
             .await
     }
 
@@ -341,23 +341,23 @@ impl Engine {
     /// Prefixes the path with the supported API version that is closest to the requested one.
     async fn versioned(
         &self,
-        asked: ApiVersion,
+        req: ApiVersion,
         path: &str,
         query: Option<&str>,
     ) -> Result<String, EngineError> {
-        let version = self.spoken(asked).await?;
+        let version = self.spoken(req).await?;
         let query = query.map(|query| format!("?{query}")).unwrap_or_default();
         Ok(format!("/v{version}{path}{query}"))
     }
 
     /// Returns the engine's version that is closest to the client's.
-    async fn spoken(&self, asked: ApiVersion) -> Result<ApiVersion, EngineError> {
+    async fn spoken(&self, req: ApiVersion) -> Result<ApiVersion, EngineError> {
         // Another node translates for its own engine.
-        if matches!(self.way, Way::There { .. }) {
-            return Ok(asked);
+        if matches!(self.way, Transport::There { .. }) {
+            return Ok(req);
         }
         let speaks = self.versions().await?;
-        let closest = asked.min(speaks.newest).max(speaks.oldest);
+        let closest = req.min(speaks.newest).max(speaks.oldest);
         Ok(closest.max(ApiVersion::ENGINE_FLOOR))
     }
 
@@ -371,7 +371,7 @@ impl Engine {
             .await
             .unwrap_or_else(|_| Err(self.slow(CONNECT_DEADLINE)))?;
         let read = |name: &str| value.get(name)?.as_str().and_then(ApiVersion::parse);
-        let newest = read("ApiVersion").ok_or_else(|| self.broken("it names no ApiVersion"))?;
+        let newest = read("ApiVersion").ok_or_else(|| self.broken("it has no ApiVersion"))?;
         let versions = EngineVersions {
             newest,
             oldest: read("MinAPIVersion").unwrap_or(ApiVersion::OLDEST),
@@ -413,7 +413,7 @@ impl Engine {
             tokio::select! {
                 ended = connection.with_upgrades() => {
                     if let Err(error) = ended {
-                        tracing::debug!(%error, "connection to the engine ended");
+                        tracing::debug!(%error, "engine connection closed");
                     }
                 }
                 () = shutdown.cancelled() => {}

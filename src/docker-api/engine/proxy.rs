@@ -83,28 +83,28 @@ impl EngineProxy {
             .serve_connection(TokioIo::new(connection), service)
             .with_upgrades();
         if let Err(error) = served.await {
-            tracing::debug!(%error, "a manager's connection to the engine ended");
+            tracing::debug!(%error, "engine proxy connection from a manager closed");
         }
     }
 
     async fn answer(&self, request: Request<Incoming>) -> Response<Body> {
         let (request, unread) = Upload::lend(request);
-        let mut response = self.hand_on(request).await.unwrap_or_else(|error| {
-            tracing::debug!(why = %error.body.message, "a manager was refused");
+        let mut response = self.forward_request(request).await.unwrap_or_else(|error| {
+            tracing::debug!(why = %error.body.message, "denied an engine request from a manager");
             error.into_response()
         });
         unread.settle(response.headers_mut()).await;
         response
     }
 
-    async fn hand_on(&self, mut request: Request<Upload>) -> HandlerResult {
+    async fn forward_request(&self, mut request: Request<Upload>) -> HandlerResult {
         let uri = request.uri().clone();
         let (version, path) = split_version(uri.path())?;
         let errand = EngineRequest::read(request.method().as_str(), path).ok_or_else(|| {
             ApiError::new(
                 StatusCode::FORBIDDEN,
                 format!(
-                    "{} {path} is not for other nodes: they may only use the containers of tasks",
+                    "{} {path} is not allowed from other nodes: they can only access task containers",
                     request.method()
                 ),
             )
@@ -128,7 +128,7 @@ impl EngineProxy {
                 format!("/containers/{id}/{action}")
             }
             EngineRequest::Exec { exec, .. } => {
-                let found = self.look(&format!("/exec/{exec}/json")).await?;
+                let found = self.inspect(&format!("/exec/{exec}/json")).await?;
                 let container = found.get("ContainerID").and_then(Value::as_str);
                 self.ours(container.unwrap_or_default()).await?;
                 path.to_owned()
@@ -139,12 +139,12 @@ impl EngineProxy {
 
     fn measured(&self) -> Result<&dyn UsageSource, ApiError> {
         let measured = self.measured.as_deref();
-        measured.ok_or_else(|| ApiError::not_built("this node measures nothing"))
+        measured.ok_or_else(|| ApiError::not_built("this node does not collect resource usage"))
     }
 
     /// Returns a container's ID if it belongs to a task of this cluster.
     async fn ours(&self, container: &str) -> Result<String, ApiError> {
-        let found = self.look(&format!("/containers/{container}/json")).await?;
+        let found = self.inspect(&format!("/containers/{container}/json")).await?;
         let labels = &found["Config"]["Labels"];
         let is_ours = labels[LABEL_CLUSTER] == self.cluster.to_string().as_str()
             && labels[LABEL_TASK].is_string();
@@ -155,11 +155,11 @@ impl EngineProxy {
         }
     }
 
-    async fn look(&self, path: &str) -> Result<Value, ApiError> {
-        let asked = self
+    async fn inspect(&self, path: &str) -> Result<Value, ApiError> {
+        let req = self
             .engine
             .ask(Method::GET, path, HeaderMap::new(), CHECK_DEADLINE);
-        let (status, value) = asked.await?;
+        let (status, value) = req.await?;
         if status.is_success() {
             return Ok(value);
         }

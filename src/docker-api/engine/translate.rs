@@ -19,7 +19,8 @@ use crate::http::query::{ApiVersion, Query};
 use crate::http::{lenient, reply};
 use crate::{Body, HandlerResult};
 
-/// For the additional requests of a translation. An engine waits up to 10 s to resize a command that has not started.
+/// Deadline for the additional requests of a translation. An engine waits up to 10 s to resize an exec that has not
+/// started.
 const DEADLINE: Duration = Duration::from_secs(15);
 /// The engine walks every file to measure its disk usage.
 const DISK_USAGE_DEADLINE: Duration = Duration::from_secs(600);
@@ -48,7 +49,7 @@ impl Engine {
             }
         }
         let sent = sent.unwrap_or_default();
-        // Asked first: a container that is removed when it exits may be gone by the time of the response.
+        // Query this first: a container that is removed when it exits may be gone by the time of the response.
         let container = match endpoint {
             Endpoint::ContainerStart(id) | Endpoint::ContainerStream(id) if gap.lacks(42) => {
                 self.inspect_container(id).await
@@ -155,7 +156,7 @@ impl Engine {
         self.spawn(async move {
             // It fails when the process has already ended, and then the size does not matter.
             if !matches!(timeout(DEADLINE, engine.send(request)).await, Ok(Ok(_))) {
-                tracing::debug!(%uri, "could not set the size of a terminal");
+                tracing::debug!(%uri, "failed to resize a terminal");
             }
         });
     }

@@ -49,7 +49,7 @@ pub(crate) fn history(measured: &dyn UsageSource, query: Option<&str>) -> Handle
 
 async fn get<T: DeserializeOwned>(door: Pipe, target: &str) -> Result<T, String> {
     let answer = fetch(door, target, ANSWER_BYTES_MAX).await?;
-    serde_json::from_slice(&answer).map_err(|error| format!("its answer is unclear: {error}"))
+    serde_json::from_slice(&answer).map_err(|error| format!("invalid response: {error}"))
 }
 
 #[cfg(test)]
@@ -114,6 +114,6 @@ mod tests {
         let history = load_history_of(door(true), want).await;
         assert_eq!(history, Ok(Example.load_history(want)));
         let refused = load_of(door(false)).await.unwrap_err();
-        assert!(refused.contains("measures nothing"), "{refused}");
+        assert!(refused.contains("does not collect resource usage"), "{refused}");
     }
 }

@@ -25,8 +25,8 @@ pub(crate) async fn operation(api: &Api, key: &str) -> HandlerResult {
 }
 
 /// Lists the newest matching records, oldest first.
-pub(crate) async fn list(api: &Api, asked: &BufferedRequest) -> HandlerResult {
-    let (query, now) = (&asked.query, api.control.now());
+pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
+    let (query, now) = (&req.query, api.control.now());
     let time = |name: &str| match query.get(name).unwrap_or_default() {
         "" => Ok(None),
         text => instant(text, now).map(Some),
@@ -37,7 +37,7 @@ pub(crate) async fn list(api: &Api, asked: &BufferedRequest) -> HandlerResult {
         "" => USUAL_LIMIT,
         text => text.parse().map_err(|_| {
             ApiError::bad_request(format!(
-                "invalid limit: got {text:?}, want a number, 0 for all"
+                "invalid limit: got {text:?}, expected a number, or 0 for all"
             ))
         })?,
     };
@@ -82,6 +82,6 @@ async fn written(api: &Api) -> Result<String, ApiError> {
 fn failed(why: &str) -> ApiError {
     ApiError::new(
         StatusCode::INTERNAL_SERVER_ERROR,
-        format!("the audit trail on this manager's disk cannot be read: {why}"),
+        format!("cannot read the audit log on this manager's disk: {why}"),
     )
 }

@@ -22,11 +22,11 @@ const NOTE_DEADLINE: Duration = Duration::from_secs(1);
 
 /// Responds with the encrypted backup. Without a quorum, `stale` backs up this manager's local
 /// state, because that is when a backup may be needed most.
-pub(crate) async fn create(api: &Api, asked: &BufferedRequest) -> HandlerResult {
-    let key = key(asked)?;
+pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
+    let key = key(req)?;
     let state = match api.read().await {
         Ok(state) => state,
-        Err(error) if asked.query.strict_flag("stale")? => {
+        Err(error) if req.query.strict_flag("stale")? => {
             let state = api.control.local_state();
             state.cluster().ok_or(error)?;
             state
@@ -48,27 +48,27 @@ pub(crate) async fn create(api: &Api, asked: &BufferedRequest) -> HandlerResult 
 async fn note(api: &Api) {
     let noted = api.record_backup();
     if !matches!(timeout(NOTE_DEADLINE, noted).await, Ok(Ok(_))) {
-        tracing::info!("the managers do not know of this backup");
+        tracing::info!("failed to record the backup in the cluster state");
     }
 }
 
 /// Verifies that a backup can be restored completely, and reports its contents.
-pub(crate) fn check(asked: &BufferedRequest) -> HandlerResult {
-    let (backup, state) = read(asked)?;
+pub(crate) fn check(req: &BufferedRequest) -> HandlerResult {
+    let (backup, state) = read(req)?;
     reply::ok(&backup.contents(&state))
 }
 
-pub(crate) async fn restore(api: &Api, asked: &BufferedRequest) -> HandlerResult {
-    let (backup, state) = read(asked)?;
+pub(crate) async fn restore(api: &Api, req: &BufferedRequest) -> HandlerResult {
+    let (backup, state) = read(req)?;
     let contents = backup.contents(&state);
-    let said = |name: &str| asked.query.get(name).unwrap_or_default().to_owned();
-    let instead_of = match said("instead-of") {
+    let param = |name: &str| req.query.get(name).unwrap_or_default().to_owned();
+    let instead_of = match param("instead-of") {
         name if name.is_empty() => None,
         name => {
             let node = state.find_node(&name)?;
             if !node.is_manager() {
                 return Err(ApiError::bad_request(format!(
-                    "invalid value for instead-of: node {name} was no manager"
+                    "invalid value for instead-of: node {name} was not a manager"
                 )));
             }
             Some(node.id)
@@ -83,29 +83,29 @@ pub(crate) async fn restore(api: &Api, asked: &BufferedRequest) -> HandlerResult
     let request = RestoreRequest {
         backup,
         state,
-        listen_addr: said("listen-addr"),
-        advertise_addr: said("advertise-addr"),
-        data_path_addr: said("data-path-addr"),
+        listen_addr: param("listen-addr"),
+        advertise_addr: param("advertise-addr"),
+        data_path_addr: param("data-path-addr"),
         instead_of,
     };
     let node = api.control.restore(request).await?;
     reply::ok(&Restored { node, contents })
 }
 
-fn read(asked: &BufferedRequest) -> Result<(Backup, State), ApiError> {
-    Backup::read(&asked.body, &key(asked)?).map_err(|error| {
+fn read(req: &BufferedRequest) -> Result<(Backup, State), ApiError> {
+    Backup::read(&req.body, &key(req)?).map_err(|error| {
         let status = match error {
             BackupError::Sealed(_) | BackupError::Empty => StatusCode::BAD_REQUEST,
             BackupError::Unreadable(_) => StatusCode::NOT_IMPLEMENTED,
         };
-        ApiError::new(status, format!("the backup cannot be used: {error}"))
+        ApiError::new(status, format!("invalid backup: {error}"))
     })
 }
 
-fn key(asked: &BufferedRequest) -> Result<BackupKey, ApiError> {
-    let said = asked.headers.get(BACKUP_KEY_HEADER);
-    let said = said.and_then(|value| value.to_str().ok());
-    let parsed = said.unwrap_or_default().parse();
+fn key(req: &BufferedRequest) -> Result<BackupKey, ApiError> {
+    let param = req.headers.get(BACKUP_KEY_HEADER);
+    let param = param.and_then(|value| value.to_str().ok());
+    let parsed = param.unwrap_or_default().parse();
     parsed.map_err(|error: InvalidKey| {
         ApiError::bad_request(format!("header {BACKUP_KEY_HEADER}: {error}"))
     })

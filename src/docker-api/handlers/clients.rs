@@ -20,10 +20,10 @@ use crate::http::{lenient, reply};
 
 pub(crate) const FILTERS: [&str; 2] = ["name", "role"];
 /// Maximum lifetime of a client certificate, the same as that of the cluster's root.
-const LONGEST_LIFETIME: Nanos = Nanos::from_secs(20 * 365 * 24 * 3600);
+const MAX_LIFETIME: Nanos = Nanos::from_secs(20 * 365 * 24 * 3600);
 
-pub(crate) async fn list(api: &Api, asked: &BufferedRequest) -> HandlerResult {
-    let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
+pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
+    let filters = Filters::parse(req.query.get("filters"), &FILTERS)?;
     filters.check_words("role", &["viewer", "operator", "admin"])?;
     let state = api.read().await?;
     let clients = state.clients().filter(|client| {
@@ -34,14 +34,14 @@ pub(crate) async fn list(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     reply::ok(&clients)
 }
 
-pub(crate) async fn create(api: &Api, asked: &BufferedRequest) -> HandlerResult {
-    let create: ClientCreate = lenient::read(&asked.body)?;
+pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
+    let create: ClientCreate = lenient::read(&req.body)?;
     if let Some(problem) = validate_client_name(&create.name) {
         return Err(ApiError::invalid("client", vec![problem]));
     }
-    if create.lifetime <= Nanos::ZERO || create.lifetime > LONGEST_LIFETIME {
+    if create.lifetime <= Nanos::ZERO || create.lifetime > MAX_LIFETIME {
         return Err(ApiError::bad_request(format!(
-            "invalid Lifetime: got {}, want more than 0 and at most 20 years",
+            "invalid Lifetime: got {}, expected more than 0 and at most 20 years",
             create.lifetime
         )));
     }
@@ -52,7 +52,7 @@ pub(crate) async fn create(api: &Api, asked: &BufferedRequest) -> HandlerResult 
     let failed = |error: String| {
         ApiError::new(
             StatusCode::INTERNAL_SERVER_ERROR,
-            format!("no certificate could be made: {error}"),
+            format!("cannot issue a certificate: {error}"),
         )
     };
     let issued = Ca::from_pem(&cluster.authority.root_pem, &cluster.authority.key_pem)
@@ -76,7 +76,7 @@ pub(crate) async fn create(api: &Api, asked: &BufferedRequest) -> HandlerResult 
     let client = state.client(id).ok_or_else(|| {
         ApiError::new(
             StatusCode::CONFLICT,
-            "the client was removed at this moment",
+            "the client was removed while it was being created",
         )
     })?;
     let created = ClientCreated {

@@ -18,7 +18,7 @@ use crate::http::request::BufferedRequest;
 const AT_ONCE: usize = 32;
 
 /// A node to examine.
-struct Patient {
+struct TargetNode {
     node: NodeId,
     hostname: String,
     addr: String,
@@ -26,15 +26,15 @@ struct Patient {
 }
 
 /// Examines every node when called on a manager, and only the local node on a worker.
-pub(crate) async fn examine(api: &Api, asked: &BufferedRequest) -> HandlerResult {
-    let mend = asked.query.strict_flag("mend")?;
+pub(crate) async fn examine(api: &Api, req: &BufferedRequest) -> HandlerResult {
+    let mend = req.query.strict_flag("mend")?;
     let patients = match api.control.standing() {
         LocalNodeState::Member {
             node,
             role: Role::Worker,
             addr,
             ..
-        } => vec![Patient {
+        } => vec![TargetNode {
             node,
             hostname: String::new(),
             addr,
@@ -54,8 +54,8 @@ pub(crate) async fn examine(api: &Api, asked: &BufferedRequest) -> HandlerResult
     reply::ok(&reports.await)
 }
 
-fn patient(node: &Node) -> Patient {
-    Patient {
+fn patient(node: &Node) -> TargetNode {
+    TargetNode {
         node: node.id,
         hostname: name(node).to_owned(),
         addr: node.addr.clone(),
@@ -63,7 +63,7 @@ fn patient(node: &Node) -> Patient {
     }
 }
 
-async fn report(api: &Api, patient: Patient, mend: bool) -> NodeReport {
+async fn report(api: &Api, patient: TargetNode, mend: bool) -> NodeReport {
     let examined = match patient.is_down {
         true => Err("the node is down".to_owned()),
         false => api.control.examine(patient.node, &patient.addr, mend).await,

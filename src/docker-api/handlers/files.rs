@@ -1,4 +1,4 @@
-//! Secrets and configs: the same requests for both.
+//! Handlers for secrets and configs, which share their implementation.
 
 use hyper::StatusCode;
 use serde::Serialize;
@@ -16,8 +16,8 @@ use crate::{HandlerResult, admit};
 
 pub(crate) const FILTERS: [&str; 4] = ["id", "label", "name", "names"];
 
-/// What the two differ in here.
-pub(crate) trait Kept: FileSpec + Sized {
+/// The differences between secrets and configs.
+pub(crate) trait FileResource: FileSpec + Sized {
     type Shown: Serialize;
     fn id(bits: u128) -> Self::Id;
     fn newest(state: &State) -> Vec<&File<Self>>;
@@ -25,7 +25,7 @@ pub(crate) trait Kept: FileSpec + Sized {
     fn shown(file: &File<Self>) -> Self::Shown;
 
     fn admitted(body: &[u8]) -> Result<Self, ApiError>;
-    /// The new labels; what is left out is as it was.
+    /// Decodes an update of the labels. Omitted fields keep their values.
     fn admitted_update(body: &[u8], former: &Self) -> Result<Self, ApiError>;
 
     fn create(id: Self::Id, spec: Box<Self>) -> Op;
@@ -34,8 +34,8 @@ pub(crate) trait Kept: FileSpec + Sized {
     fn remove(id: Self::Id) -> Op;
 }
 
-pub(crate) async fn list<S: Kept>(api: &Api, asked: &BufferedRequest) -> HandlerResult {
-    let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
+pub(crate) async fn list<S: FileResource>(api: &Api, req: &BufferedRequest) -> HandlerResult {
+    let filters = Filters::parse(req.query.get("filters"), &FILTERS)?;
     let state = api.read().await?;
     let files = S::newest(&state).into_iter();
     let shown: Vec<S::Shown> = files
@@ -45,9 +45,9 @@ pub(crate) async fn list<S: Kept>(api: &Api, asked: &BufferedRequest) -> Handler
     reply::ok(&shown)
 }
 
-pub(crate) async fn create<S: Kept>(api: &Api, asked: &BufferedRequest) -> HandlerResult {
-    let spec = S::admitted(&asked.body)?;
-    let warnings = admit::file_warnings(&asked.body)?;
+pub(crate) async fn create<S: FileResource>(api: &Api, req: &BufferedRequest) -> HandlerResult {
+    let spec = S::admitted(&req.body)?;
+    let warnings = admit::file_warnings(&req.body)?;
     let id = S::id(api.control.fresh_id());
     api.propose(S::create(id, Box::new(spec))).await?;
     let created = Created {
@@ -57,36 +57,36 @@ pub(crate) async fn create<S: Kept>(api: &Api, asked: &BufferedRequest) -> Handl
     reply::json(StatusCode::CREATED, &created)
 }
 
-pub(crate) async fn inspect<S: Kept>(api: &Api, name: &str) -> HandlerResult {
+pub(crate) async fn inspect<S: FileResource>(api: &Api, name: &str) -> HandlerResult {
     let state = api.read().await?;
     reply::ok(&S::shown(S::find(&state, name)?))
 }
 
-pub(crate) async fn update<S: Kept>(
+pub(crate) async fn update<S: FileResource>(
     api: &Api,
-    asked: &BufferedRequest,
+    req: &BufferedRequest,
     name: &str,
 ) -> HandlerResult {
-    let version = asked.query.version(S::KIND.word())?;
+    let version = req.query.version(S::KIND.word())?;
     let state = api.read().await?;
     let file = S::find(&state, name)?;
-    let spec = S::admitted_update(&asked.body, &file.spec)?;
+    let spec = S::admitted_update(&req.body, &file.spec)?;
     api.propose(S::update(file.id, version, Box::new(spec)))
         .await?;
     reply::empty(StatusCode::OK)
 }
 
-/// Another payload under the same name. Not Docker's. Answers before the services have moved.
-pub(crate) async fn renew<S: Kept>(
+/// Replaces the payload under the same name (a swarmr extension). Does not wait for services to update.
+pub(crate) async fn renew<S: FileResource>(
     api: &Api,
-    asked: &BufferedRequest,
+    req: &BufferedRequest,
     name: &str,
 ) -> HandlerResult {
-    let version = asked.query.version(S::KIND.word())?;
+    let version = req.query.version(S::KIND.word())?;
     let former = S::find(&*api.read().await?, name)?.id;
-    let spec = S::admitted(&asked.body)?;
-    // Running services get it at once, so a mistake is refused.
-    if let Some(mistake) = admit::file_warnings(&asked.body)?.first() {
+    let spec = S::admitted(&req.body)?;
+    // Running services receive it immediately, so a probable mistake is an error.
+    if let Some(mistake) = admit::file_warnings(&req.body)?.first() {
         return Err(ApiError::bad_request(format!(
             "invalid {}: {mistake}",
             S::KIND.word()
@@ -98,8 +98,8 @@ pub(crate) async fn renew<S: Kept>(
     renewed::<S>(&api.control.local_state(), &id.to_string())
 }
 
-/// The new version, and the services that have it.
-pub(crate) fn renewed<S: Kept>(state: &State, id: &str) -> HandlerResult {
+/// Responds with the new version and the services that use it.
+pub(crate) fn renewed<S: FileResource>(state: &State, id: &str) -> HandlerResult {
     let ids = [S::find(state, id)?.id.into()].into();
     let moved = state
         .services()
@@ -111,20 +111,20 @@ pub(crate) fn renewed<S: Kept>(state: &State, id: &str) -> HandlerResult {
     reply::json(StatusCode::CREATED, &renewed)
 }
 
-pub(crate) async fn remove<S: Kept>(api: &Api, name: &str) -> HandlerResult {
+pub(crate) async fn remove<S: FileResource>(api: &Api, name: &str) -> HandlerResult {
     let id = S::find(&*api.read().await?, name)?.id;
     api.propose(S::remove(id)).await?;
     reply::empty(StatusCode::NO_CONTENT)
 }
 
-fn fits<S: Kept>(file: &File<S>, filters: &Filters) -> bool {
+fn fits<S: FileResource>(file: &File<S>, filters: &Filters) -> bool {
     filters.fits_start("id", &file.id.to_string())
         && filters.fits_start("name", file.spec.name())
         && filters.fits("names", |name| file.spec.name() == name)
         && filters.fits_swarm_labels("label", file.spec.labels())
 }
 
-impl Kept for ConfigSpec {
+impl FileResource for ConfigSpec {
     type Shown = wire::Config;
     fn id(bits: u128) -> ConfigId {
         ConfigId::from_bits(bits)
@@ -163,7 +163,7 @@ impl Kept for ConfigSpec {
     }
 }
 
-impl Kept for SecretSpec {
+impl FileResource for SecretSpec {
     type Shown = wire::Secret;
     fn id(bits: u128) -> SecretId {
         SecretId::from_bits(bits)

@@ -37,7 +37,7 @@ pub(crate) fn ping(method: &Method) -> HandlerResult {
 }
 
 pub(crate) async fn version(api: &Api) -> HandlerResult {
-    let engine = ask_engine(api, "/version")
+    let engine = query_engine(api, "/version")
         .await
         .ok()
         .and_then(|value| serde_json::from_value::<EngineVersion>(value).ok());
@@ -45,7 +45,7 @@ pub(crate) async fn version(api: &Api) -> HandlerResult {
 }
 
 pub(crate) async fn info(api: &Api) -> HandlerResult {
-    let engine = ask_engine(api, "/info").await;
+    let engine = query_engine(api, "/info").await;
     let swarm = wire::info::render(
         &api.control.standing(),
         &api.control.local_state(),
@@ -53,7 +53,7 @@ pub(crate) async fn info(api: &Api) -> HandlerResult {
     );
     let mut info = match engine {
         Ok(Value::Object(info)) => info,
-        Ok(_) => own_info("the engine's answer was no object"),
+        Ok(_) => own_info("the engine's response is not a JSON object"),
         Err(reason) => own_info(&reason),
     };
     let swarm = serde_json::to_value(&swarm).unwrap_or_default();
@@ -61,14 +61,14 @@ pub(crate) async fn info(api: &Api) -> HandlerResult {
     reply::ok(&info)
 }
 
-async fn ask_engine(api: &Api, path: &str) -> Result<Value, String> {
+async fn query_engine(api: &Api, path: &str) -> Result<Value, String> {
     match api
         .engine
         .ask(Method::GET, path, HeaderMap::new(), ENGINE_DEADLINE)
         .await
     {
         Ok((StatusCode::OK, value)) => Ok(value),
-        Ok((status, _)) => Err(format!("the Docker engine answered {status}")),
+        Ok((status, _)) => Err(format!("the Docker engine returned {status}")),
         Err(error) => Err(error.to_string()),
     }
 }

@@ -38,10 +38,10 @@ enum Scope {
     Task(TaskId),
 }
 
-pub(crate) async fn show(api: &Api, asked: &BufferedRequest) -> HandlerResult {
+pub(crate) async fn show(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let state = api.read().await?;
-    let scope = Scope::read(&state, &asked.query)?;
-    let span = Span::read(&asked.query, api.control.now())?;
+    let scope = Scope::read(&state, &req.query)?;
+    let span = Span::read(&req.query, api.control.now())?;
     let mut loads = api.control.loads(&scope.nodes(&state)).await?;
     let history = match span {
         Some(span) => Some(history(api, &state, scope, span, &mut loads.missing).await?),
@@ -64,7 +64,7 @@ async fn history(
     let of = match scope {
         Scope::All => {
             return Err(ApiError::bad_request(
-                "since asks for a history, which is that of one node, service or task: say which",
+                "the parameter since requires one of node, service or task",
             ));
         }
         Scope::Node(_) => Subject::Node,
@@ -76,11 +76,11 @@ async fn history(
     let nodes = scope.nodes(state).into_iter();
     let nodes = nodes.filter_map(|id| state.node(id).cloned());
     let nodes: Vec<Arc<Node>> = nodes.filter(|node| node.responds()).collect();
-    let asked = futures::stream::iter(nodes).map(|node| async move {
+    let req = futures::stream::iter(nodes).map(|node| async move {
         let told = api.control.load_history(node.id, &node.addr, want).await;
         (node.id, told)
     });
-    let told: Vec<_> = asked.buffer_unordered(AT_ONCE).collect().await;
+    let told: Vec<_> = req.buffer_unordered(AT_ONCE).collect().await;
     let mut history = LoadHistory {
         since,
         step_s,
@@ -106,7 +106,7 @@ impl Scope {
             (None, Some(service), None) => Ok(Self::Service(state.find_service(service)?.id)),
             (None, None, Some(task)) => Ok(Self::Task(state.find_task(task)?.id)),
             _ => Err(ApiError::bad_request(
-                "want one of node, service and task, got more of them",
+                "the parameters node, service and task are mutually exclusive",
             )),
         }
     }

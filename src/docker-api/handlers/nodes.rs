@@ -1,4 +1,4 @@
-//! Nodes.
+//! Handlers for nodes.
 
 use hyper::StatusCode;
 use swarmr_api_types as wire;
@@ -15,8 +15,8 @@ use crate::{HandlerResult, admit};
 
 pub(crate) const FILTERS: [&str; 6] = ["id", "label", "membership", "name", "node.label", "role"];
 
-pub(crate) async fn list(api: &Api, asked: &BufferedRequest) -> HandlerResult {
-    let mut filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
+pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
+    let mut filters = Filters::parse(req.query.get("filters"), &FILTERS)?;
     filters.read_enum("role", &["worker", "manager"])?;
     filters.read_enum("membership", &["accepted", "pending"])?;
     let state = api.read().await?;
@@ -41,10 +41,10 @@ pub(crate) async fn inspect(api: &Api, name: &str) -> HandlerResult {
     ))
 }
 
-pub(crate) async fn update(api: &Api, asked: &BufferedRequest, name: &str) -> HandlerResult {
-    let version = asked.query.version("node")?;
-    let spec = admit::node(&asked.body)?;
-    let drain_limit = drain_limit(asked)?;
+pub(crate) async fn update(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
+    let version = req.query.version("node")?;
+    let spec = admit::node(&req.body)?;
+    let drain_limit = drain_limit(req)?;
     let state = api.read().await?;
     let node = state.find_node(name)?;
     refuse_role(&state, node, spec.role)?;
@@ -58,7 +58,7 @@ pub(crate) async fn update(api: &Api, asked: &BufferedRequest, name: &str) -> Ha
     reply::empty(StatusCode::OK)
 }
 
-/// Nobody makes managers by hand where the cluster chooses them: it would only take that back.
+/// Rejects manual role changes while autopilot is enabled, because it would revert them.
 fn refuse_role(state: &State, node: &Node, role: Role) -> Result<(), ApiError> {
     let Some(autopilot) = state.autopilot().filter(|_| node.spec.role != role) else {
         return Ok(());
@@ -67,51 +67,49 @@ fn refuse_role(state: &State, node: &Node, role: Role) -> Result<(), ApiError> {
     let other_way = match role {
         Role::Manager => String::new(),
         Role::Worker => format!(
-            "to have another one in its place, run swarmr node update --label-add {}={} {name}; ",
+            "to replace it with another node, run swarmr node update --label-add {}={} {name}; ",
             Autopilot::LABEL,
             Autopilot::NEVER
         ),
     };
     let why = format!(
-        "node {name} stays a {}: this cluster chooses its {} managers itself; {other_way}to choose them \
-         yourself, run swarmr update --managers 0 first",
+        "node {name} must remain a {}: this cluster selects its {} managers automatically; {other_way}to select them manually, run swarmr update --managers 0 first",
         node.spec.role, autopilot.managers
     );
     Err(ApiError::new(StatusCode::CONFLICT, why))
 }
 
-/// For how long tasks may take to leave a node that is drained: `drainTimeout=5m`, or none at all
-/// with `force=1`.
-fn drain_limit(asked: &BufferedRequest) -> Result<Option<Nanos>, ApiError> {
-    if asked.query.strict_flag("force")? {
+/// Parses the time allowed for a drain: `drainTimeout=5m`, or zero with `force=1`.
+fn drain_limit(req: &BufferedRequest) -> Result<Option<Nanos>, ApiError> {
+    if req.query.strict_flag("force")? {
         return Ok(Some(Nanos::ZERO));
     }
-    let written = asked.query.get("drainTimeout").filter(|it| !it.is_empty());
+    let written = req.query.get("drainTimeout").filter(|it| !it.is_empty());
     let limit = written.map(parse::duration).transpose().map_err(|error| {
         ApiError::bad_request(format!("invalid value for drainTimeout: {error}"))
     })?;
     match limit {
         Some(limit) if limit < Nanos::ZERO => Err(ApiError::bad_request(
-            "invalid value for drainTimeout: got a negative duration, want 0 or more, such as 5m",
+            "invalid value for drainTimeout: got a negative duration, expected 0 or more, such as 5m",
         )),
         limit => Ok(limit),
     }
 }
 
-pub(crate) async fn remove(api: &Api, asked: &BufferedRequest, name: &str) -> HandlerResult {
-    let force = asked.query.loose_flag("force");
+pub(crate) async fn remove(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
+    let force = req.query.loose_flag("force");
     let id = api.read().await?.find_node(name)?.id;
     api.propose(Op::RemoveNode { id, force }).await?;
     reply::empty(StatusCode::OK)
 }
 
-/// Lets a manager lead.
+/// Transfers the leadership to a manager.
 pub(crate) async fn lead(api: &Api, name: &str) -> HandlerResult {
     let state = api.read().await?;
     let node = state.find_node(name)?;
     if node.member.is_none() {
         return Err(ApiError::bad_request(format!(
-            "node {name} is no manager: only managers lead. Promote it first (swarmr node promote {name})"
+            "node {name} is not a manager, so it cannot be the leader. Promote it first (swarmr node promote {name})"
         )));
     }
     api.control.hand_over(node.id).await?;
@@ -133,6 +131,6 @@ fn fits(node: &Node, filters: &Filters) -> bool {
         && filters.fits_swarm_labels("label", &node.description.engine_labels)
         && filters.fits_swarm_labels("node.label", &node.spec.labels)
         && filters.fits("role", |role| node.spec.role.to_string() == role)
-        // Whoever is in the list was accepted.
+        // Every listed node has been accepted.
         && filters.fits("membership", |membership| membership == "accepted")
 }

@@ -13,8 +13,8 @@ use crate::{HandlerResult, admit};
 
 pub(crate) const FILTERS: [&str; 1] = ["name"];
 
-pub(crate) async fn list(api: &Api, asked: &BufferedRequest) -> HandlerResult {
-    let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
+pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
+    let filters = Filters::parse(req.query.get("filters"), &FILTERS)?;
     let state = api.read().await?;
     let registries = state
         .registries()
@@ -23,8 +23,8 @@ pub(crate) async fn list(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     reply::ok(&registries)
 }
 
-pub(crate) async fn login(api: &Api, asked: &BufferedRequest) -> HandlerResult {
-    let (name, credential) = admit::registry(&asked.body)?;
+pub(crate) async fn login(api: &Api, req: &BufferedRequest) -> HandlerResult {
+    let (name, credential) = admit::registry(&req.body)?;
     api.propose(Op::SetRegistry { name, credential }).await?;
     reply::empty(StatusCode::OK)
 }

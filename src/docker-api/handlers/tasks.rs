@@ -42,8 +42,8 @@ const TASK_STATES: [&str; 14] = [
     "orphaned",
 ];
 
-pub(crate) async fn list(api: &Api, asked: &BufferedRequest) -> HandlerResult {
-    let mut filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
+pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
+    let mut filters = Filters::parse(req.query.get("filters"), &FILTERS)?;
     filters.read_enum("desired-state", &TASK_STATES)?;
     let state = api.read().await?;
     let mut tasks = candidates(&state, &filters)?;
@@ -64,7 +64,7 @@ pub(crate) async fn inspect(api: &Api, name: &str) -> HandlerResult {
     reply::ok(&wire::task::render(task, &state))
 }
 
-/// The tasks of the services or the nodes that are asked for, else all of them.
+/// Returns the tasks of the requested services or nodes, or else all tasks.
 fn candidates<'a>(state: &'a State, filters: &Filters) -> Result<Vec<&'a Arc<Task>>, ApiError> {
     let nodes = filters
         .values("node")

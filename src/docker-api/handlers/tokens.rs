@@ -14,10 +14,10 @@ use crate::http::request::BufferedRequest;
 use crate::http::{lenient, reply};
 
 pub(crate) const FILTERS: [&str; 2] = ["label", "role"];
-const LONGEST_LABEL: usize = 200;
+const MAX_LABEL_BYTES: usize = 200;
 
-pub(crate) async fn list(api: &Api, asked: &BufferedRequest) -> HandlerResult {
-    let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
+pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
+    let filters = Filters::parse(req.query.get("filters"), &FILTERS)?;
     filters.check_words("role", &["worker", "manager"])?;
     let (state, now) = (api.read().await?, api.control.now());
     let tokens = state.tokens().iter().filter(|token| {
@@ -28,21 +28,21 @@ pub(crate) async fn list(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     reply::ok(&tokens)
 }
 
-pub(crate) async fn create(api: &Api, asked: &BufferedRequest) -> HandlerResult {
-    let create: TokenCreate = lenient::read(&asked.body)?;
+pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
+    let create: TokenCreate = lenient::read(&req.body)?;
     if create.lifetime.is_some_and(|life| life <= Nanos::ZERO) {
         return Err(ApiError::bad_request(
-            "invalid Lifetime: want more than 0, or none for a token that does not expire",
+            "invalid Lifetime: expected more than 0, or omit it for a token that does not expire",
         ));
     }
     if create.uses == Some(0) {
         return Err(ApiError::bad_request(
-            "invalid Uses: want 1 or more, or none for any number of nodes",
+            "invalid Uses: expected 1 or more, or omit it for unlimited uses",
         ));
     }
-    if create.label.len() > LONGEST_LABEL {
+    if create.label.len() > MAX_LABEL_BYTES {
         return Err(ApiError::bad_request(format!(
-            "invalid Label: got {} bytes, want at most {LONGEST_LABEL}",
+            "invalid Label: got {} bytes, expected at most {MAX_LABEL_BYTES}",
             create.label.len()
         )));
     }

@@ -14,8 +14,8 @@ use crate::{HandlerResult, admit};
 
 pub(crate) const FILTERS: [&str; 1] = ["name"];
 
-pub(crate) async fn list(api: &Api, asked: &BufferedRequest) -> HandlerResult {
-    let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
+pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
+    let filters = Filters::parse(req.query.get("filters"), &FILTERS)?;
     let state = api.read().await?;
     let webhooks = state
         .webhooks()
@@ -24,8 +24,8 @@ pub(crate) async fn list(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     reply::ok(&webhooks)
 }
 
-pub(crate) async fn create(api: &Api, asked: &BufferedRequest) -> HandlerResult {
-    let (name, want) = admit::webhook(&asked.body)?;
+pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
+    let (name, want) = admit::webhook(&req.body)?;
     api.propose(Op::CreateWebhook { name, want }).await?;
     reply::empty(StatusCode::CREATED)
 }

@@ -54,7 +54,7 @@ impl ApiError {
         if !others.is_empty() {
             let others: Vec<&str> = others.iter().map(Method::as_str).collect();
             let others = others.join(" and ");
-            let more = format!(": there is no {method} for this path, only {others}");
+            let more = format!(": this path does not support {method}, only {others}");
             error.body.message.push_str(&more);
         }
         error
@@ -65,7 +65,7 @@ impl ApiError {
         Self::coded(
             StatusCode::NOT_IMPLEMENTED,
             ErrorCode::NotBuilt,
-            format!("swarmr does not do this yet: {what}"),
+            format!("swarmr does not support this yet: {what}"),
         )
     }
 
@@ -126,7 +126,7 @@ impl From<WriteError> for ApiError {
                 let is_unknown = matches!(error, ProposeError::Unknown(_));
                 let mut error = Self::from(error);
                 if is_unknown {
-                    let hint = format!(". \"swarmr op {operation}\" tells what became of it");
+                    let hint = format!(". Run \"swarmr op {operation}\" to check its outcome");
                     error.body.message.push_str(&hint);
                     error.body.operation = Some(operation);
                 }
@@ -272,7 +272,7 @@ impl From<LifecycleError> for ApiError {
     }
 }
 
-/// What an engine's error says, as an answer of our own.
+/// Converts an engine's error response.
 pub(crate) fn engine_message(status: StatusCode, value: &Value) -> ApiError {
     let message = value
         .get("message")

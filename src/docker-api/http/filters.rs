@@ -21,7 +21,7 @@ impl Filters {
             .find(|key| !allowed.contains(&key.as_str()))
         {
             Some(key) => Err(ApiError::bad_request(format!(
-                "invalid filter '{key}': allowed are {}",
+                "invalid filter '{key}': expected one of {}",
                 allowed.join(", ")
             ))),
             None => Ok(filters),
@@ -37,7 +37,7 @@ impl Filters {
         }
         let wrong = || {
             ApiError::bad_request(format!(
-                "invalid filters: got {text}, want a JSON object such as {{\"name\":[\"web\"]}}"
+                "invalid filters: got {text}, expected a JSON object such as {{\"name\":[\"web\"]}}"
             ))
         };
         let Ok(Value::Object(map)) = serde_json::from_str(text) else {
@@ -122,7 +122,7 @@ impl Filters {
             .find(|value| !words.contains(&value.as_str()))
         {
             Some(value) => Err(ApiError::bad_request(format!(
-                "invalid filter '{key}={value}': want one of {}",
+                "invalid filter '{key}={value}': expected one of {}",
                 words.join(", ")
             ))),
             None => Ok(()),
@@ -136,7 +136,7 @@ impl Filters {
             [value] if matches!(value.as_str(), "1" | "true" | "True") => Ok(Some(true)),
             [value] if matches!(value.as_str(), "0" | "false" | "False") => Ok(Some(false)),
             values => Err(ApiError::bad_request(format!(
-                "invalid filter '{key}={}': want true or false",
+                "invalid filter '{key}={}': expected true or false",
                 values.join(",")
             ))),
         }

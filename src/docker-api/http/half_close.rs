@@ -17,9 +17,9 @@ const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Tracks whether a connection's request is being handled.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Answering(Arc<AtomicBool>);
+pub(crate) struct InFlight(Arc<AtomicBool>);
 
-impl Answering {
+impl InFlight {
     /// Marks the request as being handled until `answer` completes.
     pub(crate) fn during<T>(self, answer: impl Future<Output = T>) -> impl Future<Output = T> {
         self.0.store(true, Ordering::Relaxed);
@@ -33,17 +33,17 @@ impl Answering {
 
 /// A stream that delays EOF until the client has its response.
 #[derive(Debug)]
-pub(crate) struct Patient<S> {
+pub(crate) struct HalfCloseStream<S> {
     stream: S,
-    answering: Answering,
+    answering: InFlight,
     /// Set while a write is blocked because the client has not read yet.
     is_behind: bool,
     /// Timer that starts at the client's EOF.
     patience: Option<Pin<Box<Sleep>>>,
 }
 
-impl<S> Patient<S> {
-    pub(crate) const fn new(stream: S, answering: Answering) -> Self {
+impl<S> HalfCloseStream<S> {
+    pub(crate) const fn new(stream: S, answering: InFlight) -> Self {
         Self {
             stream,
             answering,
@@ -58,7 +58,7 @@ impl<S> Patient<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Patient<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for HalfCloseStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -82,7 +82,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Patient<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Patient<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for HalfCloseStream<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

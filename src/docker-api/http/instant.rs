@@ -12,7 +12,7 @@ pub(crate) fn instant(text: &str, now: Timestamp) -> Result<Timestamp, ApiError>
         .or_else(|| ago(text).map(|nanos| Timestamp(now.0.saturating_sub(nanos))))
         .ok_or_else(|| {
             ApiError::bad_request(format!(
-                "invalid time: got {text:?}, want seconds since 1970, RFC 3339, or a length such as 10m"
+                "invalid time: got {text:?}, expected a Unix timestamp, an RFC 3339 time, or a duration such as 10m"
             ))
         })
 }

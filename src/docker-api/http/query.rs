@@ -57,7 +57,7 @@ pub(crate) fn split_version(path: &str) -> Result<(ApiVersion, &str), ApiError> 
         )));
     }
     if version > ApiVersion::OURS {
-        tracing::debug!(%version, ours = %ApiVersion::OURS, "client asks in a newer version");
+        tracing::debug!(%version, ours = %ApiVersion::OURS, "client requested a newer API version");
     }
     let rest = if rest.is_empty() { "/" } else { rest };
     Ok((version.min(ApiVersion::OURS), rest))
@@ -124,7 +124,7 @@ impl Query {
             None | Some("" | "0" | "f" | "F" | "false" | "False" | "FALSE") => Ok(false),
             Some("1" | "t" | "T" | "true" | "True" | "TRUE") => Ok(true),
             Some(other) => Err(ApiError::bad_request(format!(
-                "invalid value for {name}: got {other:?}, want true or false"
+                "invalid value for {name}: got {other:?}, expected true or false"
             ))),
         }
     }
@@ -134,7 +134,7 @@ impl Query {
         let text = self.get("version").unwrap_or_default();
         text.parse().map_err(|_| {
             ApiError::bad_request(format!(
-                "invalid {kind} version '{text}': want the Version.Index that you read, as version=N"
+                "invalid {kind} version '{text}': expected the object's current Version.Index, as version=N"
             ))
         })
     }

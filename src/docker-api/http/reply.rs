@@ -21,7 +21,7 @@ pub(crate) fn json(status: StatusCode, value: &impl Serialize) -> HandlerResult 
     let bytes = serde_json::to_vec(value).map_err(|error| {
         ApiError::new(
             StatusCode::INTERNAL_SERVER_ERROR,
-            format!("the answer cannot be written as JSON: {error}"),
+            format!("cannot encode the response as JSON: {error}"),
         )
     })?;
     let mut response = Response::new(whole(bytes));

@@ -82,7 +82,7 @@ pub(crate) async fn read_within(
         let seconds = deadline.as_secs();
         Err(ApiError::new(
             StatusCode::REQUEST_TIMEOUT,
-            format!("the request's body did not come within {seconds} s"),
+            format!("the request body was not received within {seconds} s"),
         ))
     })
 }
@@ -93,7 +93,7 @@ async fn read_body(mut body: Upload, most: usize) -> Result<Bytes, ApiError> {
     let mut length = 0;
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|error| {
-            ApiError::bad_request(format!("the request's body broke off: {error}"))
+            ApiError::bad_request(format!("cannot read the request body: {error}"))
         })?;
         let Ok(data) = frame.into_data() else {
             continue;
@@ -108,7 +108,7 @@ async fn read_body(mut body: Upload, most: usize) -> Result<Bytes, ApiError> {
     if length > most {
         return Err(ApiError::new(
             StatusCode::PAYLOAD_TOO_LARGE,
-            format!("the request's body is larger than {most} bytes"),
+            format!("the request body is larger than {most} bytes"),
         ));
     }
     Ok(kept.freeze())

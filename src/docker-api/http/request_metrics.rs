@@ -11,22 +11,22 @@ use swarmr_metrics::{Histogram, Page};
 
 use super::query::split_version;
 
-/// Method and path pattern from the table in `access`, so that clients cannot create new label
+/// Method and path pattern from the table in `swarmr_access`, so that clients cannot create new label
 /// values.
-pub(crate) type Asked = (&'static str, &'static str);
+pub(crate) type RequestLabels = (&'static str, &'static str);
 
 #[derive(Debug, Default)]
-pub(crate) struct Requests(Mutex<BTreeMap<Asked, Counted>>);
+pub(crate) struct Requests(Mutex<BTreeMap<RequestLabels, RequestStats>>);
 
 #[derive(Debug, Default)]
-struct Counted {
+struct RequestStats {
     by_status: BTreeMap<u16, u64>,
     times: Histogram,
 }
 
 /// Returns the labels for a request.
-pub(crate) fn asked(method: &Method, path: &str) -> Asked {
-    const OTHER: Asked = ("", "other");
+pub(crate) fn request_labels(method: &Method, path: &str) -> RequestLabels {
+    const OTHER: RequestLabels = ("", "other");
     let Ok((_, path)) = split_version(path) else {
         return OTHER;
     };
@@ -37,14 +37,14 @@ pub(crate) fn asked(method: &Method, path: &str) -> Asked {
 }
 
 impl Requests {
-    pub(crate) fn note(&self, asked: Asked, status: StatusCode, took: Duration) {
+    pub(crate) fn note(&self, req: RequestLabels, status: StatusCode, took: Duration) {
         let mut all = self.all();
-        let counted = all.entry(asked).or_default();
+        let counted = all.entry(req).or_default();
         *counted.by_status.entry(status.as_u16()).or_default() += 1;
         counted.times.note(took);
     }
 
-    pub(crate) fn tell(&self, page: &mut Page) {
+    pub(crate) fn write_metrics(&self, page: &mut Page) {
         for ((method, path), counted) in &*self.all() {
             for (status, count) in &counted.by_status {
                 page.add(API_REQUESTS, &[method, path, &status.to_string()], count);
@@ -53,7 +53,7 @@ impl Requests {
         }
     }
 
-    fn all(&self) -> MutexGuard<'_, BTreeMap<Asked, Counted>> {
+    fn all(&self) -> MutexGuard<'_, BTreeMap<RequestLabels, RequestStats>> {
         // A panic cannot leave a counter inconsistent.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -72,10 +72,10 @@ mod tests {
             ("/no/such/page", StatusCode::NOT_FOUND),
         ] {
             let took = Duration::from_millis(2);
-            requests.note(asked(&Method::GET, path), status, took);
+            requests.note(request_labels(&Method::GET, path), status, took);
         }
         let mut page = Page::default();
-        requests.tell(&mut page);
+        requests.write_metrics(&mut page);
         let text = page.finish();
         for line in [
             r#"swarmr_api_requests_total{method="GET",path="/services/{}",status="200"} 1"#,

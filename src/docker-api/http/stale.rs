@@ -18,12 +18,12 @@ const BEHIND: HeaderName = HeaderName::from_static("x-swarmr-behind");
 
 /// Returns whether the request selects a stale read, by `?stale=true` or by a header. Routes
 /// without stale reads ignore the header.
-pub(crate) fn is_wanted(asked: &BufferedRequest, route: &Route) -> Result<bool, ApiError> {
+pub(crate) fn is_wanted(req: &BufferedRequest, route: &Route) -> Result<bool, ApiError> {
     if !route.shows_state() {
         return Ok(false);
     }
-    let header = asked.headers.get(STALE_HEADER);
-    Ok(header.is_some_and(|said| said == "true") || asked.query.strict_flag("stale")?)
+    let header = req.headers.get(STALE_HEADER);
+    Ok(header.is_some_and(|said| said == "true") || req.query.strict_flag("stale")?)
 }
 
 pub(crate) fn mark(response: &mut Response<Body>, lag: Lag) {

@@ -65,7 +65,7 @@ impl<'de> Visitor<'de> for Reader {
         let mut map = Map::new();
         while let Some(key) = entries.next_key::<String>()? {
             if map.contains_key(&key) {
-                let problem = format!("the key {key:?} is there twice: want each once");
+                let problem = format!("duplicate key {key:?}");
                 return Err(de::Error::custom(problem));
             }
             let Unique(value) = entries.next_value()?;
@@ -87,7 +87,7 @@ mod tests {
         for text in [r#"{"a":1,"a":1}"#, r#"[{"b":{"a":1,"c":[],"a":2}}]"#] {
             let error = serde_json::from_str::<Unique>(text).unwrap_err();
             let said = error.to_string();
-            assert!(said.starts_with("the key \"a\" is there twice"), "{said}");
+            assert!(said.starts_with("duplicate key \"a\""), "{said}");
         }
     }
 }

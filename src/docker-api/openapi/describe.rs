@@ -36,95 +36,95 @@ const LOGS: &[&str] = &[
     "application/vnd.docker.raw-stream",
 ];
 const VOLUME_SIZES: &str = "Queries the nodes for sizes, mount points and labels.";
-const BACKUP_KEY: &str = "The key of the backup: SWMBAK-1-….";
+const BACKUP_KEY: &str = "The backup's encryption key: SWMBAK-1-….";
 const REGISTRY_AUTH: &str = "X-Registry-Auth";
 const KEEP_IMAGE: &str = "Do not resolve the tag again in a forced update.";
-const LOGIN: &str = "A login for the image's registry: base 64 of an AuthConfig in JSON.";
+const LOGIN: &str = "Credentials for the image's registry: a base64-encoded JSON AuthConfig.";
 
 pub(super) fn describe(route: &Route) -> Operation {
     let new = Operation::new;
     match route {
-        Route::Ping => new("Whether the daemon answers.").streams(&["text/plain"]),
+        Route::Ping => new("Checks that the daemon is responding.").streams(&["text/plain"]),
         Route::Version => {
-            new("The versions of swarmr and of the engine.").answers::<EngineVersion>()
+            new("Returns the versions of swarmr and the engine.").returns::<EngineVersion>()
         }
         Route::Info => {
-            new("The engine's own words about itself, with this node's part in the cluster.")
-                .answers::<Value>()
+            new("Returns the engine's system information and this node's cluster membership.")
+                .returns::<Value>()
         }
-        Route::Events => new("Events of the cluster and of its containers, a line of JSON each.")
+        Route::Events => new("Streams cluster and container events, one JSON object per line.")
             .text(
                 "since",
-                "From this time on: seconds since 1970, RFC 3339, or 10m for that long ago.",
+                "Start time: a Unix timestamp, an RFC 3339 time, or a duration before now such as 10m.",
             )
             .text(
                 "until",
-                "Up to this time; without it the answer has no end.",
+                "End time. Without it, the stream stays open.",
             )
             .flag(
                 "tasks",
-                "Those of tasks and alerts too, which Docker has not.",
+                "Include task and alert events, which Docker does not have.",
             )
             .filters(&events::filter_keys())
-            .answers::<Event>(),
-        Route::Distribution(_) => new("The digest and the platforms of the image that a name means.")
+            .returns::<Event>(),
+        Route::Distribution(_) => new("Resolves an image name to its digest and platforms.")
             .flag("warnings", "Return warnings here, not with the next write of a service.")
             .header(REGISTRY_AUTH, LOGIN)
-            .answers::<Value>(),
-        Route::Status => new("How the cluster does, and what is to be done about it.")
-            .answers::<swarmr_api_types::status::StatusReport>(),
-        Route::Load => new("What nodes, services and tasks use.")
-            .text("node", "Only that node, with its tasks.")
-            .text("service", "Only that service, with its tasks.")
-            .text("task", "Only that task.")
+            .returns::<Value>(),
+        Route::Status => new("Returns the cluster's health, with problems and suggested fixes.")
+            .returns::<swarmr_api_types::status::StatusReport>(),
+        Route::Load => new("Returns the resource usage of nodes, services and tasks.")
+            .text("node", "Only this node and its tasks.")
+            .text("service", "Only this service and its tasks.")
+            .text("task", "Only this task.")
             .text(
                 "since",
-                "With what that one has used from this time on, as in events: a day at most.",
+                "Include the selected object's usage history from this time, at most one day ago. Same format as for events.",
             )
             .text(
                 "step",
-                "The length of time for each figure of it: 30s, 5m. Rounded up to what nodes remember.",
+                "Interval between the history's samples, such as 30s or 5m. Rounded up to the resolution that nodes store.",
             )
-            .answers::<LoadReport>(),
-        Route::PageOpen => new("Lets somebody in to the page, once, by a link.")
-            .takes::<PageOpen>()
+            .returns::<LoadReport>(),
+        Route::PageOpen => new("Creates a single-use sign-in link for the web UI.")
+            .accepts::<PageOpen>()
             .status(StatusCode::CREATED)
-            .answers::<PageLinks>(),
+            .returns::<PageLinks>(),
         Route::Metrics => {
-            new("What this node counts, and how the cluster does, in Prometheus' text format.")
-                .flag("tasks", "What each task uses, and not only those of a service together.")
+            new("Returns node and cluster metrics in the Prometheus text format.")
+                .flag("tasks", "Report resource usage per task instead of per service.")
                 .streams(&["text/plain"])
         }
-        Route::OpenApi => new("This description.").answers::<Value>(),
-        Route::Operation(_) => new("What became of a write, by its Idempotency-Key or its id.")
-            .answers::<audit::Operation>(),
-        Route::Audit => new("Who changed what: the newest records, oldest first.")
-            .text("since", "From this time on, as in events.")
-            .text("until", "Up to this time.")
-            .text("by", "What this client or user asked for.")
+        Route::OpenApi => new("Returns this OpenAPI description.").returns::<Value>(),
+        Route::Operation(_) => new("Returns the outcome of a write, by its Idempotency-Key or operation ID.")
+            .returns::<audit::Operation>(),
+        Route::Audit => new("Lists the most recent audit records, oldest first.")
+            .text("since", "Start time, in the same format as for events.")
+            .text("until", "End time.")
+            .text("by", "Only requests of this client or user.")
             .number(
                 "limit",
-                "So many at most: 100 where nothing is said, 0 for all.",
+                "Maximum number of records: 100 by default, 0 for all.",
             )
-            .answers::<Vec<audit::AuditRecord>>(),
+            .returns::<Vec<audit::AuditRecord>>(),
         Route::AuditCheck => {
-            new("Whether the audit trail on this manager is what the managers agreed on.")
-                .answers::<audit::AuditCheck>()
+            new("Verifies this manager's audit log against the replicated state.")
+                .returns::<audit::AuditCheck>()
         }
-        Route::NetworkDoctor => new("How the networks of all nodes compare with what is wanted.")
-            .flag("mend", "Mends what differs.")
-            .answers::<Vec<NodeReport>>(),
-        Route::ImageList => new("The images of all nodes.").answers::<ImageList>(),
+        Route::NetworkDoctor => new("Compares each node's network configuration with the desired state.")
+            .flag("mend", "Repair any drift.")
+            .returns::<Vec<NodeReport>>(),
+        Route::ImageList => new("Lists the images of all nodes.").returns::<ImageList>(),
         Route::ImageRemove(_) => {
-            new("Takes an image away from all nodes.").answers::<ImageRemoved>()
+            new("Removes an image from all nodes.").returns::<ImageRemoved>()
         }
-        Route::VolumeList => new("The named volumes of all nodes.")
+        Route::VolumeList => new("Lists the named volumes of all nodes.")
             .filters(&volumes::FILTERS)
             .flag("size", VOLUME_SIZES)
-            .answers::<VolumeList>(),
-        Route::VolumeInspect(_) => new("One volume, with its copies on all nodes.")
+            .returns::<VolumeList>(),
+        Route::VolumeInspect(_) => new("Returns a volume and its copies on all nodes.")
             .flag("size", VOLUME_SIZES)
-            .answers::<Volume>(),
+            .returns::<Volume>(),
         Route::VolumeRemove(_) => new("Deletes a volume that no service uses.")
             .text("node", "Only the copy on this node. By default, all copies.")
             .status(StatusCode::NO_CONTENT),
@@ -132,7 +132,7 @@ pub(super) fn describe(route: &Route) -> Operation {
             new("Binds a volume to a node without copying data.").text("node", "The node. Required.").flag("force", "Binds it even if that node lacks the data.")
         }
         Route::VolumeChange(_, swarmr_api_types::route::volume_action::Verb::Release) => {
-            new("Gives up a volume's data, so that its tasks can start on an empty volume.")
+            new("Releases a volume's binding and abandons its data, so that its tasks can start on an empty volume.")
         }
         Route::VolumeChange(_, swarmr_api_types::route::volume_action::Verb::Move) => {
             new("Starts moving a volume to another node. The volume's Move shows the progress.")
@@ -142,41 +142,41 @@ pub(super) fn describe(route: &Route) -> Operation {
             new("Cancels a move. The volume stays on its node.")
         }
         Route::ContainerList => {
-            new("The containers of this node, and those of tasks on all others.")
-                .flag("all", "Those too that do not run.")
-                .number("limit", "So many of the newest.")
-                .flag("size", "With their sizes.")
-                .text("filters", "As the engine has them, and node.")
-                .answers::<Vec<Value>>()
+            new("Lists this node's containers and the task containers of all other nodes.")
+                .flag("all", "Include containers that are not running.")
+                .number("limit", "Return only this many of the most recent containers.")
+                .flag("size", "Include container sizes.")
+                .text("filters", "The engine's container filters, plus node.")
+                .returns::<Vec<Value>>()
         }
         Route::ContainerConnect(_) => {
-            new("Becomes a connection to a port of a container. Needs the header Upgrade: tcp.")
-                .number("port", "TCP.")
+            new("Opens a connection to a container's port. Requires the header Upgrade: tcp.")
+                .number("port", "The container's TCP port.")
                 .required()
                 .status(StatusCode::SWITCHING_PROTOCOLS)
         }
-        Route::ClientList => new("Clients from elsewhere.")
+        Route::ClientList => new("Lists remote clients.")
             .filters(&clients::FILTERS)
-            .answers::<Vec<Client>>(),
-        Route::ClientCreate => new("Lets a client from elsewhere in, by a certificate.")
-            .takes::<ClientCreate>()
+            .returns::<Vec<Client>>(),
+        Route::ClientCreate => new("Creates a remote client and issues its certificate.")
+            .accepts::<ClientCreate>()
             .status(StatusCode::CREATED)
-            .answers::<ClientCreated>(),
-        Route::ClientRemove(_) => new("Lets a client in no more.").status(StatusCode::NO_CONTENT),
+            .returns::<ClientCreated>(),
+        Route::ClientRemove(_) => new("Removes a remote client and revokes its certificate.").status(StatusCode::NO_CONTENT),
 
-        Route::TokenList => new("Join tokens beside Docker's two.")
+        Route::TokenList => new("Lists join tokens other than the standard worker and manager tokens.")
             .filters(&tokens::FILTERS)
-            .answers::<Vec<Token>>(),
-        Route::TokenCreate => new("Makes a join token that expires, or lets in so many nodes.")
-            .takes::<TokenCreate>()
+            .returns::<Vec<Token>>(),
+        Route::TokenCreate => new("Creates a join token with a limited lifetime or number of uses.")
+            .accepts::<TokenCreate>()
             .status(StatusCode::CREATED)
-            .answers::<Token>(),
+            .returns::<Token>(),
         Route::TokenRemove(_) => {
-            new("Lets nobody in by a token any more.").status(StatusCode::NO_CONTENT)
+            new("Revokes a join token.").status(StatusCode::NO_CONTENT)
         }
 
         Route::VolumeBackup(_) => new(
-            "A volume's content as a tar archive. After a failure, the connection is aborted before the archive's end.",
+            "Exports a volume as a tar archive. After a failure, the connection is aborted before the archive's end.",
         )
         .text("node", "The node whose copy to read. By default the one that the volume is bound to.")
         .flag("stop", "Stops the services that use the volume, and starts them afterwards.")
@@ -187,220 +187,220 @@ pub(super) fn describe(route: &Route) -> Operation {
         )
         .text("node", "The node to restore on. By default the one that the volume is bound to.")
         .flag("stop", "Stops the services that use the volume, and starts them afterwards.")
-        .flag("force", "Also if the volume is not empty.")
-        .takes_file()
-        .answers::<VolumeRestored>(),
-        Route::Backup => new("The state of the cluster in one file, sealed with the key.")
+        .flag("force", "Restore even if the volume is not empty.")
+        .accepts_file()
+        .returns::<VolumeRestored>(),
+        Route::Backup => new("Returns a backup of the cluster state, encrypted with the given key.")
             .header(BACKUP_KEY_HEADER, BACKUP_KEY)
-            .flag("stale", "Also without a quorum: what this manager knows.")
+            .flag("stale", "Back up this manager's local state, which works without a quorum.")
             .streams(&[FILE]),
-        Route::BackupCheck => new("What is in a backup, if all of it can be used.")
+        Route::BackupCheck => new("Verifies a backup and summarizes its contents.")
             .header(BACKUP_KEY_HEADER, BACKUP_KEY)
-            .takes_file()
-            .answers::<Contents>(),
-        Route::Restore => new("Makes a cluster of this node that goes on from a backup.")
+            .accepts_file()
+            .returns::<Contents>(),
+        Route::Restore => new("Restores a cluster from a backup, with this node as its manager.")
             .header(BACKUP_KEY_HEADER, BACKUP_KEY)
-            .text("listen-addr", "Where it listens: ADDRESS:PORT.")
-            .text("advertise-addr", "Where others reach it.")
-            .text("data-path-addr", "Its end of the overlay.")
-            .text("instead-of", "The manager whose place it takes.")
-            .takes_file()
-            .answers::<Restored>(),
+            .text("listen-addr", "Listen address, as ADDRESS:PORT.")
+            .text("advertise-addr", "Address advertised to other nodes.")
+            .text("data-path-addr", "Address for overlay network traffic.")
+            .text("instead-of", "The manager in the backup that this node replaces.")
+            .accepts_file()
+            .returns::<Restored>(),
 
         Route::RegistryList => {
-            new("Registries that the cluster has a login for, without passwords.")
+            new("Lists the cluster's registry credentials, without passwords.")
                 .filters(&registries::FILTERS)
-                .answers::<Vec<Registry>>()
+                .returns::<Vec<Registry>>()
         }
         Route::RegistryLogin => new(
-            "What all nodes log in with at a registry, for services without a login of their own.",
+            "Stores registry credentials that all nodes use for services without their own.",
         )
-        .takes::<RegistryLogin>(),
-        Route::RegistryRemove(_) => new("Forgets a login.").status(StatusCode::NO_CONTENT),
+        .accepts::<RegistryLogin>(),
+        Route::RegistryRemove(_) => new("Removes a registry's credentials.").status(StatusCode::NO_CONTENT),
 
-        Route::WebhookList => new("Who is told of what happens, without secrets.")
+        Route::WebhookList => new("Lists webhooks, without their secrets.")
             .filters(&webhooks::FILTERS)
-            .answers::<Vec<Webhook>>(),
+            .returns::<Vec<Webhook>>(),
         Route::WebhookCreate => {
-            new("Tells an address of events from now on, with a request for each.")
-                .takes::<WebhookCreate>()
+            new("Creates a webhook, which receives one request for each new event.")
+                .accepts::<WebhookCreate>()
                 .status(StatusCode::CREATED)
         }
         Route::WebhookRemove(_) => {
-            new("Tells an address nothing any more.").status(StatusCode::NO_CONTENT)
+            new("Removes a webhook.").status(StatusCode::NO_CONTENT)
         }
         Route::WebhookTest(_) => {
-            new("Sends a webhook an event of no meaning.").answers::<WebhookTested>()
+            new("Sends a test event to a webhook.").returns::<WebhookTested>()
         }
 
         Route::SwarmInspect => {
-            new("The cluster, for admins with its join tokens.").answers::<Swarm>()
+            new("Returns the cluster. Join tokens are included only for admins.").returns::<Swarm>()
         }
-        Route::SwarmInit => new("Makes a cluster of this node; answers the node's id.")
-            .takes::<SwarmInit>()
-            .answers::<String>(),
-        Route::SwarmJoin => new("Enters a cluster.").takes::<SwarmJoin>(),
+        Route::SwarmInit => new("Initializes a new cluster on this node and returns the node's ID.")
+            .accepts::<SwarmInit>()
+            .returns::<String>(),
+        Route::SwarmJoin => new("Joins a cluster.").accepts::<SwarmJoin>(),
         Route::SwarmLeave => {
-            new("Leaves the cluster.").flag("force", "Even where the cluster is harmed by it.")
+            new("Leaves the cluster.").flag("force", "Leave even if this is the last manager or the cluster would lose its quorum.")
         }
-        Route::SwarmUpdate => new("Changes the cluster's settings.")
+        Route::SwarmUpdate => new("Updates the cluster's settings.")
             .version()
             .flag(
                 "rotateWorkerToken",
-                "Another token for workers to join with.",
+                "Rotate the worker join token.",
             )
             .flag(
                 "rotateManagerToken",
-                "Another token for managers to join with.",
+                "Rotate the manager join token.",
             )
             .flag(
                 "rotateManagerUnlockKey",
-                "Another key to unlock managers with.",
+                "Rotate the manager unlock key.",
             )
             .flag(
                 "abortRootRotation",
-                "Keeps the root that is being replaced.",
+                "Abort the root CA rotation and keep the old root.",
             )
             .flag(
                 "emergencyRootRotation",
-                "Replaces the root without nodes that do not answer: its key may be stolen.",
+                "Rotate the root CA without waiting for unreachable nodes, for when its key may be compromised.",
             )
-            .takes::<ClusterSpec>(),
-        Route::SwarmUnlockKey => new("What managers are unlocked with.").answers::<UnlockKey>(),
-        Route::SwarmUnlock => new("Unlocks this manager.").takes::<UnlockKey>(),
+            .accepts::<ClusterSpec>(),
+        Route::SwarmUnlockKey => new("Returns the manager unlock key.").returns::<UnlockKey>(),
+        Route::SwarmUnlock => new("Unlocks this manager.").accepts::<UnlockKey>(),
 
-        Route::NodeList => new("Nodes.")
+        Route::NodeList => new("Lists nodes.")
             .filters(&nodes::FILTERS)
-            .answers::<Vec<Node>>(),
-        Route::NodeInspect(_) => new("One node.").answers::<Node>(),
-        Route::NodeUpdate(_) => new("Changes a node's settings: all of them are to be said.")
+            .returns::<Vec<Node>>(),
+        Route::NodeInspect(_) => new("Returns a node.").returns::<Node>(),
+        Route::NodeUpdate(_) => new("Updates a node. The request must contain the complete spec.")
             .version()
             .text(
                 "drainTimeout",
-                "For how long tasks may take to leave a node that is drained: 5m.",
+                "Time allowed for tasks to move off a draining node, such as 5m.",
             )
-            .flag("force", "They may take no time at all.")
-            .takes::<NodeSpec>(),
-        Route::NodeLead(_) => new("Lets a manager lead."),
-        Route::NodeRemove(_) => new("Forgets a node.").flag("force", "Even one that answers."),
+            .flag("force", "Stop the tasks of a draining node immediately.")
+            .accepts::<NodeSpec>(),
+        Route::NodeLead(_) => new("Transfers the leadership to a manager."),
+        Route::NodeRemove(_) => new("Removes a node.").flag("force", "Remove the node even if it is not down."),
 
-        Route::ServiceList => new("Services.")
+        Route::ServiceList => new("Lists services.")
             .filters(&services::FILTERS)
-            .flag("status", "With the numbers of their tasks.")
-            .answers::<Vec<Service>>(),
-        Route::ServiceCreate => new("Makes a service.")
+            .flag("status", "Include the counts of running and desired tasks.")
+            .returns::<Vec<Service>>(),
+        Route::ServiceCreate => new("Creates a service.")
             .header(REGISTRY_AUTH, LOGIN)
-            .takes::<ServiceSpec>()
+            .accepts::<ServiceSpec>()
             .status(StatusCode::CREATED)
-            .answers::<Created>(),
-        Route::ServiceInspect(_) => new("One service.")
-            .flag("insertDefaults", "With what its spec leaves unsaid.")
-            .flag("settled", "With `Swarmr.Settled`, for clients that wait for the service.")
-            .answers::<Service>(),
+            .returns::<Created>(),
+        Route::ServiceInspect(_) => new("Returns a service.")
+            .flag("insertDefaults", "Fill unset fields with their default values.")
+            .flag("settled", "Include `Swarmr.Settled`, for clients that wait for the service.")
+            .returns::<Service>(),
         Route::ServiceUpdate(_) => {
-            new("Changes a service: what is left out is as if it were never said.")
+            new("Updates a service. The spec is replaced as a whole, so omitted fields are reset.")
                 .version()
                 .word(
                     "rollback",
                     &["previous"],
-                    "To the spec before the last update.",
+                    "Roll back to the previous spec.",
                 )
                 .word(
                     "registryAuthFrom",
                     &["spec", "previous-spec"],
-                    "Docker's; both logins are kept.",
+                    "Accepted for compatibility with Docker. The credentials of both specs are kept.",
                 )
                 .flag("keepImage", KEEP_IMAGE)
                 .header(REGISTRY_AUTH, LOGIN)
-                .takes::<ServiceSpec>()
-                .answers::<ServiceUpdated>()
+                .accepts::<ServiceSpec>()
+                .returns::<ServiceUpdated>()
         }
         Route::ServiceRemove(_) => new("Removes a service and its tasks."),
         Route::ServiceRebalance(_) => {
-            new("Moves tasks until nodes have the same number of them, once.")
+            new("Rebalances a service's tasks evenly across the nodes, once.")
         }
         Route::ServiceRun(_) => new("Runs a job now.")
             .status(StatusCode::CREATED)
-            .answers::<RunStarted>(),
+            .returns::<RunStarted>(),
         Route::ServiceSteer(_, verb) => steer(*verb),
         Route::ServiceRevisions(_) => {
-            new("What a service has been, newest first.").answers::<Vec<Revision>>()
+            new("Lists a service's revisions, newest first.").returns::<Vec<Revision>>()
         }
-        Route::ServiceRevision(..) => new("One of a service's specs.").answers::<Revision>(),
+        Route::ServiceRevision(..) => new("Returns a revision of a service, with its spec.").returns::<Revision>(),
         Route::ServiceExplain(_) => {
-            new("Why a service's tasks wait, and what would help.").answers::<Explanation>()
+            new("Explains why a service's tasks are pending, and suggests fixes.").returns::<Explanation>()
         }
-        Route::ServicePlan(None) => new("What making a service would do. Nothing is done.")
-            .takes::<ServiceSpec>()
-            .answers::<DryRun>(),
-        Route::ServicePlan(Some(_)) => new("What an update would do. Nothing is done.")
+        Route::ServicePlan(None) => new("Simulates creating a service (dry run).")
+            .accepts::<ServiceSpec>()
+            .returns::<DryRun>(),
+        Route::ServicePlan(Some(_)) => new("Simulates updating a service (dry run).")
             .word(
                 "steer",
                 &Verb::ALL.map(|(word, _)| word),
-                "What that verb would do, and not another spec.",
+                "Simulate this action instead of a spec change.",
             )
-            .number("revision", "With steer=rollback: its number.")
-            .flag("full", "With steer=promote: to the update's end.")
+            .number("revision", "With steer=rollback: the revision to roll back to.")
+            .flag("full", "With steer=promote: skip all remaining steps.")
             .flag("keepImage", KEEP_IMAGE)
             .word(
                 "rollback",
                 &["previous"],
-                "To the spec before the last update.",
+                "Roll back to the previous spec.",
             )
-            .takes::<ServiceSpec>()
-            .answers::<DryRun>(),
-        Route::ServiceLogs(_) => logs("What a service's tasks have written."),
+            .accepts::<ServiceSpec>()
+            .returns::<DryRun>(),
+        Route::ServiceLogs(_) => logs("Returns the logs of a service's tasks."),
 
-        Route::TaskList => new("Tasks.")
+        Route::TaskList => new("Lists tasks.")
             .filters(&tasks::FILTERS)
-            .answers::<Vec<Task>>(),
-        Route::TaskInspect(_) => new("One task.").answers::<Task>(),
-        Route::TaskLogs(_) => logs("What a task has written."),
+            .returns::<Vec<Task>>(),
+        Route::TaskInspect(_) => new("Returns a task.").returns::<Task>(),
+        Route::TaskLogs(_) => logs("Returns a task's logs."),
 
-        Route::NetworkList => new("Networks of the cluster, and of this node's engine.")
+        Route::NetworkList => new("Lists the networks of the cluster and of this node's engine.")
             .filters(&networks::FILTERS)
-            .answers::<Vec<Network>>(),
+            .returns::<Vec<Network>>(),
         Route::NetworkCreate => new("Creates a network: in the cluster if its driver is overlay or its scope is swarm.")
-            .takes::<NetworkCreate>()
+            .accepts::<NetworkCreate>()
             .status(StatusCode::CREATED)
-            .answers::<NetworkCreated>(),
-        Route::NetworkPrune => new("Removes networks that nobody uses.")
+            .returns::<NetworkCreated>(),
+        Route::NetworkPrune => new("Removes unused networks.")
             .filters(&networks::PRUNE_FILTERS)
-            .answers::<networks::Pruned>(),
-        Route::NetworkInspect(_) => new("One network.")
-            .flag("verbose", "With the services behind its addresses.")
+            .returns::<networks::Pruned>(),
+        Route::NetworkInspect(_) => new("Returns a network.")
+            .flag("verbose", "Include the services and tasks on the network.")
             .word(
                 "scope",
                 &["swarm", "local"],
-                "Only one of the cluster, or of the engine.",
+                "Match only a network of this scope.",
             )
-            .answers::<Network>(),
+            .returns::<Network>(),
         Route::NetworkRemove(_) => new("Removes a network.").status(StatusCode::NO_CONTENT),
         Route::NetworkConnect(_) => {
             new("Connects a container to a network of the engine, or disconnects it.")
-                .takes::<Value>()
+                .accepts::<Value>()
         }
 
-        Route::ConfigList => new("Configs.")
+        Route::ConfigList => new("Lists configs.")
             .filters(&files::FILTERS)
-            .answers::<Vec<Config>>(),
-        Route::ConfigInspect(_) => new("One config.").answers::<Config>(),
-        Route::ConfigCreate => new("Makes a config.").takes::<ConfigSpec>().creates(),
-        Route::ConfigUpdate(_) => new("Changes a config's labels.")
+            .returns::<Vec<Config>>(),
+        Route::ConfigInspect(_) => new("Returns a config.").returns::<Config>(),
+        Route::ConfigCreate => new("Creates a config.").accepts::<ConfigSpec>().creates(),
+        Route::ConfigUpdate(_) => new("Updates a config's labels.")
             .version()
-            .takes::<ConfigSpec>(),
-        Route::ConfigRenew(_) => renew().takes::<ConfigSpec>(),
-        Route::SecretList => new("Secrets, without what is in them.")
+            .accepts::<ConfigSpec>(),
+        Route::ConfigRenew(_) => renew().accepts::<ConfigSpec>(),
+        Route::SecretList => new("Lists secrets, without their data.")
             .filters(&files::FILTERS)
-            .answers::<Vec<Secret>>(),
-        Route::SecretInspect(_) => new("One secret, without what is in it.").answers::<Secret>(),
-        Route::SecretCreate => new("Makes a secret.").takes::<SecretSpec>().creates(),
-        Route::SecretUpdate(_) => new("Changes a secret's labels.")
+            .returns::<Vec<Secret>>(),
+        Route::SecretInspect(_) => new("Returns a secret, without its data.").returns::<Secret>(),
+        Route::SecretCreate => new("Creates a secret.").accepts::<SecretSpec>().creates(),
+        Route::SecretUpdate(_) => new("Updates a secret's labels.")
             .version()
-            .takes::<SecretSpec>(),
-        Route::SecretRenew(_) => renew().takes::<SecretSpec>(),
+            .accepts::<SecretSpec>(),
+        Route::SecretRenew(_) => renew().accepts::<SecretSpec>(),
         Route::ConfigRemove(_) | Route::SecretRemove(_) => {
-            new("Removes it, if no service has it.").status(StatusCode::NO_CONTENT)
+            new("Removes a config or secret that no service uses.").status(StatusCode::NO_CONTENT)
         }
 
         Route::Engine | Route::Unknown => Operation::of_engine(),
@@ -410,36 +410,36 @@ pub(super) fn describe(route: &Route) -> Operation {
 fn steer(verb: Verb) -> Operation {
     let new = Operation::new;
     match verb {
-        Verb::Promote => new("Lets an update go on to its next step.").flag("full", "To its end."),
-        Verb::Pause => new("Stops an update where it is."),
-        Verb::Resume => new("Lets a paused update go on."),
-        Verb::Rollback => new("Gives a service the spec of an earlier revision.")
-            .number("revision", "Its number.")
+        Verb::Promote => new("Advances an update to its next step.").flag("full", "Skip all remaining steps."),
+        Verb::Pause => new("Pauses an update."),
+        Verb::Resume => new("Resumes a paused update."),
+        Verb::Rollback => new("Rolls a service back to an earlier revision.")
+            .number("revision", "The revision number.")
             .required(),
-        Verb::Restart => new("Replaces all tasks of a service, as an update does."),
-        Verb::Stop => new("Ends a service's tasks and keeps the service."),
-        Verb::Start => new("Gives a stopped service its tasks again."),
+        Verb::Restart => new("Replaces all tasks of a service in a rolling update."),
+        Verb::Stop => new("Stops a service's tasks without removing the service."),
+        Verb::Start => new("Starts a stopped service."),
     }
 }
 
 fn renew() -> Operation {
     Operation::new(
-        "Gives it another content under the same name, and to the services that have it.",
+        "Replaces the data of a config or secret under the same name, and updates the services that use it.",
     )
     .version()
     .status(StatusCode::CREATED)
-    .answers::<Renewed>()
+    .returns::<Renewed>()
 }
 
 fn logs(summary: &'static str) -> Operation {
     Operation::new(summary)
-        .flag("stdout", "One of the two is needed.")
-        .flag("stderr", "One of the two is needed.")
-        .flag("follow", "And what they will write: the answer has no end.")
-        .text("since", "From this time on, as in events.")
-        .text("until", "Up to this time.")
-        .text("tail", "So many of the last lines, or all.")
-        .flag("timestamps", "With the time of each line.")
-        .flag("details", "With who wrote each line.")
+        .flag("stdout", "Include standard output. At least one of stdout and stderr is required.")
+        .flag("stderr", "Include standard error. At least one of stdout and stderr is required.")
+        .flag("follow", "Keep the stream open and send new lines.")
+        .text("since", "Start time, in the same format as for events.")
+        .text("until", "End time.")
+        .text("tail", "Number of lines to return from the end of the logs, or all.")
+        .flag("timestamps", "Prefix each line with its timestamp.")
+        .flag("details", "Prefix each line with the IDs of its node, service and task.")
         .streams(LOGS)
 }

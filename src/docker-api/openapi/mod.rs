@@ -47,10 +47,10 @@ pub fn document() -> Value {
             "version": env!("CARGO_PKG_VERSION"),
             "license": {"name": "Apache-2.0", "identifier": "Apache-2.0"},
             "description": format!(
-                "Docker's Engine API {}, and swarmr's own requests under /swarmr/v1. Each path may begin with a version, \
-                 as /v{}/services does. x-swarmr-role is the least role of a client from elsewhere; whoever may open the \
-                 daemon's socket is an admin. What has x-swarmr-engine is handed to the engine of a node, as are \
-                 requests that are not listed.",
+                "Docker's Engine API {}, plus swarmr's own endpoints under /swarmr/v1. Any path may have a version \
+                 prefix, as in /v{}/services. x-swarmr-role is the minimum role that a remote client needs; any user \
+                 with access to the daemon's socket is an admin. Operations marked x-swarmr-engine, and requests that \
+                 are not listed, are forwarded to a node's engine.",
                 ApiVersion::OURS,
                 ApiVersion::OURS
             )
@@ -61,7 +61,7 @@ pub fn document() -> Value {
             "schemas": schemas.take_definitions(true),
             "responses": {
                 Operation::ERROR: {
-                    "description": "Refused; the message says why.",
+                    "description": "The request failed. The message contains the reason.",
                     "content": {"application/json": {"schema": error}}
                 }
             }

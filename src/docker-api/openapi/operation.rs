@@ -67,25 +67,25 @@ impl Operation {
     pub(super) fn of_engine() -> Self {
         Self {
             answer: Content::Any,
-            ..Self::new("The engine's, as Docker's Engine API describes it.")
+            ..Self::new("Forwarded to the engine. See the Docker Engine API reference.")
         }
     }
 
-    pub(super) fn takes<T: JsonSchema>(self) -> Self {
+    pub(super) fn accepts<T: JsonSchema>(self) -> Self {
         Self {
             body: Some(Body::Json(SchemaGenerator::subschema_for::<T>)),
             ..self
         }
     }
 
-    pub(super) fn takes_file(self) -> Self {
+    pub(super) fn accepts_file(self) -> Self {
         Self {
             body: Some(Body::File),
             ..self
         }
     }
 
-    pub(super) fn answers<T: JsonSchema>(self) -> Self {
+    pub(super) fn returns<T: JsonSchema>(self) -> Self {
         Self {
             answer: Content::Json(SchemaGenerator::subschema_for::<T>),
             ..self
@@ -101,7 +101,7 @@ impl Operation {
 
     /// Responds with status 201 and the new object's ID.
     pub(super) fn creates(self) -> Self {
-        self.status(StatusCode::CREATED).answers::<Created>()
+        self.status(StatusCode::CREATED).returns::<Created>()
     }
 
     pub(super) fn status(self, status: StatusCode) -> Self {
@@ -147,14 +147,14 @@ impl Operation {
         });
         self.parameter(
             "filters",
-            "An object in JSON: keys must all fit, of the values of a key one must.",
+            "Filters as a JSON object. Every key must match, with at least one of its values.",
             schema,
         )
     }
 
     /// Adds the `version` parameter that updates require.
     pub(super) fn version(self) -> Self {
-        self.number("version", "The Version.Index that was read.")
+        self.number("version", "The object's Version.Index as last read, to detect conflicting writes.")
             .required()
     }
 
@@ -180,7 +180,7 @@ impl Operation {
     pub(super) fn changes_the_cluster(mut self) -> Self {
         self.headers.push(Parameter {
             name: IDEMPOTENCY_KEY,
-            description: "The client's own name for this write: sent again under the same one, it is done once.",
+            description: "A unique key chosen by the client. A write that is retried with the same key is applied once.",
             is_required: false,
             // Any string that is unlikely to collide works.
             schema: json!({"type": "string", "format": "uuid"}),
@@ -192,7 +192,8 @@ impl Operation {
     pub(super) fn shows_the_cluster(self) -> Self {
         self.flag(
             "stale",
-            "At once, as this manager knows it by itself; x-swarmr-age says how many seconds old that may be.",
+            "Read this manager's local state without contacting the leader. The x-swarmr-age header gives its maximum \
+             age in seconds.",
         )
     }
 
@@ -209,20 +210,20 @@ impl Operation {
     pub(super) fn render(&self, request: &Request, schemas: &mut SchemaGenerator) -> Value {
         let named = request.named().map(|(name, is_long)| {
             let description = match is_long {
-                true => "Its name, which may have slashes, or its id.",
-                false => "Its name or id.",
+                true => "Name or ID. The name may contain slashes.",
+                false => "Name or ID.",
             };
             let schema = json!({"type": "string", "minLength": 1});
             json!({"name": name, "in": "path", "required": true, "description": description, "schema": schema})
         });
-        let asked = self.query.iter().map(|it| it.render("query"));
+        let req = self.query.iter().map(|it| it.render("query"));
         let headers = self.headers.iter().map(|it| it.render("header"));
         let mut operation = json!({
             "operationId": request.id(),
             "summary": self.summary,
             "tags": [request.subject()],
             "x-swarmr-role": request.role,
-            "parameters": named.chain(asked).chain(headers).collect::<Vec<_>>(),
+            "parameters": named.chain(req).chain(headers).collect::<Vec<_>>(),
             "responses": self.responses(request, schemas),
         });
         if let Some(body) = self.body {
@@ -244,7 +245,7 @@ impl Operation {
     fn responses(&self, request: &Request, schemas: &mut SchemaGenerator) -> Value {
         let content = match &self.answer {
             Content::Any => {
-                return json!({"default": {"description": "The engine's.", "content": {"*/*": {}}}});
+                return json!({"default": {"description": "The engine's response.", "content": {"*/*": {}}}});
             }
             Content::Nothing => json!({}),
             Content::Json(shape) => json!({"application/json": {"schema": shape(schemas)}}),
@@ -255,13 +256,13 @@ impl Operation {
                 .into(),
         };
         let mut responses = Map::new();
-        let mut done = json!({"description": "Done."});
+        let mut done = json!({"description": "Success."});
         if content != json!({}) {
             done["content"] = content;
         }
         if request.route().proposes() {
             let name =
-                json!({"description": "What the write is called.", "schema": {"type": "string"}});
+                json!({"description": "The write's idempotency key or operation ID.", "schema": {"type": "string"}});
             done["headers"] = json!({(OPERATION_HEADER): name});
         }
         responses.insert(self.status.as_str().to_owned(), done);

@@ -1,4 +1,4 @@
-//! The requests of the table in `access`, with a name for each path parameter.
+//! The requests of the table in `swarmr_access`, with a name for each path parameter.
 
 use swarmr_access::Rule;
 use swarmr_api_types::route::service_action::Verb;

@@ -1,4 +1,4 @@
-//! The way of a request to its handler: the version in the path, who may ask, and the route.
+//! Dispatches a request to its handler: parses the API version, authorizes the caller and routes it.
 
 use hyper::{Method, Request};
 use swarmr_access::{BodyCheck, Denied};
@@ -31,10 +31,10 @@ pub(crate) async fn dispatch(api: &Server, request: Request<Upload>) -> HandlerR
         && !request.method().is_safe()
     {
         // The replicated audit log has only changes to the cluster, not those of containers and images.
-        tracing::info!(target: "swarmr::audit", task = %name, "asked for a change");
+        tracing::info!(target: "swarmr::audit", task = %name, "write request");
     }
     if route == Route::Engine {
-        return containers::hand_on(api, request, version, &path, look).await;
+        return containers::forward_to_engine(api, request, version, &path, look).await;
     }
     if let Route::ContainerConnect(container) = route {
         return containers::connect(api, request, version, &container, look).await;
@@ -45,8 +45,8 @@ pub(crate) async fn dispatch(api: &Server, request: Request<Upload>) -> HandlerR
         Route::VolumeRestore(name) => return volumes::archive::restore(api, request, name).await,
         _ => {}
     }
-    let asked = BufferedRequest::read(version, &path, request).await?;
-    respond(api, &asked, route).await
+    let req = BufferedRequest::read(version, &path, request).await?;
+    respond(api, &req, route).await
 }
 
 /// Checks the caller's role against a route, and returns the check that its body needs. `path` has no
@@ -68,114 +68,114 @@ fn authorize_route(caller: &Caller, method: &Method, path: &str) -> Result<BodyC
     Err(caller.refuse(&Denied { needs, why }).into())
 }
 
-async fn respond(api: &Server, asked: &BufferedRequest, route: Route) -> HandlerResult {
+async fn respond(api: &Server, req: &BufferedRequest, route: Route) -> HandlerResult {
     if let Some(write) = &api.write {
-        return idempotency::once(write, api, asked, &route, handle(api, asked, route.clone()))
+        return idempotency::once(write, api, req, &route, handle(api, req, route.clone()))
             .await;
     }
-    if !stale::is_wanted(asked, &route)? {
-        return handle(api, asked, route).await;
+    if !stale::is_wanted(req, &route)? {
+        return handle(api, req, route).await;
     }
     let lag = api.control.lag();
     let mut stale = api.clone();
     stale.api.request.is_stale = true;
-    let mut response = handle(&stale, asked, route).await?;
+    let mut response = handle(&stale, req, route).await?;
     stale::mark(&mut response, lag);
     Ok(response)
 }
 
-async fn handle(api: &Server, asked: &BufferedRequest, route: Route) -> HandlerResult {
+async fn handle(api: &Server, req: &BufferedRequest, route: Route) -> HandlerResult {
     match route {
-        Route::Ping => info::ping(&asked.method),
+        Route::Ping => info::ping(&req.method),
         Route::Version => info::version(api).await,
         Route::Info => info::info(api).await,
-        Route::Events => events::stream(api, asked).await,
-        Route::Distribution(name) => images::distribution(api, asked, &name).await,
+        Route::Events => events::stream(api, req).await,
+        Route::Distribution(name) => images::distribution(api, req, &name).await,
         Route::SwarmInspect => swarm::inspect(api).await,
-        Route::SwarmInit => swarm::init(api, asked).await,
-        Route::SwarmJoin => swarm::join(api, asked).await,
-        Route::SwarmLeave => swarm::leave(api, asked).await,
-        Route::SwarmUpdate => swarm::update(api, asked).await,
+        Route::SwarmInit => swarm::init(api, req).await,
+        Route::SwarmJoin => swarm::join(api, req).await,
+        Route::SwarmLeave => swarm::leave(api, req).await,
+        Route::SwarmUpdate => swarm::update(api, req).await,
         Route::SwarmUnlockKey => swarm::unlock_key(api).await,
-        Route::SwarmUnlock => swarm::unlock(api, asked).await,
-        Route::NodeList => nodes::list(api, asked).await,
+        Route::SwarmUnlock => swarm::unlock(api, req).await,
+        Route::NodeList => nodes::list(api, req).await,
         Route::NodeInspect(name) => nodes::inspect(api, &name).await,
-        Route::NodeUpdate(name) => nodes::update(api, asked, &name).await,
-        Route::NodeRemove(name) => nodes::remove(api, asked, &name).await,
+        Route::NodeUpdate(name) => nodes::update(api, req, &name).await,
+        Route::NodeRemove(name) => nodes::remove(api, req, &name).await,
         Route::NodeLead(name) => nodes::lead(api, &name).await,
-        Route::Backup => backup::create(api, asked).await,
-        Route::BackupCheck => backup::check(asked),
-        Route::Restore => backup::restore(api, asked).await,
-        Route::ServiceList => services::list(api, asked).await,
-        Route::ServiceCreate => services::create(api, asked).await,
-        Route::ServiceInspect(name) => services::inspect(api, asked, &name).await,
-        Route::ServiceUpdate(name) => services::update(api, asked, &name).await,
+        Route::Backup => backup::create(api, req).await,
+        Route::BackupCheck => backup::check(req),
+        Route::Restore => backup::restore(api, req).await,
+        Route::ServiceList => services::list(api, req).await,
+        Route::ServiceCreate => services::create(api, req).await,
+        Route::ServiceInspect(name) => services::inspect(api, req, &name).await,
+        Route::ServiceUpdate(name) => services::update(api, req, &name).await,
         Route::ServiceRemove(name) => services::remove(api, &name).await,
-        Route::ServiceSteer(name, verb) => actions::steer(api, asked, &name, verb).await,
+        Route::ServiceSteer(name, verb) => actions::steer(api, req, &name, verb).await,
         Route::ServiceRevisions(name) => actions::revisions(api, &name).await,
         Route::ServiceRevision(name, revision) => actions::revision(api, &name, &revision).await,
         Route::ServiceRun(name) => services::run_now(api, &name).await,
         Route::ServiceRebalance(name) => services::rebalance(api, &name).await,
-        Route::ServiceLogs(name) => logs::of_service(api, asked, &name).await,
-        Route::ContainerList => containers::list(api, asked).await,
-        Route::TaskList => tasks::list(api, asked).await,
+        Route::ServiceLogs(name) => logs::of_service(api, req, &name).await,
+        Route::ContainerList => containers::list(api, req).await,
+        Route::TaskList => tasks::list(api, req).await,
         Route::TaskInspect(name) => tasks::inspect(api, &name).await,
-        Route::TaskLogs(name) => logs::of_task(api, asked, &name).await,
-        Route::NetworkList => networks::list(api, asked).await,
-        Route::NetworkCreate => networks::create(api, asked).await,
-        Route::NetworkPrune => networks::prune(api, asked).await,
-        Route::NetworkInspect(name) => networks::inspect(api, asked, &name).await,
-        Route::NetworkRemove(name) => networks::remove(api, asked, &name).await,
-        Route::NetworkConnect(name) => networks::connect(api, asked, &name).await,
-        Route::ConfigList => files::list::<ConfigSpec>(api, asked).await,
-        Route::ConfigCreate => files::create::<ConfigSpec>(api, asked).await,
+        Route::TaskLogs(name) => logs::of_task(api, req, &name).await,
+        Route::NetworkList => networks::list(api, req).await,
+        Route::NetworkCreate => networks::create(api, req).await,
+        Route::NetworkPrune => networks::prune(api, req).await,
+        Route::NetworkInspect(name) => networks::inspect(api, req, &name).await,
+        Route::NetworkRemove(name) => networks::remove(api, req, &name).await,
+        Route::NetworkConnect(name) => networks::connect(api, req, &name).await,
+        Route::ConfigList => files::list::<ConfigSpec>(api, req).await,
+        Route::ConfigCreate => files::create::<ConfigSpec>(api, req).await,
         Route::ConfigInspect(name) => files::inspect::<ConfigSpec>(api, &name).await,
-        Route::ConfigUpdate(name) => files::update::<ConfigSpec>(api, asked, &name).await,
-        Route::ConfigRenew(name) => files::renew::<ConfigSpec>(api, asked, &name).await,
+        Route::ConfigUpdate(name) => files::update::<ConfigSpec>(api, req, &name).await,
+        Route::ConfigRenew(name) => files::renew::<ConfigSpec>(api, req, &name).await,
         Route::ConfigRemove(name) => files::remove::<ConfigSpec>(api, &name).await,
-        Route::SecretList => files::list::<SecretSpec>(api, asked).await,
-        Route::SecretCreate => files::create::<SecretSpec>(api, asked).await,
+        Route::SecretList => files::list::<SecretSpec>(api, req).await,
+        Route::SecretCreate => files::create::<SecretSpec>(api, req).await,
         Route::SecretInspect(name) => files::inspect::<SecretSpec>(api, &name).await,
-        Route::SecretUpdate(name) => files::update::<SecretSpec>(api, asked, &name).await,
-        Route::SecretRenew(name) => files::renew::<SecretSpec>(api, asked, &name).await,
+        Route::SecretUpdate(name) => files::update::<SecretSpec>(api, req, &name).await,
+        Route::SecretRenew(name) => files::renew::<SecretSpec>(api, req, &name).await,
         Route::SecretRemove(name) => files::remove::<SecretSpec>(api, &name).await,
         Route::ServiceExplain(name) => services::explain(api, &name).await,
-        Route::ServicePlan(name) => services::plan(api, asked, name.as_deref()).await,
-        Route::Load => loads::show(api, asked).await,
-        Route::NetworkDoctor => doctor::examine(api, asked).await,
+        Route::ServicePlan(name) => services::plan(api, req, name.as_deref()).await,
+        Route::Load => loads::show(api, req).await,
+        Route::NetworkDoctor => doctor::examine(api, req).await,
         Route::ImageList => images::list(api).await,
         Route::ImageRemove(name) => images::remove(api, &name).await,
-        Route::VolumeList => volumes::list(api, asked).await,
-        Route::VolumeInspect(name) => volumes::inspect(api, asked, &name).await,
-        Route::VolumeRemove(name) => volumes::remove(api, asked, &name).await,
-        Route::VolumeChange(name, verb) => volumes::change(api, asked, &name, verb).await,
-        Route::ClientList => clients::list(api, asked).await,
-        Route::ClientCreate => clients::create(api, asked).await,
+        Route::VolumeList => volumes::list(api, req).await,
+        Route::VolumeInspect(name) => volumes::inspect(api, req, &name).await,
+        Route::VolumeRemove(name) => volumes::remove(api, req, &name).await,
+        Route::VolumeChange(name, verb) => volumes::change(api, req, &name, verb).await,
+        Route::ClientList => clients::list(api, req).await,
+        Route::ClientCreate => clients::create(api, req).await,
         Route::ClientRemove(name) => clients::remove(api, &name).await,
-        Route::TokenList => tokens::list(api, asked).await,
-        Route::TokenCreate => tokens::create(api, asked).await,
+        Route::TokenList => tokens::list(api, req).await,
+        Route::TokenCreate => tokens::create(api, req).await,
         Route::TokenRemove(name) => tokens::remove(api, &name).await,
-        Route::RegistryList => registries::list(api, asked).await,
-        Route::RegistryLogin => registries::login(api, asked).await,
+        Route::RegistryList => registries::list(api, req).await,
+        Route::RegistryLogin => registries::login(api, req).await,
         Route::RegistryRemove(name) => registries::remove(api, &name).await,
         Route::Operation(key) => audit::operation(api, &key).await,
-        Route::Audit => audit::list(api, asked).await,
+        Route::Audit => audit::list(api, req).await,
         Route::AuditCheck => audit::check(api).await,
         Route::OpenApi => openapi::answer(),
-        Route::WebhookList => webhooks::list(api, asked).await,
-        Route::WebhookCreate => webhooks::create(api, asked).await,
+        Route::WebhookList => webhooks::list(api, req).await,
+        Route::WebhookCreate => webhooks::create(api, req).await,
         Route::WebhookRemove(name) => webhooks::remove(api, &name).await,
         Route::WebhookTest(name) => webhooks::test(api, &name).await,
-        Route::Metrics => metrics::answer(api, asked).await,
+        Route::Metrics => metrics::answer(api, req).await,
         Route::Status => reply::ok(&status::now(api).await),
-        Route::PageOpen => ui::invite(api, asked).await,
+        Route::PageOpen => ui::invite(api, req).await,
         Route::Engine
         | Route::ContainerConnect(_)
         | Route::VolumeBackup(_)
         | Route::VolumeRestore(_) => Err(ApiError::page_not_found()),
         Route::Unknown => {
-            let path = asked.target.split('?').next().unwrap_or_default();
-            Err(ApiError::no_such_request(&asked.method, &methods_of(path)))
+            let path = req.target.split('?').next().unwrap_or_default();
+            Err(ApiError::no_such_request(&req.method, &methods_of(path)))
         }
     }
 }

@@ -42,7 +42,7 @@ pub(crate) fn add_header(write: &IdempotentWrite, headers: &mut HeaderMap) {
 pub(crate) async fn once(
     write: &IdempotentWrite,
     api: &Api,
-    asked: &BufferedRequest,
+    req: &BufferedRequest,
     route: &Route,
     handler: impl Future<Output = HandlerResult>,
 ) -> HandlerResult {
@@ -52,10 +52,10 @@ pub(crate) async fn once(
     };
     if write.has_key() {
         write.bind(
-            asked.method.as_str(),
-            &asked.target,
+            req.method.as_str(),
+            &req.target,
             &api.caller,
-            &asked.body,
+            &req.body,
         );
         match api.read().await {
             Ok(state) => {
@@ -94,7 +94,7 @@ fn key(headers: &HeaderMap) -> Result<Option<String>, ApiError> {
     match fits {
         true => Ok(Some(key.to_owned())),
         false => Err(ApiError::bad_request(format!(
-            "invalid Idempotency-Key: got {} bytes, want 1 to {MAX_KEY_BYTES} of printable ASCII without spaces",
+            "invalid Idempotency-Key: got {} bytes, expected 1 to {MAX_KEY_BYTES} printable ASCII characters without spaces",
             key.len()
         ))),
     }

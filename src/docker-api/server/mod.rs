@@ -32,14 +32,14 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::Instrument as _;
 
-use self::tls::Guest;
-use self::ui::{Doorbell, RequestOrigin, UiHandler};
+use self::tls::Peer;
+use self::ui::{ListenerRequests, RequestOrigin, UiHandler};
 use crate::Body;
 use crate::context::Api;
 use crate::engine::Engine;
 use crate::handlers::metrics;
 use crate::http::error::ApiError;
-use crate::http::half_close::{Answering, Patient};
+use crate::http::half_close::{InFlight, HalfCloseStream};
 use crate::http::headers::{add_headers, request_id};
 use crate::http::request::ACCEPT_PAUSE;
 use crate::http::upload::Upload;
@@ -71,7 +71,7 @@ pub async fn serve(
 }
 
 /// Like [`serve`], but shares the background tasks of `request` with other front ends, and also
-/// answers the connections that arrive on task sockets.
+/// serves the connections that arrive on task sockets.
 pub async fn serve_with_tasks(
     listener: UnixListener,
     from_tasks: mpsc::Receiver<TaskConnection>,
@@ -114,14 +114,14 @@ pub async fn serve_with_tasks(
             Ok((stream, _)) => {
                 let uid = stream.peer_cred().ok().map(|credentials| credentials.uid());
                 let api = Arc::new(api.for_caller(Caller::Socket { uid }));
-                let connection = connection(api, stream, Entrance::Socket, IDLE_DEADLINE);
+                let connection = connection(api, stream, RequestSource::Socket, IDLE_DEADLINE);
                 tasks.spawn(async move {
                     connection.await;
                     drop(place);
                 });
             }
             Err(error) => {
-                tracing::warn!(%error, "cannot accept a client");
+                tracing::warn!(%error, "failed to accept a client connection");
                 sleep(ACCEPT_PAUSE).await;
             }
         }
@@ -143,7 +143,7 @@ async fn answer_tasks(
         } = next;
         let api = Arc::new(api.for_caller(Caller::Task { name: task }));
         tasks.spawn(async move {
-            connection(api, stream, Entrance::Socket, IDLE_DEADLINE).await;
+            connection(api, stream, RequestSource::Socket, IDLE_DEADLINE).await;
             drop(permit);
         });
     }
@@ -154,7 +154,7 @@ async fn answer_tasks(
 pub struct Server {
     api: Api,
     pub front: Arc<dyn UiHandler>,
-    pub(crate) doorbell: Doorbell,
+    pub(crate) doorbell: ListenerRequests,
 }
 
 impl Server {
@@ -174,30 +174,30 @@ impl std::ops::Deref for Server {
     }
 }
 
-/// By which way a request comes.
+/// The listener on which a request arrived.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Entrance {
+pub(crate) enum RequestSource {
     Socket,
     /// Over TLS.
-    Elsewhere(Guest),
+    Remote(Peer),
     /// From a browser of this machine, at that address.
     Loopback(IpAddr),
-    /// From the page, for somebody who is there.
+    /// From the web UI, on behalf of a signed-in user.
     Page,
 }
 
-/// Answers on one connection until it ends. `idle` is how long it may say nothing.
+/// Serves one connection until it closes. `idle` is its idle timeout.
 pub(crate) async fn connection(
     api: Arc<Server>,
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    entrance: Entrance,
+    source: RequestSource,
     idle: Duration,
 ) {
     let shutdown = api.shutdown.clone();
-    let answering = Answering::default();
-    let stream = Patient::new(stream, answering.clone());
+    let answering = InFlight::default();
+    let stream = HalfCloseStream::new(stream, answering.clone());
     let service = service_fn(move |request| {
-        let answer = answer(api.clone(), entrance, request);
+        let answer = answer(api.clone(), source, request);
         answering.clone().during(answer)
     });
     let connection = http1::Builder::new()
@@ -214,13 +214,13 @@ pub(crate) async fn connection(
         }
     };
     if let Err(error) = ended {
-        tracing::debug!(%error, "a client's connection ended");
+        tracing::debug!(%error, "client connection closed");
     }
 }
 
 async fn answer(
     api: Arc<Server>,
-    entrance: Entrance,
+    source: RequestSource,
     request: Request<Incoming>,
 ) -> Result<Response<Body>, Infallible> {
     let (request, unread) = Upload::lend(request);
@@ -231,7 +231,7 @@ async fn answer(
         method = %request.method(),
         path = %request.uri().path(),
     );
-    let asked = crate::http::request_metrics::asked(request.method(), request.uri().path());
+    let req = crate::http::request_metrics::request_labels(request.method(), request.uri().path());
     let (began, begin) = (Instant::now(), api.control.now());
     let write = idempotency::write_of(&request, &api);
     let known = write.clone().ok().flatten();
@@ -245,13 +245,13 @@ async fn answer(
                 &changing
             }
         };
-        match entrance {
-            Entrance::Socket => dispatch(api, request).await,
-            Entrance::Elsewhere(guest) => tls::answer(api, guest, request).await,
-            Entrance::Loopback(from) => {
+        match source {
+            RequestSource::Socket => dispatch(api, request).await,
+            RequestSource::Remote(peer) => tls::answer(api, peer, request).await,
+            RequestSource::Loopback(from) => {
                 ui::answer(api, RequestOrigin::locally(from), request).await
             }
-            Entrance::Page => ui::answer_insider(api, request).await,
+            RequestSource::Page => ui::serve_in_process(api, request).await,
         }
     };
     let worked = AssertUnwindSafe(work)
@@ -270,19 +270,19 @@ async fn answer(
             span.in_scope(|| tracing::error!("a handler panicked"));
             ApiError::new(
                 StatusCode::INTERNAL_SERVER_ERROR,
-                "swarmr failed to answer this request; its log says why",
+                "internal error while handling this request; see the swarmr daemon's log",
             )
             .into_response()
         }
     };
     add_headers(response.headers_mut(), &api.control.standing(), id);
-    api.requests.note(asked, response.status(), began.elapsed());
+    api.requests.note(req, response.status(), began.elapsed());
     if let Some(write) = known {
         idempotency::add_header(&write, response.headers_mut());
         if let Some(tracer) = &api.tracer {
             let traced = Traced {
                 operation: write.id(),
-                name: format!("{} {}", asked.0, asked.1),
+                name: format!("{} {}", req.0, req.1),
                 begin,
                 end: api.control.now(),
                 status: response.status(),

@@ -42,8 +42,7 @@ pub(crate) fn repeat(api: &Api, state: &State, route: &Route, record: &Record) -
         Route::ClientCreate => Err(ApiError::new(
             StatusCode::CONFLICT,
             format!(
-                "client {0} was made before, and its key was in that answer only: remove it (swarmr client rm {0}) \
-                 and make another",
+                "client {0} was already created, and its key was returned only in the first response: remove it (swarmr client rm {0}) and create it again",
                 record.name
             ),
         )),

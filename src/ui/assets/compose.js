@@ -1,4 +1,4 @@
-// Says what is wrong with a Compose file while somebody writes it, and leads to the line.
+// Validates a Compose file as the user types, and links each diagnostic to its line.
 const file = document.getElementById("file");
 const findings = document.getElementById("findings");
 const { form } = file;
@@ -7,15 +7,15 @@ let checks = 0;
 
 const check = async () => {
     const number = ++checks;
-    const said = new URLSearchParams(new FormData(form));
-    said.set("do", "check");
-    const answer = await fetch(location.pathname, { method: "POST", body: said });
-    // Another answer may have been quicker.
+    const fields = new URLSearchParams(new FormData(form));
+    fields.set("do", "check");
+    const answer = await fetch(location.pathname, { method: "POST", body: fields });
+    // Ignore the response if a newer request has been sent.
     if (answer.ok && number === checks) findings.innerHTML = await answer.text();
 };
 
 form.addEventListener("input", () => {
-    // What was told of the former text is no plan for this one.
+    // The preview is out of date, so remove the deploy button.
     form.querySelector("button.main")?.remove();
     clearTimeout(timer);
     timer = setTimeout(check, 400);

@@ -1,30 +1,30 @@
-// Lets a list of lines grow: of logs, or of events.
+// Appends new lines to a list of logs or events.
 const feed = document.getElementById("feed");
 const { feed: address } = document.getElementById("main").dataset;
-// The browser holds no more; the oldest go.
-const MOST = 3000;
+// Maximum number of lines. The oldest are dropped.
+const MAX_LINES = 3000;
 let events = null;
-// When the newest line was written, in nanoseconds: all such numbers have as many digits.
+// Timestamp of the newest line, in nanoseconds. All timestamps have the same length, so they compare as strings.
 let newest = feed.lastElementChild?.dataset.at;
 
-// Lines of different tasks come out of order, and some come twice.
+// Inserts a line by its timestamp. Lines of different tasks arrive out of order, and some arrive twice.
 const place = (line) => {
     let last = feed.lastElementChild;
     while (last && last.dataset.at > line.dataset.at) last = last.previousElementSibling;
-    for (let twin = last; twin?.dataset.at === line.dataset.at; twin = twin.previousElementSibling)
-        if (twin.textContent === line.textContent) return;
+    for (let peer = last; peer?.dataset.at === line.dataset.at; peer = peer.previousElementSibling)
+        if (peer.textContent === line.textContent) return;
     if (last) last.after(line);
     else feed.prepend(line);
 };
 
 const add = (event) => {
     newest = event.lastEventId;
-    // Whoever reads further up is left there.
+    // Scroll only if the user is at the bottom.
     const follows = feed.scrollHeight - feed.scrollTop - feed.clientHeight < 50;
     const fresh = document.createElement("template");
     fresh.innerHTML = JSON.parse(event.data).html;
     for (const line of [...fresh.content.children]) place(line);
-    while (feed.childElementCount > MOST) feed.firstElementChild.remove();
+    while (feed.childElementCount > MAX_LINES) feed.firstElementChild.remove();
     if (follows) feed.scrollTop = feed.scrollHeight;
 };
 
@@ -32,7 +32,7 @@ const pause = document.createElement("button");
 pause.textContent = "Pause";
 pause.ariaPressed = "false";
 
-// What is written meanwhile is asked for later: nothing is held for a page that nobody sees.
+// Disconnects while the page is hidden or paused, and fetches the missed lines on reconnecting.
 const follow = () => {
     const wanted = !document.hidden && pause.ariaPressed === "false";
     if (wanted === Boolean(events)) return;
@@ -42,7 +42,7 @@ const follow = () => {
     const from = new URL(address, location.href);
     if (newest) from.searchParams.set("since", newest);
     events = new EventSource(from);
-    tell(events);
+    showConnectionState(events);
     events.addEventListener("lines", add);
     events.addEventListener("over", () => {
         events.close();

@@ -1,31 +1,31 @@
-// Follows what changes, one part of the page at a time, and finds things while their names are typed; "/" begins that.
-// Everything else works without it.
+// Applies live updates, one part of the page at a time, and searches as the user types ("/" focuses the search field).
+// Everything else works without this script.
 "use strict";
 
 const main = document.getElementById("main");
 const link = document.getElementById("link");
 let events = null;
-// What the page shows, as the manager calls it.
+// The manager's digest of the content that the page shows.
 let seen = null;
-// Parts that have changed and are not put in yet.
+// Updated parts that are not applied yet.
 const waiting = new Map();
 
-// What a link or field is known by in the part that takes the place of another.
-const sign = (element) => {
+// Returns a selector that finds the same link or field after its part is replaced.
+const selectorOf = (element) => {
     const name = ["href", "name", "id"].find((name) => element.hasAttribute(name));
     return name && `${element.localName}[${name}="${CSS.escape(element.getAttribute(name))}"]`;
 };
 
-// Which task it is, and how it does. The address is taken as it is written: what is in a template has no other.
+// Identifies a task and its state. Reads the raw attribute, because links in a template have no base URL.
 const shown = (task) => `${task.getAttribute("href")} ${task.textContent}`;
 
-// Keeps the focus where it was, and marks tasks that came or changed. False while somebody is selecting text there.
+// Replaces a part, keeps the focus and highlights new or changed tasks. Returns false while text in it is selected.
 const put = (id, html) => {
     const place = document.getElementById(id);
     if (!place) return true;
     const selection = getSelection();
     if (!selection.isCollapsed && selection.containsNode(place, true)) return false;
-    const focused = place.contains(document.activeElement) && sign(document.activeElement);
+    const focused = place.contains(document.activeElement) && selectorOf(document.activeElement);
     const known = new Set([...main.querySelectorAll(".tasks a")].map(shown));
     const fresh = document.createElement("template");
     fresh.innerHTML = html;
@@ -44,21 +44,21 @@ const flush = () => {
 const change = (event) => {
     const { id, html } = JSON.parse(event.data);
     seen = event.lastEventId;
-    // What comes later is put in later.
+    // Apply updates in the order in which they arrived.
     if (id === "parts") waiting.clear();
     waiting.delete(id);
     waiting.set(id, html);
     flush();
 };
 
-// Says below the page whether the manager still tells what it should; lists that grow use it, too.
-const tell = (events) => {
+// Shows the state of an event stream's connection at the bottom of the page. feed.js uses it too.
+const showConnectionState = (events) => {
     events.onopen = () => (link.textContent = "");
     events.onerror = () =>
         (link.textContent =
             events.readyState === EventSource.CLOSED
-                ? "This page does not follow any more: load it anew."
-                : "This manager does not answer: what you see may be old.");
+                ? "Live updates have stopped. Reload the page."
+                : "This manager is not responding. The page may be out of date.");
 };
 
 const follow = () => {
@@ -66,7 +66,7 @@ const follow = () => {
     const from = new URL(main.dataset.live, location.href);
     if (seen) from.searchParams.set("seen", seen);
     events = new EventSource(from);
-    tell(events);
+    showConnectionState(events);
     events.addEventListener("part", change);
     events.addEventListener("over", () => {
         events.close();
@@ -74,7 +74,7 @@ const follow = () => {
     });
 };
 
-// Browsers open few connections to one place, and a page that nobody sees need not have one of them.
+// Browsers limit the connections per host, so a hidden page releases its connection.
 const rest = () => {
     events?.close();
     events = null;
@@ -89,7 +89,7 @@ document.addEventListener("keydown", (event) => {
     field?.focus();
 });
 
-// What has in its name what is typed; the arrows lead there.
+// Searches by name as the user types. The arrow keys move through the results.
 const field = document.getElementById("find");
 const found = document.getElementById("found");
 let searches = 0;
@@ -100,7 +100,7 @@ field?.addEventListener("input", async () => {
     from.searchParams.set("list", "1");
     const answer = field.value.trim() && (await fetch(from));
     const html = answer.ok ? await answer.text() : "";
-    // Another answer may have been quicker.
+    // Ignore the response if a newer request has been sent.
     if (search === searches) found.innerHTML = html;
 });
 field?.form.addEventListener("keydown", (event) => {

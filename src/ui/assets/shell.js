@@ -1,8 +1,8 @@
-// Puts a terminal on the page and connects it with a shell.
+// Creates a terminal on the page and connects it to a shell.
 const box = document.getElementById("terminal");
-const said = document.getElementById("said");
+const notice = document.getElementById("said");
 
-// The terminal writes styles of its own, and the page's policy lets only those pass that carry its number.
+// The terminal injects style elements, and the content security policy allows only those with the page's nonce.
 const create = document.createElement.bind(document);
 document.createElement = (name, options) => {
     const element = create(name, options);
@@ -24,9 +24,9 @@ address.protocol = address.protocol.replace("http", "ws");
 const socket = new WebSocket(address);
 socket.binaryType = "arraybuffer";
 const send = (data) => socket.readyState === WebSocket.OPEN && socket.send(data);
-const tellSize = () => send(`${terminal.cols}x${terminal.rows}`);
+const sendSize = () => send(`${terminal.cols}x${terminal.rows}`);
 
-// As many columns and lines as there is room for.
+// Resizes the terminal to fill its container.
 const fit = () => {
     const screen = box.querySelector(".xterm-screen");
     if (!screen?.clientWidth || !screen.clientHeight) return;
@@ -39,8 +39,8 @@ new ResizeObserver(fit).observe(box);
 const encoder = new TextEncoder();
 terminal.onData((keys) => send(encoder.encode(keys)));
 terminal.onBinary((keys) => send(Uint8Array.from(keys, (key) => key.charCodeAt(0))));
-terminal.onResize(tellSize);
-// Tab is the shell's, so there is another way out.
+terminal.onResize(sendSize);
+// The shell receives Tab, so Shift+Escape moves the focus out of the terminal.
 terminal.attachCustomKeyEventHandler((event) => {
     if (event.key !== "Escape" || !event.shiftKey) return true;
     document.getElementById("back").focus();
@@ -48,12 +48,12 @@ terminal.attachCustomKeyEventHandler((event) => {
 });
 
 socket.onopen = () => {
-    tellSize();
+    sendSize();
     terminal.focus();
 };
-// Text is about the shell, everything else is what it says.
+// Text messages are status notices. Binary messages are the shell's output.
 socket.onmessage = ({ data }) => {
-    if (typeof data === "string") said.textContent = data;
+    if (typeof data === "string") notice.textContent = data;
     else terminal.write(new Uint8Array(data));
 };
-socket.onclose = () => (said.textContent ||= "The connection to the shell broke: load the page anew for another.");
+socket.onclose = () => (notice.textContent ||= "The connection was lost. Reload the page to open a new shell.");

@@ -1,7 +1,7 @@
 //! Changes that users can make in the web UI. Each is one API request, preceded by a confirmation
 //! page whose preview also comes from the API.
 
-mod ask;
+mod confirm;
 mod node;
 mod removal;
 mod rotation;
@@ -10,7 +10,7 @@ mod service;
 use hyper::Method;
 use maud::{Markup, html};
 
-pub(crate) use self::ask::{ask, make};
+pub(crate) use self::confirm::{show_confirmation, apply};
 pub(crate) use self::node::NodeChange;
 pub(crate) use self::removal::Removal;
 pub(crate) use self::rotation::Rotation;
@@ -43,7 +43,7 @@ pub(crate) trait Change {
 
 /// A change that awaits confirmation.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Plan {
+pub(crate) struct PendingChange {
     pub(crate) title: String,
     /// The effect, in one sentence.
     pub(crate) effect: String,
@@ -52,9 +52,9 @@ pub(crate) struct Plan {
     pub(crate) target: String,
     pub(crate) body: Vec<u8>,
     /// The target of the dry-run request, which takes the same body.
-    pub(crate) rehearsal: Option<String>,
+    pub(crate) dry_run: Option<String>,
     /// Names and values that the confirmation form must resubmit.
-    pub(crate) said: Vec<(&'static str, String)>,
+    pub(crate) params: Vec<(&'static str, String)>,
     /// The current value of a number that the user is to choose.
     pub(crate) choice: Option<u64>,
     /// The page to return to on cancellation.
@@ -64,24 +64,24 @@ pub(crate) struct Plan {
 }
 
 /// Builds the change that a path and its parameters describe.
-pub(crate) fn wish(
+pub(crate) fn from_path(
     state: &State,
     [kind, name, word]: [&str; 3],
-    said: &Query,
-) -> Result<Option<Plan>, FindError> {
+    params: &Query,
+) -> Result<Option<PendingChange>, FindError> {
     if let Some(removal) = Removal::parse(kind, word) {
         return removal.plan(state, name).map(Some);
     }
     Ok(match kind {
         "services" => {
             let service = state.find_service(name)?;
-            ServiceChange::parse(word, said).map(|change| change.plan(service, said))
+            ServiceChange::parse(word, params).map(|change| change.plan(service, params))
         }
         "nodes" => {
             let node = state.find_node(name)?;
-            NodeChange::parse(word).map(|change| change.plan(state, node, said))
+            NodeChange::parse(word).map(|change| change.plan(state, node, params))
         }
-        "access" => Rotation::parse(name, word).and_then(|rotation| rotation.plan(state, said)),
+        "access" => Rotation::parse(name, word).and_then(|rotation| rotation.plan(state, params)),
         _ => None,
     })
 }

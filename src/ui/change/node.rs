@@ -7,7 +7,7 @@ use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{Availability, Role};
 use swarmr_state::{Named as _, Node, State};
 
-use super::{Change, Plan};
+use super::{Change, PendingChange};
 use crate::parts::{count, path};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,10 +37,10 @@ impl Change for NodeChange {
     fn label(&self) -> String {
         match self {
             Self::Activate => "Activate",
-            Self::Pause => "Give it no new tasks",
+            Self::Pause => "Pause",
             Self::Drain => "Drain",
-            Self::Promote => "Make it a manager",
-            Self::Demote => "Make it a worker",
+            Self::Promote => "Promote",
+            Self::Demote => "Demote",
         }
         .to_owned()
     }
@@ -87,48 +87,48 @@ impl NodeChange {
     }
 
     /// Builds the update for a node, conditional on the version that the user saw.
-    pub(crate) fn plan(self, state: &State, node: &Node, said: &Query) -> Plan {
+    pub(crate) fn plan(self, state: &State, node: &Node, params: &Query) -> PendingChange {
         let (name, id) = (node.name_text(), node.id.to_string());
         let tasks = usize::try_from(state.usage(node.id).active).unwrap_or(usize::MAX);
         let (title, effect) = match self {
             Self::Activate => (
                 format!("Activate {name}"),
-                "It takes new tasks again.".to_owned(),
+                "The node will accept new tasks again.".to_owned(),
             ),
             Self::Pause => (
                 format!("Pause {name}"),
-                "It keeps its tasks and gets no new ones.".to_owned(),
+                "The node will keep its tasks but accept no new ones.".to_owned(),
             ),
             Self::Drain => (
                 format!("Drain {name}"),
                 format!(
-                    "What runs there moves to other nodes, each service by its own rules: {}. It gets no new \
-                     tasks.",
+                    "The node will accept no new tasks, and its {} will move to other nodes according to each \
+                     service's settings.",
                     count(tasks, "task")
                 ),
             ),
             Self::Promote => (
-                format!("Make {name} a manager"),
-                "It has a vote, and everything that managers know, secrets too.".to_owned(),
+                format!("Promote {name} to manager"),
+                "The node will become a Raft voter and store the whole cluster state, including secrets.".to_owned(),
             ),
             Self::Demote => (
-                format!("Make {name} a worker"),
-                "It has no vote any more, and forgets what managers know.".to_owned(),
+                format!("Demote {name} to worker"),
+                "The node will leave the Raft quorum and delete its copy of the cluster state.".to_owned(),
             ),
         };
-        let version = said.get("version").map(str::to_owned);
+        let version = params.get("version").map(str::to_owned);
         let version = version.unwrap_or_else(|| node.meta.version.to_string());
         let mut spec = node.spec.clone();
         (spec.availability, spec.role) = self.after(node);
         let back = path(&["nodes", &id]);
-        Plan {
+        PendingChange {
             title,
             effect,
             method: Method::POST,
             target: target(&["nodes", &id, "update"], &[("version", &version)]),
             body: serde_json::to_vec(&spec).unwrap_or_default(),
-            rehearsal: None,
-            said: vec![("version", version)],
+            dry_run: None,
+            params: vec![("version", version)],
             choice: None,
             after: back.clone(),
             back,

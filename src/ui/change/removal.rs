@@ -5,7 +5,7 @@ use swarmr_client::target;
 use swarmr_spec::remote::ClientRole;
 use swarmr_state::{FindError, Named, State};
 
-use super::{Change, Plan};
+use super::{Change, PendingChange};
 use crate::parts::path;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,16 +82,16 @@ impl Removal {
     const fn effect(self) -> &'static str {
         match self {
             Self::Service => {
-                "All its tasks end. Its settings, and what it could be brought back to, are forgotten."
+                "All tasks of the service will stop. Its spec and revision history will be deleted."
             }
-            Self::Node => "It is no part of the cluster any more. It must be down, or have left.",
-            Self::Network => "That is possible while no service is on it.",
+            Self::Node => "The node will be removed from the cluster. It must be down or have left.",
+            Self::Network => "A network can be removed only if no service uses it.",
             Self::Secret | Self::Config => {
-                "That is possible while no service has it. What is in it is lost."
+                "It can be removed only if no service uses it. Its content will be lost."
             }
-            Self::Image => "It goes from every node that has it and runs nothing of it.",
-            Self::Token => "It lets no node join any more. Those that have joined stay.",
-            Self::Client => "Its certificate lets nobody in from this moment on.",
+            Self::Image => "The image will be removed from every node where no container uses it.",
+            Self::Token => "The token will be revoked. Nodes that have already joined are not affected.",
+            Self::Client => "The client's certificate will be revoked immediately.",
         }
     }
 
@@ -116,7 +116,7 @@ impl Removal {
         })
     }
 
-    pub(super) fn plan(self, state: &State, text: &str) -> Result<Plan, FindError> {
+    pub(super) fn plan(self, state: &State, text: &str) -> Result<PendingChange, FindError> {
         let (id, name) = self.find(state, text)?;
         let list = match self {
             Self::Secret | Self::Config => "files",
@@ -125,14 +125,14 @@ impl Removal {
         };
         let has_page = !matches!(self, Self::Image | Self::Token | Self::Client);
         let after = path(&[list]);
-        Ok(Plan {
+        Ok(PendingChange {
             title: format!("Remove {} {name}", self.of().trim_end_matches('s')),
             effect: self.effect().to_owned(),
             method: Method::DELETE,
             target: target(&self.request(&id), &[]),
             body: Vec::new(),
-            rehearsal: None,
-            said: Vec::new(),
+            dry_run: None,
+            params: Vec::new(),
             choice: None,
             back: match has_page {
                 true => path(&[self.of(), &id]),

@@ -7,7 +7,7 @@ use swarmr_docker_api::Query;
 use swarmr_spec::remote::ClientRole;
 use swarmr_state::State;
 
-use super::{Change, Plan};
+use super::{Change, PendingChange};
 use crate::parts::path;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,8 +28,8 @@ impl Change for Rotation {
 
     fn label(&self) -> String {
         match self {
-            Self::WorkerToken | Self::ManagerToken => "Make another token",
-            Self::Root => "Replace the root",
+            Self::WorkerToken | Self::ManagerToken => "Rotate token",
+            Self::Root => "Rotate root CA",
         }
         .to_owned()
     }
@@ -57,27 +57,27 @@ impl Rotation {
 
     /// Builds the update, conditional on the version that the user saw. Returns `None` outside a
     /// cluster.
-    pub(super) fn plan(self, state: &State, said: &Query) -> Option<Plan> {
+    pub(super) fn plan(self, state: &State, params: &Query) -> Option<PendingChange> {
         let cluster = state.cluster()?;
         let (title, effect, flag) = match self {
             Self::WorkerToken => (
-                "Make another token for workers",
-                "The present one lets no machine join any more. Nodes that have joined stay.",
+                "Rotate the worker join token",
+                "The current token will be revoked. Nodes that have already joined are not affected.",
                 Some("rotateWorkerToken"),
             ),
             Self::ManagerToken => (
-                "Make another token for managers",
-                "The present one lets no machine join any more. Nodes that have joined stay.",
+                "Rotate the manager join token",
+                "The current token will be revoked. Nodes that have already joined are not affected.",
                 Some("rotateManagerToken"),
             ),
             Self::Root => (
-                "Replace the cluster's root certificate",
-                "All nodes get new certificates, one after the other, and nothing is restarted. Join tokens are \
-                 others in the end. A node that is down holds the end up.",
+                "Rotate the root CA certificate",
+                "All nodes will get new certificates, one at a time and without restarts. The join tokens change when \
+                 the rotation completes. It cannot complete while a node is down.",
                 None,
             ),
         };
-        let version = said.get("version").map(str::to_owned);
+        let version = params.get("version").map(str::to_owned);
         let version = version.unwrap_or_else(|| cluster.meta.version.to_string());
         let mut query = vec![("version", version.as_str())];
         query.extend(flag.map(|flag| (flag, "true")));
@@ -85,14 +85,14 @@ impl Rotation {
         if self == Self::Root {
             spec.ca_config.force_rotate += 1;
         }
-        Some(Plan {
+        Some(PendingChange {
             title: title.to_owned(),
             effect: effect.to_owned(),
             method: Method::POST,
             target: target(&["swarm", "update"], &query),
             body: serde_json::to_vec(&spec).unwrap_or_default(),
-            rehearsal: None,
-            said: vec![("version", version)],
+            dry_run: None,
+            params: vec![("version", version)],
             choice: None,
             back: path(&["access"]),
             after: path(&["access"]),

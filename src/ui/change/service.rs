@@ -10,7 +10,7 @@ use swarmr_spec::{Mode, ServiceSpec};
 use swarmr_state::Service;
 use swarmr_state::objects::service::Hold;
 
-use super::{Change, Plan};
+use super::{Change, PendingChange};
 use crate::parts::path;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,10 +50,10 @@ impl Change for ServiceChange {
         match self {
             Self::Scale => "Scale",
             Self::Restart => "Restart",
-            Self::Rollback(revision) => return format!("Return to revision {revision}"),
-            Self::Pause => "Pause the update",
-            Self::Resume => "Resume the update",
-            Self::Promote => "Promote the update",
+            Self::Rollback(revision) => return format!("Roll back to revision {revision}"),
+            Self::Pause => "Pause update",
+            Self::Resume => "Resume update",
+            Self::Promote => "Promote update",
             Self::Stop => "Stop",
             Self::Start => "Start",
             Self::Run => "Run now",
@@ -75,11 +75,11 @@ impl Change for ServiceChange {
 
 impl ServiceChange {
     /// Parses an action from its path segment and parameters.
-    pub(crate) fn parse(word: &str, said: &Query) -> Option<Self> {
+    pub(crate) fn parse(word: &str, params: &Query) -> Option<Self> {
         Some(match word {
             "scale" => Self::Scale,
             "restart" => Self::Restart,
-            "rollback" => Self::Rollback(said.get("revision")?.parse().ok()?),
+            "rollback" => Self::Rollback(params.get("revision")?.parse().ok()?),
             "pause" => Self::Pause,
             "resume" => Self::Resume,
             "promote" => Self::Promote,
@@ -115,7 +115,7 @@ impl ServiceChange {
     }
 
     /// Builds the request for a service.
-    pub(crate) fn plan(self, service: &Service, said: &Query) -> Plan {
+    pub(crate) fn plan(self, service: &Service, params: &Query) -> PendingChange {
         let (name, id) = (service.name(), service.id.to_string());
         let verb = self.word();
         let steer =
@@ -124,58 +124,58 @@ impl ServiceChange {
             let query = [&[("steer", verb)][..], query].concat();
             Some(target(&["swarmr", "v1", "services", &id, "plan"], &query))
         };
-        let plan = |title: String, effect: &str| Plan {
+        let plan = |title: String, effect: &str| PendingChange {
             title,
             effect: effect.to_owned(),
             method: Method::POST,
             target: steer(&[]),
             body: Vec::new(),
-            rehearsal: rehearse(&[]),
-            said: Vec::new(),
+            dry_run: rehearse(&[]),
+            params: Vec::new(),
             choice: None,
             back: path(&["services", name]),
             after: path(&["services", name]),
         };
         match self {
-            Self::Scale => scale(service, said),
+            Self::Scale => scale(service, params),
             Self::Restart => plan(
                 format!("Restart {name}"),
-                "All its tasks are replaced by such as mean the same, as an update does it.",
+                "All tasks will be replaced in a rolling update. The spec does not change.",
             ),
             Self::Rollback(revision) => {
                 let number = revision.to_string();
                 let query = [("revision", number.as_str())];
-                let title = format!("Return {name} to revision {revision}");
-                Plan {
+                let title = format!("Roll back {name} to revision {revision}");
+                PendingChange {
                     target: steer(&query),
-                    rehearsal: rehearse(&query),
-                    said: vec![("revision", number)],
+                    dry_run: rehearse(&query),
+                    params: vec![("revision", number)],
                     ..plan(title, &changes(service, revision))
                 }
             }
             Self::Pause => plan(
                 format!("Pause the update of {name}"),
-                "Tasks that were replaced stay, and no others are until it is resumed.",
+                "Updated tasks keep running. No further tasks are replaced until the update is resumed.",
             ),
             Self::Resume => plan(
                 format!("Resume the update of {name}"),
-                "It goes on where it was.",
+                "The update will continue from where it was paused.",
             ),
             Self::Promote => plan(
                 format!("Promote the update of {name}"),
-                "It takes its next step.",
+                "The update will advance to its next step.",
             ),
             Self::Stop => plan(
                 format!("Stop {name}"),
-                "All its tasks end. Its settings, ports and addresses stay.",
+                "All tasks will stop. The service keeps its spec, ports and addresses.",
             ),
-            Self::Start => plan(format!("Start {name}"), "It gets its tasks again."),
-            Self::Run => Plan {
+            Self::Start => plan(format!("Start {name}"), "The service's tasks will start again."),
+            Self::Run => PendingChange {
                 target: target(&["services", &id, "run"], &[]),
-                rehearsal: None,
+                dry_run: None,
                 ..plan(
                     format!("Run {name} now"),
-                    "A run begins beside what its schedule says.",
+                    "The job will run now, in addition to any scheduled runs.",
                 )
             },
         }
@@ -187,44 +187,44 @@ fn changes(service: &Service, revision: u64) -> String {
     let then = wire::revision::one(service, revision).and_then(|it| it.spec);
     let changes = then.map(|then| differences(&service.spec, &then));
     match changes {
-        None => format!("Revision {revision} is not remembered any more."),
+        None => format!("Revision {revision} is no longer in the history."),
         Some(changes) if changes.is_empty() => "Nothing would change.".to_owned(),
-        Some(changes) => format!("What changes: {}.", changes.join(", ")),
+        Some(changes) => format!("Changes: {}.", changes.join(", ")),
     }
 }
 
 /// Builds a scaling request. It is an update, so it is conditional on the version that the user
 /// saw.
-fn scale(service: &Service, said: &Query) -> Plan {
+fn scale(service: &Service, params: &Query) -> PendingChange {
     let (name, id) = (service.name(), service.id.to_string());
     let now = match &service.spec.mode {
         Mode::ReplicatedJob(job) => job.total_completions(),
         _ => service.spec.replicas().unwrap_or_default(),
     };
-    let asked: Option<u64> = said.get("replicas").and_then(|text| text.parse().ok());
-    let version = said.get("version").map(str::to_owned);
+    let requested: Option<u64> = params.get("replicas").and_then(|text| text.parse().ok());
+    let version = params.get("version").map(str::to_owned);
     let version = version.unwrap_or_else(|| service.meta.version.to_string());
     let mut spec = ServiceSpec::clone(&service.spec);
-    let scaled = asked.and_then(|asked| spec.mode.scaled(asked));
-    let title = match (asked, &scaled) {
-        (Some(asked), Some(_)) => format!("Scale {name} to {asked}"),
+    let scaled = requested.and_then(|requested| spec.mode.scaled(requested));
+    let title = match (requested, &scaled) {
+        (Some(requested), Some(_)) => format!("Scale {name} to {requested}"),
         _ => format!("Scale {name}"),
     };
-    let rehearsal = scaled.map(|mode| {
+    let dry_run = scaled.map(|mode| {
         spec.mode = mode;
         target(&["swarmr", "v1", "services", &id, "plan"], &[])
     });
-    let mut told = vec![("version", version.clone())];
-    told.extend(asked.map(|asked| ("replicas", asked.to_string())));
-    Plan {
+    let mut fields = vec![("version", version.clone())];
+    fields.extend(requested.map(|requested| ("replicas", requested.to_string())));
+    PendingChange {
         title,
-        effect: format!("It has {now} now."),
+        effect: format!("Current replicas: {now}."),
         method: Method::POST,
         target: target(&["services", &id, "update"], &[("version", &version)]),
         body: serde_json::to_vec(&spec).unwrap_or_default(),
-        rehearsal,
-        said: told,
-        choice: Some(asked.unwrap_or(now)),
+        dry_run,
+        params: fields,
+        choice: Some(requested.unwrap_or(now)),
         back: path(&["services", name]),
         after: path(&["services", name]),
     }

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 /// Selectable event types and their labels. Every manager has the cluster's events; container
 /// events are fetched from each node.
 pub(crate) const KINDS: [(&str, &str); 9] = [
-    ("", "the cluster"),
+    ("", "cluster"),
     ("alert", "alerts"),
     ("service", "services"),
     ("task", "tasks"),
@@ -29,16 +29,16 @@ const DEADLINE: Duration = Duration::from_secs(3);
 
 /// The user's event filter.
 #[derive(Debug, Clone)]
-pub(crate) struct Wanted {
+pub(crate) struct EventFilter {
     kind: &'static str,
     /// Text that events must contain, in lower case.
     text: String,
 }
 
-impl Wanted {
+impl EventFilter {
     pub(super) fn new(query: &Query, text: String) -> Self {
-        let asked = query.get("kind").unwrap_or_default();
-        let known = KINDS.into_iter().find(|(kind, _)| *kind == asked);
+        let requested = query.get("kind").unwrap_or_default();
+        let known = KINDS.into_iter().find(|(kind, _)| *kind == requested);
         Self {
             kind: known.map_or("", |(kind, _)| kind),
             text: text.to_lowercase(),
@@ -90,7 +90,7 @@ impl Wanted {
             ("since", since.as_str()),
         ];
         query.extend(until.iter().map(|until| ("until", until.as_str())));
-        let reading = Reading {
+        let reading = EventReader {
             target: target(&["events"], &query),
             insider: insider.clone(),
             answer: None,
@@ -108,20 +108,20 @@ impl Wanted {
 
 /// Returns whether the event's type, action, ID or attributes contain `text`.
 fn has(event: &Event, text: &str) -> bool {
-    let said = event.actor.attributes.values();
-    let mut said = said.chain([&event.kind, &event.action, &event.actor.id]);
-    text.is_empty() || said.any(|said| said.to_lowercase().contains(text))
+    let found = event.actor.attributes.values();
+    let mut found = found.chain([&event.kind, &event.action, &event.actor.id]);
+    text.is_empty() || found.any(|found| found.to_lowercase().contains(text))
 }
 
 /// Reads a response that has one event per line.
-struct Reading {
+struct EventReader {
     target: String,
     insider: InProcessClient,
     answer: Option<Streamed>,
     pending: BytesMut,
 }
 
-impl Reading {
+impl EventReader {
     async fn next(&mut self) -> Option<Event> {
         loop {
             if let Some(end) = self.pending.iter().position(|byte| *byte == b'\n') {

@@ -24,11 +24,11 @@ const WORDS: usize = 6;
 impl Level {
     pub(super) fn of(line: &str) -> Self {
         let field = FIELDS.iter().find_map(|field| line.split_once(field));
-        let said = match field {
+        let found = match field {
             Some((_, value)) => Self::read(first_word(value)),
             None => line.split_whitespace().take(WORDS).find_map(marked),
         };
-        said.unwrap_or(Self::Usual)
+        found.unwrap_or(Self::Usual)
     }
 
     /// Returns the CSS class.

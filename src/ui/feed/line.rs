@@ -75,11 +75,11 @@ pub(crate) fn of_event(event: &Event) -> Markup {
         || (event.kind == "alert" && event.action == "begin")
         || attributes.get("state.new").is_some_and(|it| it == "down");
     let level = if is_bad { Level::Error } else { Level::Usual };
-    item(Timestamp(event.time_nano), level, &whose, &told(event))
+    item(Timestamp(event.time_nano), level, &whose, &summarize(event))
 }
 
 /// Summarizes an event: `update: state ready to running`.
-fn told(event: &Event) -> String {
+fn summarize(event: &Event) -> String {
     let attributes = &event.actor.attributes;
     let changes = attributes.iter().filter_map(|(key, new)| {
         let key = key.strip_suffix(".new")?;
@@ -97,11 +97,11 @@ fn told(event: &Event) -> String {
         "what",
     ];
     let reasons = reasons.into_iter().filter_map(|key| {
-        let said = attributes.get(key)?;
+        let found = attributes.get(key)?;
         Some(match key {
-            "node" => format!("on {said}"),
-            "exitCode" => format!("exit code {said}"),
-            _ => said.clone(),
+            "node" => format!("on {found}"),
+            "exitCode" => format!("exit code {found}"),
+            _ => found.clone(),
         })
     });
     let all: Vec<String> = changes.chain(reasons).collect();
@@ -117,12 +117,12 @@ mod tests {
 
     #[test]
     fn an_event_tells_what_changed_and_why() {
-        let event = |kind: &str, said: &[(&str, &str)]| Event {
+        let event = |kind: &str, found: &[(&str, &str)]| Event {
             kind: kind.to_owned(),
             action: "update".to_owned(),
             actor: Actor {
                 id: "x".to_owned(),
-                attributes: said
+                attributes: found
                     .iter()
                     .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
                     .collect(),
@@ -130,7 +130,7 @@ mod tests {
             time_nano: 1_795_400_838_500_000_000,
             ..Event::default()
         };
-        assert_eq!(told(&event("network", &[("name", "a")])), "update");
+        assert_eq!(summarize(&event("network", &[("name", "a")])), "update");
         let task = event(
             "task",
             &[
@@ -142,7 +142,7 @@ mod tests {
             ],
         );
         assert_eq!(
-            told(&task),
+            summarize(&task),
             "update: state running to failed, on n1, <oops>"
         );
         let shown = of_event(&task).0;

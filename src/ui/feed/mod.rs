@@ -4,7 +4,7 @@
 mod events;
 mod level;
 pub(crate) mod line;
-mod whose;
+mod sources;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,8 +20,8 @@ use serde_json::json;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::sleep;
 
-pub(crate) use self::events::{KINDS, Wanted};
-pub(crate) use self::whose::Whose;
+pub(crate) use self::events::{KINDS, EventFilter};
+pub(crate) use self::sources::LogSources;
 use swarmr_api_types::Event;
 use swarmr_api_types::uri::encode;
 use swarmr_docker_api::{Body, InProcessClient, LogLine, LogQuery, LogSubject, Query, UiRequest};
@@ -41,7 +41,7 @@ const BATCH: usize = 500;
 /// Minimum interval between two batches.
 const PAUSE: Duration = Duration::from_millis(100);
 /// Interval for rechecking the user's authentication while no lines arrive.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+const AUTH_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Lines of different tasks arrive out of order, so a reconnect resends this much of the past. The
 /// script drops duplicates.
 const OVERLAP: Nanos = Nanos::from_secs(5);
@@ -50,7 +50,7 @@ const OVERLAP: Nanos = Nanos::from_secs(5);
 #[derive(Debug, Clone)]
 pub(crate) enum Feed {
     Log(LogQuery),
-    Events(Wanted),
+    Events(EventFilter),
 }
 
 /// Returns the URL of the stream of new lines.
@@ -71,8 +71,8 @@ impl Feed {
                 let task = state.find_task(name).ok()?;
                 log(vec![LogSubject::Task(task.id)], String::new())
             }
-            View::Logs => log(Whose::asked(state, query).subjects, text),
-            View::Events => Self::Events(Wanted::new(query, text)),
+            View::Logs => log(LogSources::requested(state, query).subjects, text),
+            View::Events => Self::Events(EventFilter::new(query, text)),
             _ => return None,
         })
     }
@@ -116,7 +116,7 @@ struct Line {
 }
 
 /// The state of one browser's feed.
-struct Growing {
+struct FeedStream {
     gate: Arc<Gate>,
     visit: UiRequest,
     lines: BoxStream<'static, Vec<Line>>,
@@ -141,7 +141,7 @@ pub(crate) fn follow(
     let newest = seen.unwrap_or_else(|| visit.now());
     let since = Timestamp(newest.0.saturating_sub(OVERLAP.0).max(0));
     let lines = feed.follow(&visitor.insider, since);
-    let growing = Growing {
+    let growing = FeedStream {
         gate,
         visit,
         lines: lines.ready_chunks(BATCH).boxed(),
@@ -149,14 +149,14 @@ pub(crate) fn follow(
         is_over: false,
     };
     let events = stream::unfold(growing, |mut growing| async move {
-        let told = growing.next().await?;
-        Some((told, growing))
+        let message = growing.next().await?;
+        Some((message, growing))
     });
     let pieces = events.map(Bytes::from);
     reply::plain("text/event-stream", streamed(visitor, pieces, place))
 }
 
-impl Growing {
+impl FeedStream {
     /// Returns the next server-sent event, or `None` to close the stream. The browser may then
     /// reconnect.
     async fn next(&mut self) -> Option<String> {
@@ -165,7 +165,7 @@ impl Growing {
         }
         let lines = tokio::select! {
             lines = self.lines.next() => lines?,
-            () = sleep(LOOK_EVERY) => Vec::new(),
+            () = sleep(AUTH_CHECK_INTERVAL) => Vec::new(),
         };
         if self.gate.visitor(&self.visit).is_none() {
             self.is_over = true;
@@ -188,7 +188,7 @@ pub(crate) async fn download(
     query: &Query,
     place: OwnedSemaphorePermit,
 ) -> Response<Body> {
-    let whose = Whose::asked(&visitor.insider.state(), query);
+    let whose = LogSources::requested(&visitor.insider.state(), query);
     let lines = visitor.insider.all_lines(&whose.subjects).await;
     let text = streamed(visitor, lines, place);
     let mut response = reply::plain("text/plain; charset=utf-8", text);

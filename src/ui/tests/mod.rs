@@ -1,5 +1,5 @@
 //! Compares each view of a synthetic cluster with the files in `golden`. `SWARMR_BLESS=1 cargo test
-//! page::` updates them.
+//! -p swarmr-ui` updates them.
 
 mod made_up;
 
@@ -21,7 +21,7 @@ use swarmr_state::{Alert, State};
 
 use self::made_up::{SECOND, WEB, cluster, furnished};
 use crate::frame::parts;
-use crate::scene::{Scene, Told};
+use crate::context::{ViewContext, ViewData};
 use crate::view::View;
 
 /// Two hours after the cluster was created.
@@ -29,7 +29,7 @@ const NOW: Timestamp = Timestamp(7200 * SECOND);
 const WAITS: &str =
     "1 task of web is not running: no suitable node (insufficient resources on 2 nodes)";
 
-fn scene(state: State) -> Scene {
+fn ctx(state: State) -> ViewContext {
     let first = NodeId::from_bits(1);
     let problem = |what: &str, next: &str| StatusProblem {
         what: what.to_owned(),
@@ -41,7 +41,7 @@ fn scene(state: State) -> Scene {
         text: text.to_owned(),
         is_missing,
     };
-    Scene {
+    ViewContext {
         state: Arc::new(state),
         consensus: Consensus {
             leader: Some(first),
@@ -51,7 +51,7 @@ fn scene(state: State) -> Scene {
         now: NOW,
         role: ClientRole::Operator,
         query: Query::default(),
-        told: Told {
+        data: ViewData {
             report: StatusReport {
                 has_quorum: true,
                 leader: Some("n1".to_owned()),
@@ -77,7 +77,7 @@ fn scene(state: State) -> Scene {
                 line(9, false, "ERROR <oops>"),
                 line(10, true, "its log broke off"),
             ],
-            ..Told::default()
+            ..ViewData::default()
         },
     }
 }
@@ -145,12 +145,12 @@ fn event() -> Event {
 }
 
 /// Returns the name and current output of each view that differs from its golden file.
-fn compare(scene: &Scene, views: &[(&str, View)]) -> Vec<String> {
+fn compare(ctx: &ViewContext, views: &[(&str, View)]) -> Vec<String> {
     let mut differ = Vec::new();
     for (name, view) in views {
-        let drawing = view.draw(scene).unwrap();
-        let feed = drawing.feed.clone().unwrap_or_default();
-        let drawn = drawing.tools.0.clone() + &parts(&drawing).0 + &feed.0;
+        let rendered = view.render(ctx).unwrap();
+        let feed = rendered.feed.clone().unwrap_or_default();
+        let drawn = rendered.tools.0.clone() + &parts(&rendered).0 + &feed.0;
         // One element per line keeps diffs readable.
         let drawn = drawn.replace("><", ">\n<") + "\n";
         let golden = Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -168,8 +168,8 @@ fn compare(scene: &Scene, views: &[(&str, View)]) -> Vec<String> {
 
 #[test]
 fn views_are_drawn_as_they_were() {
-    let mut first = scene(cluster());
-    first.told.load = Some(Arc::new(Ok(load())));
+    let mut first = ctx(cluster());
+    first.data.load = Some(Arc::new(Ok(load())));
     let task = View::Task(TaskId::of(WEB, 1).to_string());
     let mut differ = compare(
         &first,
@@ -183,12 +183,12 @@ fn views_are_drawn_as_they_were() {
             ("node", View::Node("n2".to_owned())),
         ],
     );
-    let mut second = scene(furnished());
+    let mut second = ctx(furnished());
     second.role = ClientRole::Admin;
     second.query = Query::parse(Some("of=web+nobody"));
-    second.told.images = Some(Arc::new(Ok(images())));
-    second.told.events = vec![event()];
-    second.told.explanations = vec![Explanation {
+    second.data.images = Some(Arc::new(Ok(images())));
+    second.data.events = vec![event()];
+    second.data.explanations = vec![Explanation {
         service: "web".to_owned(),
         rollout: vec!["waiting for 1 task to run".to_owned()],
         ..Explanation::default()
@@ -239,12 +239,12 @@ fn volumes_are_listed_with_their_nodes_and_sizes() {
     );
     let mut measured = render(&name, &state);
     measured.copies[0].size = Some(3 << 20);
-    let mut scene = scene(state);
-    scene.told.volumes = Some(Arc::new(Ok(VolumeList {
+    let mut ctx = ctx(state);
+    ctx.data.volumes = Some(Arc::new(Ok(VolumeList {
         volumes: vec![measured],
         errors: Vec::new(),
     })));
-    let html = parts(&View::Volumes.draw(&scene).unwrap()).0;
+    let html = parts(&View::Volumes.render(&ctx).unwrap()).0;
     for expected in [
         "&lt;rows&gt;",
         ">n1<",
@@ -257,14 +257,14 @@ fn volumes_are_listed_with_their_nodes_and_sizes() {
 
 #[test]
 fn only_admins_see_what_lets_others_in() {
-    let mut scene = scene(furnished());
-    let drawn = |scene: &Scene| parts(&View::Access.draw(scene).unwrap()).0;
+    let mut ctx = ctx(furnished());
+    let drawn = |ctx: &ViewContext| parts(&View::Access.render(ctx).unwrap()).0;
     let secrets = ["--token worker", "--token manager", "rack 7", "alice"];
-    scene.role = ClientRole::Admin;
-    let seen = drawn(&scene);
+    ctx.role = ClientRole::Admin;
+    let seen = drawn(&ctx);
     assert!(secrets.iter().all(|secret| seen.contains(secret)), "{seen}");
-    scene.role = ClientRole::Operator;
-    let seen = drawn(&scene);
+    ctx.role = ClientRole::Operator;
+    let seen = drawn(&ctx);
     assert!(
         !secrets.iter().any(|secret| seen.contains(secret)),
         "{seen}"
@@ -273,7 +273,7 @@ fn only_admins_see_what_lets_others_in() {
 
 #[test]
 fn what_is_not_there_is_said_by_name() {
-    let missing = View::Service("nobody".to_owned()).draw(&scene(cluster()));
+    let missing = View::Service("nobody".to_owned()).render(&ctx(cluster()));
     let missing = missing.unwrap_err().to_string();
     assert_eq!(missing, "service nobody not found");
 }

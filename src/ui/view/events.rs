@@ -3,29 +3,29 @@
 use maud::html;
 
 use crate::feed::{KINDS, line};
-use crate::parts::{Drawing, growing, path};
-use crate::scene::Scene;
+use crate::parts::{RenderedView, feed_list, path};
+use crate::context::ViewContext;
 
-pub(super) fn draw(scene: &Scene) -> Drawing {
-    let said = |name: &str| scene.query.get(name).unwrap_or_default();
+pub(super) fn render(ctx: &ViewContext) -> RenderedView {
+    let param = |name: &str| ctx.query.get(name).unwrap_or_default();
     let tools = html! {
         form.search role="search" aria-label="Events" action=(path(&["events"])) {
             label {
-                "Of "
+                "Type "
                 select name="kind" {
                     @for (kind, words) in KINDS {
-                        option value=(kind) selected[kind == said("kind")] { (words) }
+                        option value=(kind) selected[kind == param("kind")] { (words) }
                     }
                 }
             }
-            label { "With " input type="search" name="q" value=(said("q")); }
+            label { "Contains " input type="search" name="q" value=(param("q")); }
             button { "Show" }
         }
     };
-    let events = scene.told.events.iter().map(line::of_event);
-    Drawing {
+    let events = ctx.data.events.iter().map(line::of_event);
+    RenderedView {
         tools,
-        feed: Some(growing("Events", events)),
-        ..Drawing::new("Events", Vec::new())
+        feed: Some(feed_list("Events", events)),
+        ..RenderedView::new("Events", Vec::new())
     }
 }

@@ -8,46 +8,46 @@ use swarmr_state::{Config, Secret};
 
 use super::files::Users;
 use crate::change::{Removal, button};
-use crate::parts::{Drawing, Part, ago, facts, links};
-use crate::scene::Scene;
+use crate::parts::{RenderedView, Part, ago, facts, links};
+use crate::context::ViewContext;
 
 /// Maximum number of characters shown of a config.
-const MOST_CHARACTERS: usize = 100_000;
+const MAX_CHARACTERS: usize = 100_000;
 
-pub(super) fn of_secret(scene: &Scene, secret: &Secret) -> Drawing {
+pub(super) fn of_secret(ctx: &ViewContext, secret: &Secret) -> RenderedView {
     let spec = &secret.spec;
     let summary = summary(
-        scene,
+        ctx,
         (FileKind::Secret, &spec.name),
         (secret.number, &secret.meta),
         &spec.labels,
     );
-    let content = html! { p { "What is in it is shown to nobody." } };
-    let content = Part::section("content", "Its content", Some(content));
-    Drawing::new(format!("Secret {}", spec.name), vec![summary, content])
+    let content = html! { p { "The content of a secret is never shown." } };
+    let content = Part::section("content", "Content", Some(content));
+    RenderedView::new(format!("Secret {}", spec.name), vec![summary, content])
 }
 
-pub(super) fn of_config(scene: &Scene, config: &Config) -> Drawing {
+pub(super) fn of_config(ctx: &ViewContext, config: &Config) -> RenderedView {
     let spec = &config.spec;
     let summary = summary(
-        scene,
+        ctx,
         (FileKind::Config, &spec.name),
         (config.number, &config.meta),
         &spec.labels,
     );
-    let content = Part::section("content", "Its content", Some(content(&spec.data.0)));
-    Drawing::new(format!("Config {}", spec.name), vec![summary, content])
+    let content = Part::section("content", "Content", Some(content(&spec.data.0)));
+    RenderedView::new(format!("Config {}", spec.name), vec![summary, content])
 }
 
 fn summary(
-    scene: &Scene,
+    ctx: &ViewContext,
     (kind, name): (FileKind, &str),
     (number, meta): (u64, &Meta),
     labels: &Labels,
 ) -> Part {
     let labels = labels.iter().map(|(key, value)| format!("{key}={value}"));
     let labels: Vec<String> = labels.collect();
-    let users = Users::of(&scene.state).have(kind, name);
+    let users = Users::of(&ctx.state).have(kind, name);
     let removal = match kind {
         FileKind::Secret => Removal::Secret,
         FileKind::Config => Removal::Config,
@@ -57,21 +57,21 @@ fn summary(
             ("Version", html! { (number) }),
             ("Used by", links(users, "services")),
             ("Labels", html! { (labels.join(", ")) }),
-            ("Made", ago(meta.created_at, scene.now)),
-            ("Changed", ago(meta.updated_at, scene.now)),
+            ("Created", ago(meta.created_at, ctx.now)),
+            ("Updated", ago(meta.updated_at, ctx.now)),
         ]))
-        p.buttons { (button(scene.role, &removal, name)) }
+        p.buttons { (button(ctx.role, &removal, name)) }
     };
-    Part::section("summary", "What it is", Some(body))
+    Part::section("summary", "Summary", Some(body))
 }
 
 fn content(bytes: &[u8]) -> Markup {
     let Ok(text) = std::str::from_utf8(bytes) else {
-        return html! { p { (bytes.len()) " bytes that are no text." } };
+        return html! { p { (bytes.len()) " bytes of binary data." } };
     };
-    let shown: String = text.chars().take(MOST_CHARACTERS).collect();
+    let shown: String = text.chars().take(MAX_CHARACTERS).collect();
     html! {
         pre tabindex="0" { (shown) }
-        @if shown.len() < text.len() { p { "and so on: it has " (text.len()) " bytes." } }
+        @if shown.len() < text.len() { p { "Truncated. The full content is " (text.len()) " bytes." } }
     }
 }

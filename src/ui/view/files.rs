@@ -9,8 +9,8 @@ use swarmr_spec::Timestamp;
 use swarmr_spec::file::FileKind;
 use swarmr_state::State;
 
-use crate::parts::{Drawing, Part, ago, count, leaf, links, none_yet, path};
-use crate::scene::Scene;
+use crate::parts::{RenderedView, Part, ago, count, paginate, links, none_yet, path};
+use crate::context::ViewContext;
 
 /// Rows per page.
 const ROWS: usize = 50;
@@ -45,14 +45,14 @@ struct File<'a> {
     written: Timestamp,
 }
 
-pub(super) fn draw(scene: &Scene) -> Drawing {
-    let secrets = scene.state.secrets().map(|secret| File {
+pub(super) fn render(ctx: &ViewContext) -> RenderedView {
+    let secrets = ctx.state.secrets().map(|secret| File {
         kind: FileKind::Secret,
         name: &secret.spec.name,
         number: secret.number,
         written: secret.meta.updated_at,
     });
-    let configs = scene.state.configs().map(|config| File {
+    let configs = ctx.state.configs().map(|config| File {
         kind: FileKind::Config,
         name: &config.spec.name,
         number: config.number,
@@ -60,23 +60,23 @@ pub(super) fn draw(scene: &Scene) -> Drawing {
     });
     let mut files: Vec<File<'_>> = secrets.chain(configs).collect();
     files.sort_by(|one, other| natural::compare(one.name, other.name));
-    let (shown, pages) = leaf(&files, ROWS, scene);
-    let users = Users::of(&scene.state);
+    let (shown, pages) = paginate(&files, ROWS, ctx);
+    let users = Users::of(&ctx.state);
     let body = html! {
         @if shown.is_empty() { (none_yet(&["swarmr secret create", "swarmr config create"])) } @else {
             table {
-                thead { tr { @for name in ["Name", "Kind", "Version", "Used by", "Changed"] { th scope="col" { (name) } } } }
-                tbody { @for file in shown { (row(scene, &users, file)) } }
+                thead { tr { @for name in ["Name", "Kind", "Version", "Used by", "Updated"] { th scope="col" { (name) } } } }
+                tbody { @for file in shown { (row(ctx, &users, file)) } }
             }
         }
         (pages)
     };
     let heading = count(files.len(), "file");
     let parts = vec![Part::section("list", &heading, Some(body))];
-    Drawing::new("Secrets and configs", parts)
+    RenderedView::new("Secrets and configs", parts)
 }
 
-fn row(scene: &Scene, users: &Users<'_>, file: &File<'_>) -> Markup {
+fn row(ctx: &ViewContext, users: &Users<'_>, file: &File<'_>) -> Markup {
     let kind = file.kind.word();
     html! {
         tr {
@@ -84,7 +84,7 @@ fn row(scene: &Scene, users: &Users<'_>, file: &File<'_>) -> Markup {
             td { (kind) }
             td { (file.number) }
             td { (links(users.have(file.kind, file.name), "services")) }
-            td { (ago(file.written, scene.now)) }
+            td { (ago(file.written, ctx.now)) }
         }
     }
 }

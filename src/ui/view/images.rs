@@ -6,92 +6,92 @@ use swarmr_api_types::format::{natural, short_id};
 use swarmr_api_types::image::{Image, ImageList, NodeError};
 
 use crate::change::{Removal, button};
-use crate::parts::{Drawing, Part, ago, count, few, leaf, path};
-use crate::scene::Scene;
+use crate::parts::{RenderedView, Part, ago, count, short_list, paginate, path};
+use crate::context::ViewContext;
 
 /// Rows per page.
 const ROWS: usize = 50;
 /// Maximum number of nodes listed per image.
-const MOST_NAMED: usize = 5;
+const MAX_LISTED: usize = 5;
 
-pub(super) fn draw(scene: &Scene) -> Drawing {
-    let part = match scene.told.images.as_deref() {
-        Some(Ok(images)) => list(scene, images),
+pub(super) fn render(ctx: &ViewContext) -> RenderedView {
+    let part = match ctx.data.images.as_deref() {
+        Some(Ok(images)) => list(ctx, images),
         Some(Err(why)) => unknown(why),
-        None => unknown("no node was asked"),
+        None => unknown("no node was queried"),
     };
-    Drawing {
-        tools: search(scene),
-        ..Drawing::new("Images", vec![part])
+    RenderedView {
+        tools: search(ctx),
+        ..RenderedView::new("Images", vec![part])
     }
 }
 
 fn unknown(why: &str) -> Part {
-    let body = html! { p { "Which there are is not known: " (why) } };
+    let body = html! { p { "Cannot list images: " (why) } };
     Part::section("list", "Images", Some(body))
 }
 
-fn list(scene: &Scene, list: &ImageList) -> Part {
-    let text = scene.query.get("q").unwrap_or_default().to_lowercase();
+fn list(ctx: &ViewContext, list: &ImageList) -> Part {
+    let text = ctx.query.get("q").unwrap_or_default().to_lowercase();
     let images = list.images.iter();
     let mut images: Vec<&Image> = images
         .filter(|image| image.name.to_lowercase().contains(&text))
         .collect();
     images.sort_by(|one, other| natural::compare(&one.name, &other.name));
-    let (shown, pages) = leaf(&images, ROWS, scene);
+    let (shown, pages) = paginate(&images, ROWS, ctx);
     let body = html! {
         @if !shown.is_empty() {
             table {
-                thead { tr { @for name in ["Name", "Size", "Made", "Nodes", "More"] { th scope="col" { (name) } } } }
-                tbody { @for image in shown { (row(scene, image)) } }
+                thead { tr { @for name in ["Name", "Size", "Created", "Nodes", "Actions"] { th scope="col" { (name) } } } }
+                tbody { @for image in shown { (row(ctx, image)) } }
             }
         } @else if text.is_empty() {
             p {
-                "There are none. A node gets an image when a task needs it, or by "
+                "None yet. A node pulls an image when a task needs it. To load one manually, run "
                 code { "swarmr image load" } "."
             }
-        } @else { p { "No image is called like that." } }
+        } @else { p { "No matching images." } }
         (pages)
-        @if let Some(missing) = few(&list.errors, silent) { (missing) }
+        @if let Some(missing) = short_list(&list.errors, silent) { (missing) }
     };
     Part::section("list", &count(images.len(), "image"), Some(body))
 }
 
 fn silent(node: &NodeError) -> Markup {
-    html! { "Node " (node.hostname) " does not say which it has: " (node.error) }
+    html! { "Cannot list the images of node " (node.hostname) ": " (node.error) }
 }
 
-fn row(scene: &Scene, image: &Image) -> Markup {
+fn row(ctx: &ViewContext, image: &Image) -> Markup {
     let id = image.id.strip_prefix("sha256:").unwrap_or(&image.id);
     // An untagged image is identified by its ID.
     let name = match image.name.as_str() {
         "" => short_id(id),
         name => name,
     };
-    let left = image.nodes.len().saturating_sub(MOST_NAMED);
+    let left = image.nodes.len().saturating_sub(MAX_LISTED);
     let named: Vec<&str> = image
         .nodes
         .iter()
-        .take(MOST_NAMED)
+        .take(MAX_LISTED)
         .map(String::as_str)
         .collect();
     html! {
         tr {
             th scope="row" { (name) }
             td { (bytes(Some(image.bytes))) }
-            td { (ago(image.created_at, scene.now)) }
+            td { (ago(image.created_at, ctx.now)) }
             td { (named.join(", ")) @if left > 0 { " and " (left) " more" } }
-            td { (button(scene.role, &Removal::Image, name)) }
+            td { (button(ctx.role, &Removal::Image, name)) }
         }
     }
 }
 
-fn search(scene: &Scene) -> Markup {
+fn search(ctx: &ViewContext) -> Markup {
     html! {
         form.search role="search" aria-label="Images" action=(path(&["images"])) {
             label {
                 "Name "
-                input type="search" name="q" value=(scene.query.get("q").unwrap_or_default());
+                input type="search" name="q" value=(ctx.query.get("q").unwrap_or_default());
             }
             button { "Show" }
         }

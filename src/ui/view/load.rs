@@ -8,34 +8,34 @@ use swarmr_api_types::load::{LoadHistory, LoadReport, Usage};
 use swarmr_spec::Nanos;
 
 use crate::chart::Chart;
-use crate::parts::{Part, few};
-use crate::scene::{SHORTEST, Scene, Span};
+use crate::parts::{Part, short_list};
+use crate::context::{MIN_CHART_RANGE, ViewContext, Span};
 
-pub(super) fn part(scene: &Scene) -> Part {
-    let body = scene.told.load.as_ref().map(|load| match &**load {
-        Ok(report) => charts(scene, report),
-        Err(why) => html! { p { "It is not known: " (why) } },
+pub(super) fn part(ctx: &ViewContext) -> Part {
+    let body = ctx.data.load.as_ref().map(|load| match &**load {
+        Ok(report) => charts(ctx, report),
+        Err(why) => html! { p { "Cannot get resource usage: " (why) } },
     });
-    Part::section("load", "What it uses", body)
+    Part::section("load", "Resource usage", body)
 }
 
-fn charts(scene: &Scene, report: &LoadReport) -> Markup {
+fn charts(ctx: &ViewContext, report: &LoadReport) -> Markup {
     let (now, nothing) = (now(report), LoadHistory::default());
     let history = report.history.as_ref().unwrap_or(&nothing);
     let steps = known(history);
     let is_known = steps.iter().chain(now).any(is_measured);
     html! {
         p {
-            (spans(scene)) " "
-            @if is_known { (reach(scene, length(history, steps))) }
-            @else { span.next { "Nothing was measured in that time." } }
+            (spans(ctx)) " "
+            @if is_known { (reach(ctx, length(history, steps))) }
+            @else { span.next { "No data for this period." } }
         }
         @if is_known {
             div.charts {
                 @for (place, figure) in REMEMBERED.iter().enumerate() { (chart(place, figure, now, steps)) }
             }
         }
-        @if let Some(missing) = few(&report.errors, silent) { (missing) }
+        @if let Some(missing) = short_list(&report.errors, silent) { (missing) }
     }
 }
 
@@ -50,7 +50,7 @@ fn known(history: &LoadHistory) -> &[Usage] {
     let mut steps = &history.steps[..];
     while let [first, later @ ..] = steps
         && !is_measured(first)
-        && length(history, later) >= SHORTEST
+        && length(history, later) >= MIN_CHART_RANGE
     {
         steps = later;
     }
@@ -62,17 +62,17 @@ fn length(history: &LoadHistory, steps: &[Usage]) -> Nanos {
 }
 
 /// Notes the charts' time range if it is shorter than requested.
-pub(super) fn reach(scene: &Scene, length: Nanos) -> Markup {
-    let asked = Span::asked(&scene.query).length();
+pub(super) fn reach(ctx: &ViewContext, length: Nanos) -> Markup {
+    let requested = Span::requested(&ctx.query).length();
     // The first step starts slightly before or after the requested time.
-    let is_less = length.0 + SHORTEST.0 < asked.0;
+    let is_less = length.0 + MIN_CHART_RANGE.0 < requested.0;
     html! {
-        @if is_less { span.next { "Charts begin " (age::in_words(length).to_lowercase()) " ago." } }
+        @if is_less { span.next { "Data starts " (age::in_words(length).to_lowercase()) " ago." } }
     }
 }
 
 fn silent(node: &NodeError) -> Markup {
-    html! { "Node " (node.hostname) " does not say what it uses: " (node.error) }
+    html! { "Cannot get the resource usage of node " (node.hostname) ": " (node.error) }
 }
 
 fn chart(place: usize, figure: &Remembered, now: Option<&Usage>, steps: &[Usage]) -> Markup {
@@ -85,7 +85,7 @@ fn chart(place: usize, figure: &Remembered, now: Option<&Usage>, steps: &[Usage]
         least: figure.least,
         write: figure.write,
     };
-    chart.draw()
+    chart.render()
 }
 
 /// Returns the current usage of the queried object.
@@ -95,12 +95,12 @@ fn now(report: &LoadReport) -> Option<&Usage> {
     node.or_else(service)
 }
 
-fn spans(scene: &Scene) -> Markup {
-    let asked = Span::asked(&scene.query);
+fn spans(ctx: &ViewContext) -> Markup {
+    let requested = Span::requested(&ctx.query);
     html! {
-        @for (span, word, words) in [(Span::Hour, "hour", "The last hour"), (Span::Day, "day", "The last day")] {
-            @if span == asked { strong { (words) } } @else {
-                a href={ "?" (scene.query.with("span", word)) } { (words) }
+        @for (span, word, words) in [(Span::Hour, "hour", "Last hour"), (Span::Day, "day", "Last 24 hours")] {
+            @if span == requested { strong { (words) } } @else {
+                a href={ "?" (ctx.query.with("span", word)) } { (words) }
             }
             @if span == Span::Hour { " · " }
         }

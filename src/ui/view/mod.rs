@@ -1,8 +1,8 @@
-//! The views. Each is a function from a [`Scene`] to a [`Drawing`]. Live updates, layout and
+//! The views. Each is a function from a [`ViewContext`] to a [`RenderedView`]. Live updates, layout and
 //! navigation are shared by all of them.
 
 mod access;
-mod board;
+mod nodes;
 mod events;
 mod file;
 mod files;
@@ -20,12 +20,12 @@ mod stacks;
 mod task;
 mod volumes;
 mod waiting;
-mod weak;
+mod failure_points;
 
 use swarmr_state::FindError;
 
-use crate::parts::Drawing;
-use crate::scene::Scene;
+use crate::parts::RenderedView;
+use crate::context::ViewContext;
 
 /// A view. Names and IDs are as they appear in the path.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -87,27 +87,27 @@ impl View {
         })
     }
 
-    pub(crate) fn draw(&self, scene: &Scene) -> Result<Drawing, FindError> {
-        let state = &scene.state;
+    pub(crate) fn render(&self, ctx: &ViewContext) -> Result<RenderedView, FindError> {
+        let state = &ctx.state;
         Ok(match self {
-            Self::Overview => overview::draw(scene),
-            Self::Waiting => waiting::draw(scene),
-            Self::Board => board::draw(scene),
-            Self::Services => services::draw(scene),
-            Self::Stacks => stacks::draw(scene),
-            Self::Networks => networks::draw(scene),
-            Self::Files => files::draw(scene),
-            Self::Volumes => volumes::draw(scene),
-            Self::Images => images::draw(scene),
-            Self::Logs => logs::draw(scene),
-            Self::Events => events::draw(scene),
-            Self::Access => access::draw(scene),
-            Self::Service(name) => service::draw(scene, state.find_service(name)?),
-            Self::Task(name) => task::draw(scene, state.find_task(name)?),
-            Self::Node(name) => node::draw(scene, state.find_node(name)?),
-            Self::Network(name) => network::draw(scene, state.find_network(name)?),
-            Self::Secret(name) => file::of_secret(scene, state.find_secret(name)?),
-            Self::Config(name) => file::of_config(scene, state.find_config(name)?),
+            Self::Overview => overview::render(ctx),
+            Self::Waiting => waiting::render(ctx),
+            Self::Board => nodes::render(ctx),
+            Self::Services => services::render(ctx),
+            Self::Stacks => stacks::render(ctx),
+            Self::Networks => networks::render(ctx),
+            Self::Files => files::render(ctx),
+            Self::Volumes => volumes::render(ctx),
+            Self::Images => images::render(ctx),
+            Self::Logs => logs::render(ctx),
+            Self::Events => events::render(ctx),
+            Self::Access => access::render(ctx),
+            Self::Service(name) => service::render(ctx, state.find_service(name)?),
+            Self::Task(name) => task::render(ctx, state.find_task(name)?),
+            Self::Node(name) => node::render(ctx, state.find_node(name)?),
+            Self::Network(name) => network::render(ctx, state.find_network(name)?),
+            Self::Secret(name) => file::of_secret(ctx, state.find_secret(name)?),
+            Self::Config(name) => file::of_config(ctx, state.find_config(name)?),
         })
     }
 }

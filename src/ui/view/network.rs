@@ -9,22 +9,20 @@ use swarmr_state::assignment::{NetworkEndpoint, NetworkService};
 
 use super::networks::{in_use, kind};
 use crate::change::{Removal, button};
-use crate::parts::{
-    Drawing, Part, ago, count, facts, few, leaf, node_link, service_link, task_link, unbroken,
-};
-use crate::scene::Scene;
+use crate::parts::{RenderedView, Part, ago, count, facts, short_list, paginate, node_link, service_link, task_link, unbroken};
+use crate::context::ViewContext;
 
 /// Services per page.
 const ROWS: usize = 50;
 
-pub(super) fn draw(scene: &Scene, network: &Network) -> Drawing {
-    Drawing::new(
+pub(super) fn render(ctx: &ViewContext, network: &Network) -> RenderedView {
+    RenderedView::new(
         format!("Network {}", network.name()),
-        vec![summary(scene, network), names(scene, network)],
+        vec![summary(ctx, network), names(ctx, network)],
     )
 }
 
-fn summary(scene: &Scene, network: &Network) -> Part {
+fn summary(ctx: &ViewContext, network: &Network) -> Part {
     let options = network.spec.options.iter();
     let options: Vec<String> = options
         .map(|(key, value)| format!("{key}={value}"))
@@ -38,23 +36,23 @@ fn summary(scene: &Scene, network: &Network) -> Part {
             ("Addresses in use", in_use(network)),
             ("Nodes", html! { (network.gateways().count()) }),
             ("Options", html! { (options.join(", ")) }),
-            ("Made", ago(network.meta.created_at, scene.now)),
+            ("Created", ago(network.meta.created_at, ctx.now)),
         ]))
-        p.buttons { (button(scene.role, &Removal::Network, network.name())) }
+        p.buttons { (button(ctx.role, &Removal::Network, network.name())) }
     };
-    Part::section("summary", "What it is", Some(body))
+    Part::section("summary", "Summary", Some(body))
 }
 
 /// Renders the names as they resolve for tasks on this network.
-fn names(scene: &Scene, network: &Network) -> Part {
-    let mut services = scene.state.services_on(network);
+fn names(ctx: &ViewContext, network: &Network) -> Part {
+    let mut services = ctx.state.services_on(network);
     services.sort_by(|one, other| natural::compare(&one.name, &other.name));
-    let (shown, pages) = leaf(&services, ROWS, scene);
+    let (shown, pages) = paginate(&services, ROWS, ctx);
     let body = html! {
-        p.next { "A task that asks for one of these names is led there. Each task has a name of its own besides." }
+        p.next { "Tasks on this network can resolve these DNS names. Each task also has its own name." }
         table {
-            thead { tr { @for name in ["Name", "Leads to", "Tasks and their addresses"] { th scope="col" { (name) } } } }
-            tbody { @for service in shown { (row(scene, service)) } }
+            thead { tr { @for name in ["Name", "Resolves to", "Tasks and their addresses"] { th scope="col" { (name) } } } }
+            tbody { @for service in shown { (row(ctx, service)) } }
         }
         (pages)
     };
@@ -62,7 +60,7 @@ fn names(scene: &Scene, network: &Network) -> Part {
     Part::section("names", &heading, (!services.is_empty()).then_some(body))
 }
 
-fn row(scene: &Scene, service: &NetworkService) -> Markup {
+fn row(ctx: &ViewContext, service: &NetworkService) -> Markup {
     let serving = service.endpoints.iter().filter(|it| it.serving);
     let addresses: Vec<Ipv4Addr> = serving.map(|it| it.address).collect();
     html! {
@@ -73,25 +71,25 @@ fn row(scene: &Scene, service: &NetworkService) -> Markup {
             }
             td {
                 @match service.virtual_address {
-                    Some(address) => { (address) ", which is shared out to " (count(addresses.len(), "task")) }
-                    None if addresses.is_empty() => "nowhere now",
-                    None => "each of its tasks",
+                    Some(address) => { (address) ", load-balanced across " (count(addresses.len(), "task")) }
+                    None if addresses.is_empty() => "no address",
+                    None => "all task addresses",
                 }
             }
-            td { @if let Some(tasks) = few(&service.endpoints, |it| endpoint(scene, service, it)) { (tasks) } }
+            td { @if let Some(tasks) = short_list(&service.endpoints, |it| endpoint(ctx, service, it)) { (tasks) } }
         }
     }
 }
 
-fn endpoint(scene: &Scene, service: &NetworkService, endpoint: &NetworkEndpoint) -> Markup {
+fn endpoint(ctx: &ViewContext, service: &NetworkService, endpoint: &NetworkEndpoint) -> Markup {
     let name = format!("{}.{}", service.name, endpoint.slot);
     html! {
-        @match scene.state.task(endpoint.task) {
+        @match ctx.state.task(endpoint.task) {
             Some(task) => (task_link(task, &name)),
             None => (name),
         }
         ": " (unbroken(&endpoint.address.to_string()))
-        @if let Some(node) = scene.state.node(endpoint.node) { " on " (node_link(node)) }
-        @if !endpoint.serving { ", takes no connections" }
+        @if let Some(node) = ctx.state.node(endpoint.node) { " on " (node_link(node)) }
+        @if !endpoint.serving { ", not receiving traffic" }
     }
 }

@@ -4,18 +4,18 @@ use maud::{Markup, html};
 use swarmr_api_types::format::natural;
 use swarmr_state::{Cluster, Network};
 
-use crate::parts::{Drawing, Mood, Part, count, leaf, network_link, none_yet, state};
-use crate::scene::Scene;
+use crate::parts::{RenderedView, Tone, Part, count, paginate, network_link, none_yet, state};
+use crate::context::ViewContext;
 
 /// Rows per page.
 const ROWS: usize = 50;
 
-pub(super) fn draw(scene: &Scene) -> Drawing {
-    let mut networks: Vec<&Network> = scene.state.networks().map(|it| &**it).collect();
+pub(super) fn render(ctx: &ViewContext) -> RenderedView {
+    let mut networks: Vec<&Network> = ctx.state.networks().map(|it| &**it).collect();
     networks.sort_by(|one, other| natural::compare(one.name(), other.name()));
-    let (shown, pages) = leaf(&networks, ROWS, scene);
+    let (shown, pages) = paginate(&networks, ROWS, ctx);
     let body = html! {
-        @if let Some(cluster) = scene.state.cluster() { p { (pools(cluster, &networks)) } }
+        @if let Some(cluster) = ctx.state.cluster() { p { (pools(cluster, &networks)) } }
         @if shown.is_empty() { (none_yet(&["swarmr network create"])) } @else {
             table {
                 thead { tr { @for name in ["Name", "Subnet", "Addresses in use", "Kind"] { th scope="col" { (name) } } } }
@@ -25,7 +25,7 @@ pub(super) fn draw(scene: &Scene) -> Drawing {
         (pages)
     };
     let heading = count(networks.len(), "network");
-    Drawing::new(
+    RenderedView::new(
         "Networks",
         vec![Part::section("list", &heading, Some(body))],
     )
@@ -61,29 +61,29 @@ fn row(network: &Network) -> Markup {
 
 pub(super) fn in_use(network: &Network) -> Markup {
     let (free, all) = (network.free(), network.usable());
-    let mood = if network.is_nearly_full() {
-        Mood::Bad
+    let tone = if network.is_nearly_full() {
+        Tone::Bad
     } else {
-        Mood::Good
+        Tone::Good
     };
     let used = all.saturating_sub(free);
     html! {
         progress max=(all) value=(used) aria-label={ "addresses of " (network.name()) } {}
-        " " (state(mood, &format!("{used} of {all}")))
+        " " (state(tone, &format!("{used} of {all}")))
     }
 }
 
 pub(super) fn kind(network: &Network) -> String {
     let spec = &network.spec;
-    let said = [
-        (spec.ingress, "the routing mesh"),
-        (spec.internal, "no way out"),
+    let flags = [
+        (spec.ingress, "ingress"),
+        (spec.internal, "internal"),
         (spec.attachable, "attachable"),
         (spec.is_encrypted(), "encrypted"),
         (network.subnet6.is_some(), "IPv6"),
     ];
-    let said = said
+    let flags = flags
         .into_iter()
         .filter_map(|(is_so, words)| is_so.then_some(words));
-    said.collect::<Vec<_>>().join(", ")
+    flags.collect::<Vec<_>>().join(", ")
 }

@@ -6,31 +6,29 @@ use swarmr_api_types::format::{natural, size};
 use swarmr_api_types::trust::Roots;
 use swarmr_state::{Named as _, Node, Task};
 
-use super::board::{condition, in_use};
+use super::nodes::{condition, in_use};
 use super::load;
 use crate::change::{NodeChange, Removal, button, buttons};
-use crate::parts::{
-    Drawing, Part, ago, count, facts, few, leaf, path, task_link, task_name, task_state,
-};
-use crate::scene::Scene;
+use crate::parts::{RenderedView, Part, ago, count, facts, short_list, paginate, path, task_link, task_name, task_state};
+use crate::context::ViewContext;
 
 /// Tasks per page.
 const TASKS: usize = 50;
 
-pub(super) fn draw(scene: &Scene, node: &Node) -> Drawing {
-    let shown = wire::node::render(node, &scene.state, &scene.consensus, &Roots::default());
-    Drawing::new(
+pub(super) fn render(ctx: &ViewContext, node: &Node) -> RenderedView {
+    let shown = wire::node::render(node, &ctx.state, &ctx.consensus, &Roots::default());
+    RenderedView::new(
         format!("Node {}", node.name_text()),
         vec![
-            summary(scene, node, &shown),
+            summary(ctx, node, &shown),
             leaving(&shown),
-            load::part(scene),
-            tasks(scene, node),
+            load::part(ctx),
+            tasks(ctx, node),
         ],
     )
 }
 
-fn summary(scene: &Scene, node: &Node, shown: &wire::Node) -> Part {
+fn summary(ctx: &ViewContext, node: &Node, shown: &wire::Node) -> Part {
     let machine = &node.description;
     let labels = node.spec.labels.iter();
     let labels: Vec<String> = labels
@@ -39,42 +37,42 @@ fn summary(scene: &Scene, node: &Node, shown: &wire::Node) -> Part {
     let id = node.id.to_string();
     let release = machine.release.as_ref().map(|it| it.version.as_str());
     let body = html! {
-        p { (condition(scene, node)) }
+        p { (condition(ctx, node)) }
         @if !shown.status.message.is_empty() { p.refusal { (shown.status.message) } }
         (facts(&[
-            ("In use", in_use(scene, node)),
+            ("In use", in_use(ctx, node)),
             ("Address", html! { (shown.status.addr) }),
             ("CPUs", html! { (machine.nano_cpus as f64 / 1e9) }),
             ("Memory", html! { (size(machine.memory_bytes)) }),
-            ("System", html! { (format!("{} {}", machine.os, machine.architecture).trim()) }),
+            ("Platform", html! { (format!("{} {}", machine.os, machine.architecture).trim()) }),
             ("Engine", html! { (machine.engine_version) }),
             ("swarmr", html! { (release.unwrap_or_default()) }),
             ("Labels", html! { (labels.join(", ")) }),
-            ("Id", html! { (node.id) }),
-            ("Joined", ago(node.meta.created_at, scene.now)),
+            ("ID", html! { (node.id) }),
+            ("Joined", ago(node.meta.created_at, ctx.now)),
         ]))
         p.buttons {
             a.button href={ (path(&["logs"])) "?of=" (id) } { "Logs" }
-            (buttons(scene.role, &NodeChange::that_fit(node), &id))
-            @if node.is_down() { (button(scene.role, &Removal::Node, &id)) }
+            (buttons(ctx.role, &NodeChange::that_fit(node), &id))
+            @if node.is_down() { (button(ctx.role, &Removal::Node, &id)) }
         }
     };
-    Part::section("summary", "How it is", Some(body))
+    Part::section("summary", "Summary", Some(body))
 }
 
 /// Renders the tasks that remain on a draining node.
 fn leaving(shown: &wire::Node) -> Part {
     let drain = shown.swarmr.as_ref().and_then(|it| it.drain.as_ref());
     let tasks = drain.map_or(&[][..], |drain| drain.tasks.as_slice());
-    let tasks = few(tasks, |task| html! { (task.name) ": " (task.reason) });
-    Part::section("drain", "Still to leave", tasks)
+    let tasks = short_list(tasks, |task| html! { (task.name) ": " (task.reason) });
+    Part::section("drain", "Tasks left to drain", tasks)
 }
 
-fn tasks(scene: &Scene, node: &Node) -> Part {
-    let mut tasks: Vec<(String, &Task)> = scene
+fn tasks(ctx: &ViewContext, node: &Node) -> Part {
+    let mut tasks: Vec<(String, &Task)> = ctx
         .state
         .tasks_on(node.id)
-        .map(|task| (task_name(task, &scene.state), &**task))
+        .map(|task| (task_name(task, &ctx.state), &**task))
         .collect();
     // Active tasks first, then by name, then newest first.
     tasks.sort_by(|(one_name, one), (other_name, other)| {
@@ -83,11 +81,11 @@ fn tasks(scene: &Scene, node: &Node) -> Part {
         let ended = one.has_ended().cmp(&other.has_ended());
         ended.then_with(names).then_with(ages)
     });
-    let (shown, pages) = leaf(&tasks, TASKS, scene);
+    let (shown, pages) = paginate(&tasks, TASKS, ctx);
     let body = html! {
         table {
             thead { tr { @for name in ["Task", "State"] { th scope="col" { (name) } } } }
-            tbody { @for (name, task) in shown { (row(scene, name, task)) } }
+            tbody { @for (name, task) in shown { (row(ctx, name, task)) } }
         }
         (pages)
     };
@@ -95,12 +93,12 @@ fn tasks(scene: &Scene, node: &Node) -> Part {
     Part::section("tasks", &heading, (!tasks.is_empty()).then_some(body))
 }
 
-fn row(scene: &Scene, name: &str, task: &Task) -> Markup {
+fn row(ctx: &ViewContext, name: &str, task: &Task) -> Markup {
     html! {
         tr {
             th scope="row" { (task_link(task, name)) }
             td {
-                (task_state(task)) " " (ago(task.status.at, scene.now))
+                (task_state(task)) " " (ago(task.status.at, ctx.now))
                 @if !task.status.err.is_empty() { ": " (task.status.err) }
             }
         }

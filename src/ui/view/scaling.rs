@@ -10,27 +10,27 @@ use swarmr_state::objects::scaling::Scaling;
 use super::load::reach;
 use crate::chart::Chart;
 use crate::parts::Part;
-use crate::scene::{Scene, Span};
+use crate::context::{ViewContext, Span};
 
 /// Number of steps in the chart.
 const STEPS: i64 = 120;
 
-pub(super) fn part(scene: &Scene, service: &Service) -> Part {
+pub(super) fn part(ctx: &ViewContext, service: &Service) -> Part {
     let body = service.spec.autoscale().map(|autoscale| {
-        let told = scene.told.explanations.iter().flat_map(|it| &it.scaling);
+        let lines = ctx.data.explanations.iter().flat_map(|it| &it.scaling);
         let now = service.spec.replicas().unwrap_or_default();
         let first = service.scaling.steps.first();
-        let first = first.map_or(scene.now, |step| step.at);
-        let length = Span::asked(&scene.query).back_to(first, scene.now);
+        let first = first.map_or(ctx.now, |step| step.at);
+        let length = Span::requested(&ctx.query).back_to(first, ctx.now);
         let moments = (1..=STEPS).map(|step| {
             let ago = length.0 / STEPS * (STEPS - step);
-            Timestamp(scene.now.0 - ago)
+            Timestamp(ctx.now.0 - ago)
         });
         let figures = moments.map(|at| tasks_at(&service.scaling, now, at));
         let figures: Vec<Option<f64>> = figures.collect();
         let chart = Chart {
             id: "replicas",
-            title: "Tasks wanted",
+            title: "Desired replicas",
             now: Some(now as f64),
             figures: &figures,
             // Scale the axis to the highest possible replica count.
@@ -38,14 +38,14 @@ pub(super) fn part(scene: &Scene, service: &Service) -> Part {
             write: number,
         };
         html! {
-            ul { @for line in told { li { (line) } } }
+            ul { @for line in lines { li { (line) } } }
             @if !service.scaling.steps.is_empty() {
-                p { (reach(scene, length)) }
-                div.charts { (chart.draw()) }
+                p { (reach(ctx, length)) }
+                div.charts { (chart.render()) }
             }
         }
     });
-    Part::section("scaling", "How it scales by itself", body)
+    Part::section("scaling", "Autoscaling", body)
 }
 
 /// Returns the desired replica count at `at`, if the history reaches that far. `now` is the current

@@ -21,36 +21,33 @@ use swarmr_state::{AnyNetwork, Service, Task};
 use super::overview::progress;
 use super::{load, scaling};
 use crate::change::{Removal, ServiceChange, button, buttons};
-use crate::parts::{
-    Drawing, Mood, Part, ago, count, facts, few, leaf, links, network_link, node_link, path,
-    stack_of, state, task_link, task_state, unbroken,
-};
-use crate::scene::Scene;
+use crate::parts::{RenderedView, Tone, Part, ago, count, facts, short_list, paginate, links, network_link, node_link, path, stack_of, state, task_link, task_state, unbroken};
+use crate::context::ViewContext;
 
 /// Slots per page.
 const SLOTS: usize = 50;
 /// Maximum number of previous tasks shown per slot.
 const FORMER: usize = 5;
 
-pub(super) fn draw(scene: &Scene, service: &Service) -> Drawing {
-    Drawing::new(
+pub(super) fn render(ctx: &ViewContext, service: &Service) -> RenderedView {
+    RenderedView::new(
         format!("Service {}", service.name()),
         vec![
-            summary(scene, service),
-            rollout(scene, service),
-            waits(scene),
-            scaling::part(scene, service),
-            load::part(scene),
-            slots(scene, service),
-            revisions(scene, service),
+            summary(ctx, service),
+            rollout(ctx, service),
+            waits(ctx),
+            scaling::part(ctx, service),
+            load::part(ctx),
+            slots(ctx, service),
+            revisions(ctx, service),
         ],
     )
 }
 
-fn summary(scene: &Scene, service: &Service) -> Part {
+fn summary(ctx: &ViewContext, service: &Service) -> Part {
     let shown = wire::Service {
-        service_status: Some(wire::service::status(service, &scene.state)),
-        ..wire::service::render(service, &scene.state)
+        service_status: Some(wire::service::status(service, &ctx.state)),
+        ..wire::service::render(service, &ctx.state)
     };
     let spec = &service.spec;
     let published = |way| {
@@ -69,30 +66,30 @@ fn summary(scene: &Scene, service: &Service) -> Part {
             ("Mode", html! { (mode(&spec.mode)) }),
             ("Image", html! { (spec.task_template.container_spec.image) }),
             ("Ports", published(PublishMode::Ingress)),
-            ("Ports of nodes", published(PublishMode::Host)),
+            ("Host ports", published(PublishMode::Host)),
             ("Stack", html! { (stack_of(service)) }),
-            ("Networks", networks(scene, spec)),
+            ("Networks", networks(ctx, spec)),
             ("Secrets", links(files(FileKind::Secret), "secrets")),
             ("Configs", links(files(FileKind::Config), "configs")),
             ("Constraints", html! { (spec.task_template.constraints().join(", ")) }),
-            ("Made", ago(service.meta.created_at, scene.now)),
-            ("Changed", ago(service.meta.updated_at, scene.now)),
+            ("Created", ago(service.meta.created_at, ctx.now)),
+            ("Updated", ago(service.meta.updated_at, ctx.now)),
         ]))
         p.buttons {
             a.button href={ (path(&["logs"])) "?of=" (encode(service.name())) } { "Logs" }
-            (buttons(scene.role, &ServiceChange::that_fit(service), service.name()))
-            (button(scene.role, &Removal::Service, service.name()))
+            (buttons(ctx.role, &ServiceChange::that_fit(service), service.name()))
+            (button(ctx.role, &Removal::Service, service.name()))
         }
     };
-    Part::section("summary", "What it is", Some(body))
+    Part::section("summary", "Summary", Some(body))
 }
 
 /// Renders the service's networks. Node-local networks have no page to link to.
-fn networks(scene: &Scene, spec: &ServiceSpec) -> Markup {
+fn networks(ctx: &ViewContext, spec: &ServiceSpec) -> Markup {
     html! {
         @for (place, attached) in spec.networks().iter().enumerate() {
             @if place > 0 { ", " }
-            @match scene.state.find_any_network(&attached.target).as_deref() {
+            @match ctx.state.find_any_network(&attached.target).as_deref() {
                 Ok(AnyNetwork::Overlay(network)) => (network_link(network)),
                 Ok(AnyNetwork::Local(network)) => (network.name()),
                 Err(_) => (attached.target),
@@ -101,16 +98,16 @@ fn networks(scene: &Scene, spec: &ServiceSpec) -> Markup {
     }
 }
 
-fn rollout(scene: &Scene, service: &Service) -> Part {
+fn rollout(ctx: &ViewContext, service: &Service) -> Part {
     let last = service.rollout.as_ref().map(|rollout| {
         html! {
-            p { (progress(scene, service)) }
+            p { (progress(ctx, service)) }
             @if !rollout.is_unfinished() {
                 p { (word(&rollout.state).replace('_', " ")) ": " (rollout.message) }
             }
             p {
-                "Begun " (ago(rollout.started_at, scene.now))
-                @if let Some(end) = rollout.completed_at { ", ended " (ago(end, scene.now)) }
+                "Started " (ago(rollout.started_at, ctx.now))
+                @if let Some(end) = rollout.completed_at { ", finished " (ago(end, ctx.now)) }
                 @if rollout.failures > 0 { "; " (rollout.failures) " new tasks failed" }
             }
         }
@@ -119,10 +116,10 @@ fn rollout(scene: &Scene, service: &Service) -> Part {
 }
 
 /// Renders the output of `swarmr service explain`.
-fn waits(scene: &Scene) -> Part {
-    let explanation = scene.told.explanations.first();
+fn waits(ctx: &ViewContext) -> Part {
+    let explanation = ctx.data.explanations.first();
     let waits = explanation.filter(|it| !it.waiting.is_empty() || !it.rollout.is_empty());
-    let told = waits.map(|explanation| {
+    let body = waits.map(|explanation| {
         // Autoscaling has its own section.
         let explanation = Explanation {
             scaling: Vec::new(),
@@ -130,12 +127,12 @@ fn waits(scene: &Scene) -> Part {
         };
         html! { pre tabindex="0" { (explained(&explanation)) } }
     });
-    Part::section("why", "What it waits for", told)
+    Part::section("why", "Waiting for", body)
 }
 
-fn slots(scene: &Scene, service: &Service) -> Part {
+fn slots(ctx: &ViewContext, service: &Service) -> Part {
     let mut slots: BTreeMap<Slot, Vec<&Task>> = BTreeMap::new();
-    for task in scene.state.tasks_of(service.id) {
+    for task in ctx.state.tasks_of(service.id) {
         slots.entry(task.slot).or_default().push(task);
     }
     let mut slots: Vec<Vec<&Task>> = slots.into_values().collect();
@@ -146,15 +143,15 @@ fn slots(scene: &Scene, service: &Service) -> Part {
         // Show a job's newest run first.
         slots.reverse();
     }
-    let (shown, pages) = leaf(&slots, SLOTS, scene);
+    let (shown, pages) = paginate(&slots, SLOTS, ctx);
     let table = html! {
         table {
             thead {
                 tr {
-                    @for name in ["Slot", "Now", "Node", "Before"] { th scope="col" { (name) } }
+                    @for name in ["Slot", "Current state", "Node", "Previous tasks"] { th scope="col" { (name) } }
                 }
             }
-            tbody { @for tasks in shown { (slot(scene, tasks)) } }
+            tbody { @for tasks in shown { (slot(ctx, tasks)) } }
         }
         (pages)
     };
@@ -162,26 +159,26 @@ fn slots(scene: &Scene, service: &Service) -> Part {
     Part::section("slots", &heading, (!slots.is_empty()).then_some(table))
 }
 
-fn slot(scene: &Scene, tasks: &[&Task]) -> Markup {
+fn slot(ctx: &ViewContext, tasks: &[&Task]) -> Markup {
     let Some((newest, former)) = tasks.split_first() else {
         return Markup::default();
     };
     let name = match newest.slot.number() {
         Some(number) => number.to_string(),
-        None => "of its node".to_owned(),
+        None => "global".to_owned(),
     };
     html! {
         tr {
             th scope="row" { (task_link(newest, &name)) }
             td {
-                (attempt(scene, newest))
+                (attempt(ctx, newest))
                 @if let Some(waiting) = &newest.waiting { p.next { (waiting) } }
             }
-            td { (place(scene, newest)) }
+            td { (place(ctx, newest)) }
             td {
                 ol.former {
                     @for task in former.iter().take(FORMER) {
-                        li { (task_link(task, "task")) " " (attempt(scene, task)) }
+                        li { (task_link(task, "task")) " " (attempt(ctx, task)) }
                     }
                 }
             }
@@ -190,37 +187,37 @@ fn slot(scene: &Scene, tasks: &[&Task]) -> Markup {
 }
 
 /// Renders a task's state, its age and any error.
-fn attempt(scene: &Scene, task: &Task) -> Markup {
+fn attempt(ctx: &ViewContext, task: &Task) -> Markup {
     html! {
-        (task_state(task)) " " (ago(task.status.at, scene.now))
+        (task_state(task)) " " (ago(task.status.at, ctx.now))
         @if !task.status.err.is_empty() { ": " (task.status.err) }
     }
 }
 
 /// Renders a link to a task's node, if it has one that still exists.
-pub(super) fn place(scene: &Scene, task: &Task) -> Markup {
-    let node = task.node.and_then(|node| scene.state.node(node));
+pub(super) fn place(ctx: &ViewContext, task: &Task) -> Markup {
+    let node = task.node.and_then(|node| ctx.state.node(node));
     node.map_or_else(Markup::default, |node| node_link(node))
 }
 
-fn revisions(scene: &Scene, service: &Service) -> Part {
+fn revisions(ctx: &ViewContext, service: &Service) -> Part {
     let revisions = wire::revision::list(service);
-    let list = few(&revisions, |revision| {
+    let list = short_list(&revisions, |revision| {
         html! {
             strong { "Revision " (revision.revision) } " "
-            (revision.cause) " " (ago(revision.created_at, scene.now))
+            (revision.cause) " " (ago(revision.created_at, ctx.now))
             @if !revision.changes.is_empty() { ": " (revision.changes.join(", ")) }
-            " " (way_back(scene, service, revision))
+            " " (way_back(ctx, service, revision))
         }
     });
-    Part::section("revisions", "What it has been", list)
+    Part::section("revisions", "Revision history", list)
 }
 
-fn way_back(scene: &Scene, service: &Service, revision: &Revision) -> Markup {
+fn way_back(ctx: &ViewContext, service: &Service, revision: &Revision) -> Markup {
     html! {
-        @if revision.current { (state(Mood::Good, "now")) }
+        @if revision.current { (state(Tone::Good, "current")) }
         @else {
-            (button(scene.role, &ServiceChange::Rollback(revision.revision), service.name()))
+            (button(ctx.role, &ServiceChange::Rollback(revision.revision), service.name()))
         }
     }
 }

@@ -11,10 +11,8 @@ use swarmr_spec::service::PublishMode;
 use swarmr_state::Service;
 
 use super::overview::progress;
-use crate::parts::{
-    Drawing, Mood, Part, ago, count, leaf, none_yet, path, service_link, stack_of, state, unbroken,
-};
-use crate::scene::Scene;
+use crate::parts::{RenderedView, Tone, Part, ago, count, paginate, none_yet, path, service_link, stack_of, state, unbroken};
+use crate::context::ViewContext;
 
 /// Rows per page.
 const ROWS: usize = 50;
@@ -33,40 +31,40 @@ enum Order {
 impl Order {
     const ALL: [(&'static str, &'static str, Self); 3] = [
         ("name", "Name", Self::Name),
-        ("trouble", "Tasks missing", Self::Trouble),
-        ("updated", "Changed last", Self::Updated),
+        ("trouble", "Missing tasks", Self::Trouble),
+        ("updated", "Last updated", Self::Updated),
     ];
 
-    fn asked(scene: &Scene) -> Self {
-        let word = scene.query.get("sort").unwrap_or_default();
+    fn requested(ctx: &ViewContext) -> Self {
+        let word = ctx.query.get("sort").unwrap_or_default();
         let mut all = Self::ALL.into_iter();
         all.find(|(known, ..)| *known == word)
             .map_or(Self::Name, |(.., order)| order)
     }
 }
 
-pub(super) fn draw(scene: &Scene) -> Drawing {
-    let order = Order::asked(scene);
-    let services = wanted(scene, order);
-    let (rows, pages) = leaf(&services, ROWS, scene);
+pub(super) fn render(ctx: &ViewContext) -> RenderedView {
+    let order = Order::requested(ctx);
+    let services = matching(ctx, order);
+    let (rows, pages) = paginate(&services, ROWS, ctx);
     let list = html! {
-        @if !rows.is_empty() { (table(scene, rows, order)) }
-        @else if scene.state.services().next().is_none() { (none_yet(&["swarmr service create"])) }
-        @else { p { "No service is like that." } }
+        @if !rows.is_empty() { (table(ctx, rows, order)) }
+        @else if ctx.state.services().next().is_none() { (none_yet(&["swarmr service create"])) }
+        @else { p { "No matching services." } }
         (pages)
     };
     let found = count(services.len(), "service");
-    Drawing {
-        tools: search(scene, order),
-        ..Drawing::new("Services", vec![Part::section("list", &found, Some(list))])
+    RenderedView {
+        tools: search(ctx, order),
+        ..RenderedView::new("Services", vec![Part::section("list", &found, Some(list))])
     }
 }
 
 /// Returns the services that match the search, sorted.
-fn wanted(scene: &Scene, order: Order) -> Vec<&Arc<Service>> {
-    let text = scene.query.get("q").unwrap_or_default().to_lowercase();
-    let stack = scene.query.get("stack").filter(|stack| !stack.is_empty());
-    let mut services: Vec<&Arc<Service>> = scene
+fn matching(ctx: &ViewContext, order: Order) -> Vec<&Arc<Service>> {
+    let text = ctx.query.get("q").unwrap_or_default().to_lowercase();
+    let stack = ctx.query.get("stack").filter(|stack| !stack.is_empty());
+    let mut services: Vec<&Arc<Service>> = ctx
         .state
         .services()
         .filter(|service| stack.is_none_or(|stack| stack_of(service) == stack))
@@ -81,7 +79,7 @@ fn wanted(scene: &Scene, order: Order) -> Vec<&Arc<Service>> {
             natural::compare(stack_of(one), stack_of(other)).then_with(names)
         }),
         Order::Trouble => services.sort_by_cached_key(|service| {
-            let counts = wire::service::status(service, &scene.state);
+            let counts = wire::service::status(service, &ctx.state);
             let missing = counts.desired_tasks.saturating_sub(counts.running_tasks);
             (Reverse(missing), service.name().to_owned())
         }),
@@ -90,28 +88,28 @@ fn wanted(scene: &Scene, order: Order) -> Vec<&Arc<Service>> {
     services
 }
 
-fn search(scene: &Scene, order: Order) -> Markup {
-    let said = |name: &str| scene.query.get(name).unwrap_or_default();
-    let mut stacks: Vec<&str> = scene.state.services().map(|it| stack_of(it)).collect();
+fn search(ctx: &ViewContext, order: Order) -> Markup {
+    let param = |name: &str| ctx.query.get(name).unwrap_or_default();
+    let mut stacks: Vec<&str> = ctx.state.services().map(|it| stack_of(it)).collect();
     stacks.sort_unstable();
     stacks.dedup();
     stacks.retain(|stack| !stack.is_empty());
     html! {
         form.search role="search" aria-label="Services" action=(path(&["services"])) {
-            label { "Name or image " input type="search" name="q" value=(said("q")); }
+            label { "Name or image " input type="search" name="q" value=(param("q")); }
             @if !stacks.is_empty() {
                 label {
                     "Stack "
                     select name="stack" {
                         option value="" { "all" }
                         @for stack in stacks {
-                            option value=(stack) selected[stack == said("stack")] { (stack) }
+                            option value=(stack) selected[stack == param("stack")] { (stack) }
                         }
                     }
                 }
             }
             label {
-                "Order "
+                "Sort by "
                 select name="sort" {
                     @for (word, words, other) in Order::ALL {
                         option value=(word) selected[other == order] { (words) }
@@ -123,7 +121,7 @@ fn search(scene: &Scene, order: Order) -> Markup {
     }
 }
 
-fn table(scene: &Scene, rows: &[&Arc<Service>], order: Order) -> Markup {
+fn table(ctx: &ViewContext, rows: &[&Arc<Service>], order: Order) -> Markup {
     // Only this order keeps a stack's services together.
     let by_stack = order == Order::Name;
     let begins_stack = |place: usize| {
@@ -135,7 +133,7 @@ fn table(scene: &Scene, rows: &[&Arc<Service>], order: Order) -> Markup {
         table {
             thead {
                 tr {
-                    @for name in ["Name", "Tasks", "Mode", "Image", "Ports", "Changed"] {
+                    @for name in ["Name", "Tasks", "Mode", "Image", "Ports", "Updated"] {
                         th scope="col" { (name) }
                     }
                 }
@@ -145,37 +143,37 @@ fn table(scene: &Scene, rows: &[&Arc<Service>], order: Order) -> Markup {
                     @if let Some(stack) = begins_stack(place) {
                         tr { th.stack colspan="6" scope="rowgroup" { "Stack " (stack) } }
                     }
-                    (row(scene, service))
+                    (row(ctx, service))
                 }
             }
         }
     }
 }
 
-fn row(scene: &Scene, service: &Service) -> Markup {
-    let counts = wire::service::status(service, &scene.state);
+fn row(ctx: &ViewContext, service: &Service) -> Markup {
+    let counts = wire::service::status(service, &ctx.state);
     let shown = wire::Service {
         service_status: Some(counts),
-        ..wire::service::render(service, &scene.state)
+        ..wire::service::render(service, &ctx.state)
     };
     let spec = &service.spec;
     let published = ports::published(&shown.endpoint.ports, PublishMode::Ingress, |port| {
         spec.host_ips(port)
     });
-    let mood = match counts.running_tasks.cmp(&counts.desired_tasks) {
-        _ if service.stopped || spec.mode.is_job() => Mood::Idle,
-        std::cmp::Ordering::Less if counts.crash_looping > 0 => Mood::Bad,
-        std::cmp::Ordering::Less => Mood::Busy,
-        _ => Mood::Good,
+    let tone = match counts.running_tasks.cmp(&counts.desired_tasks) {
+        _ if service.stopped || spec.mode.is_job() => Tone::Idle,
+        std::cmp::Ordering::Less if counts.crash_looping > 0 => Tone::Bad,
+        std::cmp::Ordering::Less => Tone::Busy,
+        _ => Tone::Good,
     };
     html! {
         tr {
             th scope="row" { (service_link(service.name())) }
-            td { (state(mood, &replicas(&shown))) " " (progress(scene, service)) }
+            td { (state(tone, &replicas(&shown))) " " (progress(ctx, service)) }
             td { (mode(&spec.mode)) }
             td { (familiar_image(&spec.task_template.container_spec.image)) }
             td { (unbroken(&published)) }
-            td { (ago(service.meta.updated_at, scene.now)) }
+            td { (ago(service.meta.updated_at, ctx.now)) }
         }
     }
 }

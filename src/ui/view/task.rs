@@ -11,62 +11,62 @@ use swarmr_state::{Service, Task};
 use super::load;
 use super::service::place;
 use crate::feed::line;
-use crate::parts::{Drawing, Part, ago, facts, growing, path, service_link, task_name, task_state};
-use crate::scene::Scene;
+use crate::parts::{RenderedView, Part, ago, facts, feed_list, path, service_link, task_name, task_state};
+use crate::context::ViewContext;
 
-pub(super) fn draw(scene: &Scene, task: &Task) -> Drawing {
-    let service = scene.state.service(task.service);
+pub(super) fn render(ctx: &ViewContext, task: &Task) -> RenderedView {
+    let service = ctx.state.service(task.service);
     let service = service.map(|service| &**service);
     let parts = vec![
-        course(scene, task),
-        container(scene, task, service),
-        load::part(scene),
+        course(ctx, task),
+        container(ctx, task, service),
+        load::part(ctx),
     ];
-    let lines = scene.told.log.iter();
-    let lines = lines.map(|it| line::of_log(it, &scene.state));
+    let lines = ctx.data.log.iter();
+    let lines = lines.map(|it| line::of_log(it, &ctx.state));
     let log = html! {
-        h2 { "Its log" }
-        (growing("Its log", lines))
+        h2 { "Logs" }
+        (feed_list("Logs", lines))
     };
-    Drawing {
+    RenderedView {
         feed: Some(log),
-        ..Drawing::new(format!("Task {}", task_name(task, &scene.state)), parts)
+        ..RenderedView::new(format!("Task {}", task_name(task, &ctx.state)), parts)
     }
 }
 
 /// Renders the task's known history, oldest first.
-fn course(scene: &Scene, task: &Task) -> Part {
-    let step = |at: Timestamp, what: Markup| html! { li { (what) " " (ago(at, scene.now)) } };
+fn course(ctx: &ViewContext, task: &Task) -> Part {
+    let step = |at: Timestamp, what: Markup| html! { li { (what) " " (ago(at, ctx.now)) } };
     let body = html! {
         ol.course {
-            (step(task.meta.created_at, html! { "made" }))
-            @if let Some(since) = task.running_since { (step(since, html! { "ran" })) }
+            (step(task.meta.created_at, html! { "created" }))
+            @if let Some(since) = task.running_since { (step(since, html! { "started" })) }
             (step(task.status.at, task_state(task)))
         }
         @if !task.status.err.is_empty() { p.refusal { (task.status.err) } }
-        @if let Some(waiting) = &task.waiting { p { "Waits: " (waiting) } }
-        @if task.restarts.count > 0 { p { "Attempts before it: " (task.restarts.count) } }
-        @if task.is_serving() && scene.role >= ClientRole::Operator {
+        @if let Some(waiting) = &task.waiting { p { "Waiting: " (waiting) } }
+        @if task.restarts.count > 0 { p { "Previous attempts: " (task.restarts.count) } }
+        @if task.is_serving() && ctx.role >= ClientRole::Operator {
             p.buttons {
                 a.button href=(path(&["tasks", &task.id.to_string(), "shell"])) { "Open a shell" }
             }
         }
     };
-    Part::section("course", "How far it got", Some(body))
+    Part::section("course", "Status history", Some(body))
 }
 
-fn container(scene: &Scene, task: &Task, service: Option<&Service>) -> Part {
+fn container(ctx: &ViewContext, task: &Task, service: Option<&Service>) -> Part {
     let spec = service.and_then(|service| service.spec_at(task.spec_version));
     let spec = spec.map(|spec| &spec.task_template.container_spec);
     let command = spec.map(|spec| [&spec.command[..], &spec.args[..]].concat().join(" "));
     let addresses = task.attachments.iter().filter_map(|attachment| {
-        let network = scene.state.network(attachment.network)?;
+        let network = ctx.state.network(attachment.network)?;
         Some(format!("{} in {}", attachment.address, network.name()))
     });
     let addresses: Vec<String> = addresses.collect();
     let status = task.status.container.as_deref();
     let id = status.map_or_else(String::new, |it| it.id.to_string());
-    let told = |fact: fn(&ContainerStatus) -> String| {
+    let field = |fact: fn(&ContainerStatus) -> String| {
         let fact = status.map(fact).unwrap_or_default();
         html! { (fact) }
     };
@@ -76,8 +76,8 @@ fn container(scene: &Scene, task: &Task, service: Option<&Service>) -> Part {
             "Service",
             html! { @if let Some(service) = service { (service_link(service.name())) } },
         ),
-        ("Node", place(scene, task)),
-        ("Id", html! { (task.id) }),
+        ("Node", place(ctx, task)),
+        ("ID", html! { (task.id) }),
         (
             "Image",
             html! { @if let Some(spec) = spec { (spec.image) } },
@@ -87,10 +87,10 @@ fn container(scene: &Scene, task: &Task, service: Option<&Service>) -> Part {
             "Container",
             html! { @if !id.is_empty() { span title=(id) { (short_id(&id)) } } },
         ),
-        ("Process", told(|it| it.pid.to_string())),
+        ("PID", field(|it| it.pid.to_string())),
         (
             "Exit code",
-            html! { @if task.has_ended() { (told(|it| it.exit_code.to_string())) } },
+            html! { @if task.has_ended() { (field(|it| it.exit_code.to_string())) } },
         ),
         ("Addresses", html! { (addresses.join(", ")) }),
         (
@@ -98,5 +98,5 @@ fn container(scene: &Scene, task: &Task, service: Option<&Service>) -> Part {
             html! { @if reserved.memory_bytes > 0 { (size(reserved.memory_bytes)) } },
         ),
     ]);
-    Part::section("container", "Its container", Some(body))
+    Part::section("container", "Container", Some(body))
 }

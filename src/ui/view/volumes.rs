@@ -3,34 +3,34 @@
 use maud::{Markup, html};
 use swarmr_api_types::format::load::bytes;
 use swarmr_api_types::format::{natural, word};
-use swarmr_api_types::volume::{CopyStatus, Volume, VolumeCopy, render};
+use swarmr_api_types::volume::{self, CopyStatus, Volume, VolumeCopy};
 
-use crate::parts::{Drawing, Part, count, leaf, node_link, service_link};
-use crate::scene::Scene;
+use crate::parts::{RenderedView, Part, count, paginate, node_link, service_link};
+use crate::context::ViewContext;
 
 /// Volumes per page.
 const ROWS: usize = 50;
 
-pub(super) fn draw(scene: &Scene) -> Drawing {
-    let mut names: Vec<&str> = scene.state.volume_names().into_iter().collect();
+pub(super) fn render(ctx: &ViewContext) -> RenderedView {
+    let mut names: Vec<&str> = ctx.state.volume_names().into_iter().collect();
     names.sort_by(|one, other| natural::compare(one, other));
-    let (shown, pages) = leaf(&names, ROWS, scene);
+    let (shown, pages) = paginate(&names, ROWS, ctx);
     let volumes: Vec<Volume> = shown
         .iter()
-        .map(|name| render(name, &scene.state))
+        .map(|name| volume::render(name, &ctx.state))
         .collect();
     let body = html! {
         @if volumes.is_empty() {
-            p { "There are none. A node creates one when a task mounts it, as after " code { "swarmr service create" } " with " code { "--mount" } "." }
+            p { "None yet. A node creates a volume when a task mounts it, for example after " code { "swarmr service create" } " with " code { "--mount" } "." }
         } @else {
             table {
                 thead { tr { @for name in ["Name", "Node", "Status", "Size", "Services"] { th scope="col" { (name) } } } }
-                tbody { @for volume in &volumes { @for copy in &volume.copies { (row(scene, volume, copy)) } } }
+                tbody { @for volume in &volumes { @for copy in &volume.copies { (row(ctx, volume, copy)) } } }
             }
         }
         (pages)
     };
-    Drawing::new(
+    RenderedView::new(
         "Volumes",
         vec![Part::section(
             "list",
@@ -40,7 +40,7 @@ pub(super) fn draw(scene: &Scene) -> Drawing {
     )
 }
 
-fn row(scene: &Scene, volume: &Volume, copy: &VolumeCopy) -> Markup {
+fn row(ctx: &ViewContext, volume: &Volume, copy: &VolumeCopy) -> Markup {
     let moving = volume
         .moving
         .as_ref()
@@ -48,7 +48,7 @@ fn row(scene: &Scene, volume: &Volume, copy: &VolumeCopy) -> Markup {
     html! {
         tr {
             th scope="row" { (volume.name) }
-            td { @match scene.state.node(copy.node_id) { Some(node) => (node_link(node)), None => (copy.node) } }
+            td { @match ctx.state.node(copy.node_id) { Some(node) => (node_link(node)), None => (copy.node) } }
             td {
                 (word(&copy.status))
                 @if copy.driver != "local" { " (" (copy.driver) ")" }
@@ -58,15 +58,15 @@ fn row(scene: &Scene, volume: &Volume, copy: &VolumeCopy) -> Markup {
                     @if !moving.message.is_empty() { ", " (moving.message) }
                 }
             }
-            td { (bytes(size(scene, volume, copy))) }
+            td { (bytes(size(ctx, volume, copy))) }
             td { @for (place, service) in volume.services.iter().enumerate() { @if place > 0 { ", " } (service_link(service)) } }
         }
     }
 }
 
 /// Sizes come from the nodes, and are refreshed less often than the replicated state.
-fn size(scene: &Scene, volume: &Volume, copy: &VolumeCopy) -> Option<u64> {
-    let measured = scene.told.volumes.as_deref()?.as_ref().ok()?;
+fn size(ctx: &ViewContext, volume: &Volume, copy: &VolumeCopy) -> Option<u64> {
+    let measured = ctx.data.volumes.as_deref()?.as_ref().ok()?;
     let measured = measured.volumes.iter().find(|it| it.name == volume.name)?;
     measured
         .copies

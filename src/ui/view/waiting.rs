@@ -3,18 +3,18 @@
 use maud::html;
 use swarmr_api_types::format::planning::explained;
 
-use crate::parts::{Drawing, Part, few, service_link};
-use crate::scene::Scene;
+use crate::parts::{RenderedView, Part, short_list, service_link};
+use crate::context::ViewContext;
 
-pub(super) fn draw(scene: &Scene) -> Drawing {
-    let waiting = few(&scene.told.explanations, |explanation| {
+pub(super) fn render(ctx: &ViewContext) -> RenderedView {
+    let waiting = short_list(&ctx.data.explanations, |explanation| {
         html! {
             (service_link(&explanation.service))
             pre tabindex="0" { (explained(explanation)) }
         }
     });
-    let none = html! { p { "Nothing waits for anything." } };
+    let none = html! { p { "No tasks are pending." } };
     let body = waiting.unwrap_or(none);
     let parts = vec![Part::section("waiting", "By service", Some(body))];
-    Drawing::new("What waits, and why", parts)
+    RenderedView::new("Pending tasks", parts)
 }

@@ -20,7 +20,7 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::task::TaskTracker;
 
 use self::otlp::Span;
-use self::spans::Story;
+use self::spans::SpanBuilder;
 use super::RequestContext;
 use crate::daemon::Control;
 use crate::events::hub::{EventHub, Reader};
@@ -29,7 +29,7 @@ use crate::events::hub::{EventHub, Reader};
 const MAX_TRACES: usize = 64;
 /// A trace is finished after this long without an event, if no task is still starting.
 const QUIET: Duration = Duration::from_secs(5);
-const LONGEST: Duration = Duration::from_secs(600);
+const MAX_DURATION: Duration = Duration::from_secs(600);
 
 /// Exports traces to a collector.
 #[derive(Debug, Clone)]
@@ -71,14 +71,14 @@ impl Tracer {
         self.tasks.spawn(async move {
             tokio::select! {
                 () = shutdown.cancelled() => {}
-                () = tell(&*control, events, &target, traced) => {}
+                () = export(&*control, events, &target, traced) => {}
             }
             drop(place);
         });
     }
 }
 
-async fn tell(control: &dyn Control, events: Arc<EventHub>, target: &Target, traced: Traced) {
+async fn export(control: &dyn Control, events: Arc<EventHub>, target: &Target, traced: Traced) {
     let Traced {
         operation, status, ..
     } = traced;
@@ -87,7 +87,7 @@ async fn tell(control: &dyn Control, events: Arc<EventHub>, target: &Target, tra
         parent: None,
         begin: traced.begin,
         end: traced.end,
-        said: vec![
+        attrs: vec![
             ("swarmr.operation", operation.to_string()),
             ("http.response.status_code", status.as_str().to_owned()),
         ],
@@ -98,13 +98,13 @@ async fn tell(control: &dyn Control, events: Arc<EventHub>, target: &Target, tra
         parent: Some(0),
         begin,
         end,
-        said: Vec::new(),
+        attrs: Vec::new(),
         trouble: None,
     }));
     let entry = control.local_state().trail().find(operation).cloned();
     if let Some((service, since)) = entry.and_then(|entry| changed_service(&entry.record)) {
-        let story = listen(events, Story::new(service, since)).await;
-        story.tell(0, control.now(), &mut spans);
+        let builder = listen(events, SpanBuilder::new(service, since)).await;
+        builder.append_spans(0, control.now(), &mut spans);
     }
     // Start the span IDs at a random value, because other managers may trace the same operation.
     let first = (control.fresh_id() >> 64) as u64;
@@ -112,7 +112,7 @@ async fn tell(control: &dyn Control, events: Arc<EventHub>, target: &Target, tra
     let document = otlp::document(operation, first, &host.unwrap_or_default(), &spans);
     let posted = target.post(HeaderMap::new(), document.to_string().into_bytes());
     if let Err(error) = posted.await {
-        tracing::debug!(%target, %error, "a trace was not taken");
+        tracing::debug!(%target, %error, "failed to export a trace");
     }
 }
 
@@ -124,22 +124,22 @@ fn changed_service(record: &Record) -> Option<(ServiceId, Timestamp)> {
 }
 
 /// Collects task events until no task is still starting.
-async fn listen(events: Arc<EventHub>, mut story: Story) -> Story {
+async fn listen(events: Arc<EventHub>, mut builder: SpanBuilder) -> SpanBuilder {
     let mut reader = Reader::new(events, true);
-    let (latest, mut heard_at) = (Instant::now() + LONGEST, Instant::now());
+    let (latest, mut heard_at) = (Instant::now() + MAX_DURATION, Instant::now());
     loop {
-        let until = match story.goes_on() {
+        let until = match builder.is_in_progress() {
             true => latest,
             false => latest.min(heard_at + QUIET),
         };
         let Ok(Some(event)) = timeout_at(until, reader.next()).await else {
-            return story;
+            return builder;
         };
-        if story.hear(&event) {
+        if builder.observe(&event) {
             heard_at = Instant::now();
         } else if Instant::now() >= until {
             // On a busy cluster, unrelated events would keep the timeout from ever firing.
-            return story;
+            return builder;
         }
     }
 }

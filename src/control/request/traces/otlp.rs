@@ -11,7 +11,7 @@ pub(super) struct Span {
     pub(super) parent: Option<usize>,
     pub(super) begin: Timestamp,
     pub(super) end: Timestamp,
-    pub(super) said: Vec<(&'static str, String)>,
+    pub(super) attrs: Vec<(&'static str, String)>,
     /// The error message, if the step failed.
     pub(super) trouble: Option<String>,
 }
@@ -33,7 +33,7 @@ pub(super) fn document(operation: OperationId, first: u64, host: &str, spans: &[
             "startTimeUnixNano": span.begin.0.to_string(),
             // Timestamps from different clocks may be out of order.
             "endTimeUnixNano": span.end.max(span.begin).0.to_string(),
-            "attributes": attributes(&span.said),
+            "attributes": attributes(&span.attrs),
         });
         if let Some(parent) = span.parent {
             written["parentSpanId"] = json!(id(parent));
@@ -54,9 +54,9 @@ pub(super) fn document(operation: OperationId, first: u64, host: &str, spans: &[
     }]})
 }
 
-fn attributes(said: &[(&str, String)]) -> Vec<Value> {
-    let said = said.iter();
-    said.map(|(key, value)| json!({"key": key, "value": {"stringValue": value}}))
+fn attributes(attrs: &[(&str, String)]) -> Vec<Value> {
+    let attrs = attrs.iter();
+    attrs.map(|(key, value)| json!({"key": key, "value": {"stringValue": value}}))
         .collect()
 }
 
@@ -71,7 +71,7 @@ mod tests {
             parent,
             begin: Timestamp(1_544_712_660_000_000_000),
             end: Timestamp(1_544_712_661_000_000_000),
-            said: vec![("swarmr.node", "h1".to_owned())],
+            attrs: vec![("swarmr.node", "h1".to_owned())],
             trouble: trouble.map(str::to_owned),
         };
         let spans = [

@@ -20,18 +20,18 @@ const STEPS: [(&str, &str); 7] = [
 const SERVICE: &str = "com.docker.swarm.service.id";
 /// Maximum number of tasks in a trace. Collectors reject oversized traces, which are unreadable
 /// anyway.
-const MOST_TASKS: usize = 500;
+const MAX_TASKS: usize = 500;
 
 /// The tasks that a request created.
 #[derive(Debug)]
-pub(super) struct Story {
+pub(super) struct SpanBuilder {
     service: String,
     since: Timestamp,
-    tasks: BTreeMap<String, TaskStory>,
+    tasks: BTreeMap<String, TaskTimeline>,
 }
 
 #[derive(Debug)]
-struct TaskStory {
+struct TaskTimeline {
     name: String,
     node: String,
     created_at: Timestamp,
@@ -40,7 +40,7 @@ struct TaskStory {
     end: Option<(Timestamp, Option<String>)>,
 }
 
-impl Story {
+impl SpanBuilder {
     pub(super) fn new(service: ServiceId, since: Timestamp) -> Self {
         Self {
             service: service.to_string(),
@@ -50,16 +50,16 @@ impl Story {
     }
 
     /// Records an event if it belongs to this trace, and returns whether it did.
-    pub(super) fn hear(&mut self, event: &Event) -> bool {
-        let said = |key: &str| event.actor.attributes.get(key).cloned().unwrap_or_default();
+    pub(super) fn observe(&mut self, event: &Event) -> bool {
+        let attrs = |key: &str| event.actor.attributes.get(key).cloned().unwrap_or_default();
         let at = Timestamp(event.time_nano);
-        if event.kind != "task" || said(SERVICE) != self.service || at < self.since {
+        if event.kind != "task" || attrs(SERVICE) != self.service || at < self.since {
             return false;
         }
         let id = &event.actor.id;
-        if event.action == "create" && self.tasks.len() < MOST_TASKS {
-            let task = TaskStory {
-                name: said("name"),
+        if event.action == "create" && self.tasks.len() < MAX_TASKS {
+            let task = TaskTimeline {
+                name: attrs("name"),
                 node: String::new(),
                 created_at: at,
                 steps: Vec::new(),
@@ -71,14 +71,14 @@ impl Story {
         let Some(task) = self.tasks.get_mut(id).filter(|task| task.end.is_none()) else {
             return false;
         };
-        task.node = said("node");
-        let state = said("state.new");
+        task.node = attrs("node");
+        let state = attrs("state.new");
         match STEPS.iter().find(|(of, _)| *of == state) {
             Some((_, step)) => task.steps.push((*step, at)),
             None if state.is_empty() => {}
             None => {
                 let is_well = matches!(&*state, "running" | "complete");
-                let trouble = (!is_well).then(|| format!("{state}: {}", said("error")));
+                let trouble = (!is_well).then(|| format!("{state}: {}", attrs("error")));
                 task.end = Some((at, trouble));
             }
         }
@@ -86,12 +86,12 @@ impl Story {
     }
 
     /// Returns whether any task is still starting.
-    pub(super) fn goes_on(&self) -> bool {
+    pub(super) fn is_in_progress(&self) -> bool {
         self.tasks.values().any(|task| task.end.is_none())
     }
 
     /// Appends a span for each task, as a child of `parent`, and one for each of its steps.
-    pub(super) fn tell(&self, parent: usize, now: Timestamp, spans: &mut Vec<Span>) {
+    pub(super) fn append_spans(&self, parent: usize, now: Timestamp, spans: &mut Vec<Span>) {
         for task in self.tasks.values() {
             let (end, trouble) = task.end.clone().unwrap_or((now, None));
             let whole = spans.len();
@@ -100,7 +100,7 @@ impl Story {
                 parent: Some(parent),
                 begin: task.created_at,
                 end,
-                said: vec![("swarmr.node", task.node.clone())],
+                attrs: vec![("swarmr.node", task.node.clone())],
                 trouble,
             });
             let ends = task.steps.iter().skip(1).map(|(_, at)| *at).chain([end]);
@@ -110,7 +110,7 @@ impl Story {
                     parent: Some(whole),
                     begin: *begin,
                     end,
-                    said: Vec::new(),
+                    attrs: Vec::new(),
                     trouble: None,
                 });
             }
@@ -125,17 +125,17 @@ mod tests {
     use super::*;
 
     fn event(task: &str, service: ServiceId, at: i64, action: &str, state: &str) -> Event {
-        let said = [
+        let attrs = [
             (SERVICE, service.to_string()),
             ("state.new", state.to_owned()),
         ];
-        let said = said.into_iter().chain([("name", format!("web.{task}"))]);
+        let attrs = attrs.into_iter().chain([("name", format!("web.{task}"))]);
         Event {
             kind: "task".to_owned(),
             action: action.to_owned(),
             actor: Actor {
                 id: task.to_owned(),
-                attributes: said.map(|(key, value)| (key.to_owned(), value)).collect(),
+                attributes: attrs.map(|(key, value)| (key.to_owned(), value)).collect(),
             },
             time_nano: at,
             ..Event::default()
@@ -145,19 +145,19 @@ mod tests {
     #[test]
     fn of_very_many_tasks_only_some_are_told() {
         let web = ServiceId::from_bits(1);
-        let mut story = Story::new(web, Timestamp(0));
-        for task in 0..2 * MOST_TASKS {
-            story.hear(&event(&task.to_string(), web, 1, "create", "running"));
+        let mut builder = SpanBuilder::new(web, Timestamp(0));
+        for task in 0..2 * MAX_TASKS {
+            builder.observe(&event(&task.to_string(), web, 1, "create", "running"));
         }
         let mut spans = Vec::new();
-        story.tell(0, Timestamp(2), &mut spans);
-        assert_eq!(spans.len(), MOST_TASKS);
+        builder.append_spans(0, Timestamp(2), &mut spans);
+        assert_eq!(spans.len(), MAX_TASKS);
     }
 
     #[test]
     fn each_new_task_is_told_by_its_steps() {
         let (web, db) = (ServiceId::from_bits(1), ServiceId::from_bits(2));
-        let mut story = Story::new(web, Timestamp(10));
+        let mut builder = SpanBuilder::new(web, Timestamp(10));
         for event in [
             event("0", web, 5, "create", "pending"),
             event("1", web, 11, "create", "assigned"),
@@ -166,14 +166,14 @@ mod tests {
             event("1", web, 14, "update", "preparing"),
             event("1", web, 20, "update", "starting"),
         ] {
-            story.hear(&event);
+            builder.observe(&event);
         }
-        assert!(story.goes_on());
-        story.hear(&event("1", web, 25, "update", "running"));
-        story.hear(&event("1", web, 90, "update", "shutdown"));
-        assert!(!story.goes_on());
+        assert!(builder.is_in_progress());
+        builder.observe(&event("1", web, 25, "update", "running"));
+        builder.observe(&event("1", web, 90, "update", "shutdown"));
+        assert!(!builder.is_in_progress());
         let mut spans = Vec::new();
-        story.tell(0, Timestamp(99), &mut spans);
+        builder.append_spans(0, Timestamp(99), &mut spans);
         let told = spans.iter().map(|it| (&*it.name, it.begin.0, it.end.0));
         assert_eq!(
             told.collect::<Vec<_>>(),

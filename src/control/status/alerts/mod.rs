@@ -1,12 +1,12 @@
 //! Alerts: problems that have lasted long enough to need attention.
 //!
-//! The status report detects current problems, each in one place. `kind` lists the kinds of alert,
-//! `memory` waits until a problem has lasted, and the leader commits the alert to the state. It
+//! The status report detects current problems, each in one place. [`KINDS`] lists the kinds of alert,
+//! `debounce` waits until a problem has lasted, and the leader commits the alert to the state. It
 //! then appears in the status of every manager, in `/metrics` and in events, and is sent to
 //! webhooks.
 
 mod disks;
-mod memory;
+mod debounce;
 mod subject;
 
 use std::sync::Arc;
@@ -21,11 +21,11 @@ use swarmr_protocol::status::{Consensus, LocalNodeState};
 use swarmr_state::State;
 use swarmr_state::objects::alert::Alert;
 
-use self::memory::Memory;
+use self::debounce::Debouncer;
 use crate::daemon::Control;
 
 /// Interval between the leader's checks.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Disks are checked only once in this many checks, because that takes a request to every node.
 const DISKS_EVERY: u32 = 12;
 
@@ -53,8 +53,8 @@ pub(crate) fn standing(state: &State, found: &[Alert]) -> Vec<Alert> {
 
 /// Raises and resolves alerts while this manager is the leader. Runs until the server shuts down.
 pub(crate) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToken) {
-    let (mut memory, mut full_disks, mut count) = (Memory::default(), Vec::new(), 0_u32);
-    let mut looks = interval_at(Instant::now() + LOOK_EVERY, LOOK_EVERY);
+    let (mut memory, mut full_disks, mut count) = (Debouncer::default(), Vec::new(), 0_u32);
+    let mut looks = interval_at(Instant::now() + CHECK_INTERVAL, CHECK_INTERVAL);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
@@ -63,7 +63,7 @@ pub(crate) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToke
         }
         let (consensus, standing) = (control.consensus(), control.standing());
         if !leads(&consensus, &standing) {
-            (memory, count) = (Memory::default(), 0);
+            (memory, count) = (Debouncer::default(), 0);
             continue;
         }
         if count.is_multiple_of(DISKS_EVERY) {
@@ -82,7 +82,7 @@ pub(crate) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToke
         let mut found = report.alerts;
         full_disks.retain(|alert| subject::existed(&state, &alert.id, &alert.about, now));
         found.extend_from_slice(&full_disks);
-        let Some(change) = memory.look(&state, found, now) else {
+        let Some(change) = memory.update(&state, found, now) else {
             continue;
         };
         let proposed = tokio::select! {
@@ -90,7 +90,7 @@ pub(crate) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToke
             proposed = control.propose(change, None) => proposed,
         };
         if let Err(error) = proposed {
-            tracing::debug!(%error, "alerts were not written down");
+            tracing::debug!(%error, "failed to commit alert changes");
         }
     }
 }

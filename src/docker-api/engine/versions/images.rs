@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::Gap;
 use crate::http::json_path::{is_set, items, object};
 
-/// What API versions before 1.43 list for an image without a name.
+/// The placeholder that API versions before 1.43 list for an image without a name.
 const PLACEHOLDERS: [(&str, &str); 2] = [
     ("RepoTags", "<none>:<none>"),
     ("RepoDigests", "<none>@<none>"),

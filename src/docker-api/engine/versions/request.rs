@@ -25,7 +25,7 @@ pub(in crate::engine) fn translate_query(
             let conditions = ["not-running", "next-exit", "removed"];
             if let Some(other) = given("condition").filter(|it| !conditions.contains(it)) {
                 return Err(ApiError::bad_request(format!(
-                    "invalid condition: {other:?}: want one of {}",
+                    "invalid condition: {other:?}: expected one of {}",
                     conditions.join(", ")
                 )));
             }

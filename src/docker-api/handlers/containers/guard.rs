@@ -21,18 +21,18 @@ use crate::http::request::BufferedRequest;
 use crate::http::upload::Upload;
 
 /// Deadline for inspecting a container.
-const LOOK_DEADLINE: Duration = Duration::from_secs(10);
+const INSPECT_DEADLINE: Duration = Duration::from_secs(10);
 const LABEL_TASK: &str = "com.docker.swarm.task.id";
 
 /// An authorized request for an engine.
-pub(crate) enum Cleared {
+pub(crate) enum AuthorizedRequest {
     /// The body is streamed unchanged.
     Streamed(Request<Upload>, String),
     /// The body was buffered, authorized and serialized again.
     Read(BufferedRequest),
 }
 
-impl Cleared {
+impl AuthorizedRequest {
     /// Returns the request with its whole body in memory.
     pub(crate) async fn into_buffered(
         self,
@@ -40,7 +40,7 @@ impl Cleared {
     ) -> Result<BufferedRequest, ApiError> {
         match self {
             Self::Streamed(request, path) => BufferedRequest::read(version, &path, request).await,
-            Self::Read(asked) => Ok(asked),
+            Self::Read(req) => Ok(req),
         }
     }
 
@@ -51,7 +51,7 @@ impl Cleared {
     ) -> Result<Response<Body>, EngineError> {
         match self {
             Self::Streamed(request, path) => engine.forward(request, version, &path).await,
-            Self::Read(asked) => engine.pass(&asked).await,
+            Self::Read(req) => engine.pass(&req).await,
         }
     }
 }
@@ -65,9 +65,9 @@ pub(crate) async fn clear(
     version: ApiVersion,
     path: String,
     look: BodyCheck,
-) -> Result<Cleared, ApiError> {
+) -> Result<AuthorizedRequest, ApiError> {
     if api.caller.role() == ClientRole::Admin {
-        return Ok(Cleared::Streamed(request, path));
+        return Ok(AuthorizedRequest::Streamed(request, path));
     }
     refuse_form(request.headers())?;
     refuse_upgrade(request.headers(), look)?;
@@ -76,7 +76,7 @@ pub(crate) async fn clear(
         api.caller.check(|| swarmr_access::query(query.names()))?;
     }
     match look {
-        BodyCheck::Nothing | BodyCheck::Proposal => Ok(Cleared::Streamed(request, path)),
+        BodyCheck::Nothing | BodyCheck::Proposal => Ok(AuthorizedRequest::Streamed(request, path)),
         BodyCheck::NewContainer => {
             let state = api.control.local_state();
             let judge =
@@ -87,10 +87,10 @@ pub(crate) async fn clear(
         BodyCheck::Exec => {
             let parts = segments(&path);
             let exec = parts.get(1).map(String::as_str).unwrap_or_default();
-            let found = ask(engine, &format!("/exec/{}/json", encode(exec))).await?;
+            let found = inspect(engine, &format!("/exec/{}/json", encode(exec))).await?;
             let container = found["ContainerID"].as_str().unwrap_or_default();
             let_touch(api, engine, container).await?;
-            Ok(Cleared::Streamed(request, path))
+            Ok(AuthorizedRequest::Streamed(request, path))
         }
         BodyCheck::Container => {
             let parts = segments(&path);
@@ -103,9 +103,9 @@ pub(crate) async fn clear(
                 }
                 Some(action) => {
                     let path = format!("/containers/{id}/{}", encode(action));
-                    Ok(Cleared::Streamed(request, path))
+                    Ok(AuthorizedRequest::Streamed(request, path))
                 }
-                None => Ok(Cleared::Streamed(request, format!("/containers/{id}"))),
+                None => Ok(AuthorizedRequest::Streamed(request, format!("/containers/{id}"))),
             }
         }
     }
@@ -131,7 +131,7 @@ fn refuse_form(headers: &HeaderMap) -> Result<(), ApiError> {
     let kind = kind.map(|kind| String::from_utf8_lossy(kind.as_bytes()).to_lowercase());
     match kind.is_some_and(|kind| kind.contains("form-")) {
         true => Err(ApiError::bad_request(
-            "forms are not read; send JSON, and parameters in the query",
+            "form data is not supported; send a JSON body and put parameters in the query string",
         )),
         false => Ok(()),
     }
@@ -140,12 +140,12 @@ fn refuse_form(headers: &HeaderMap) -> Result<(), ApiError> {
 /// Allows upgrades only for container streams. After an upgrade to another protocol, such as
 /// HTTP/2, a client could send further requests without authorization.
 fn refuse_upgrade(headers: &HeaderMap, look: BodyCheck) -> Result<(), ApiError> {
-    let mut asked = headers.get_all(UPGRADE).iter();
+    let mut req = headers.get_all(UPGRADE).iter();
     let is_stream = matches!(look, BodyCheck::Container | BodyCheck::Exec);
-    match asked.all(|to| is_stream && to.as_bytes().eq_ignore_ascii_case(b"tcp")) {
+    match req.all(|to| is_stream && to.as_bytes().eq_ignore_ascii_case(b"tcp")) {
         true => Ok(()),
         false => Err(ApiError::bad_request(
-            "a connection can only be upgraded to tcp, to attach to a container or a command in it",
+            "a connection can only be upgraded to tcp, to attach to a container or an exec session",
         )),
     }
 }
@@ -156,21 +156,21 @@ async fn read(
     version: ApiVersion,
     path: &str,
     judge: impl FnOnce(&mut Value) -> Result<(), Denied>,
-) -> Result<Cleared, ApiError> {
-    let mut asked = BufferedRequest::read(version, path, request).await?;
-    let mut body = lenient::as_sent(&asked.body)?;
+) -> Result<AuthorizedRequest, ApiError> {
+    let mut req = BufferedRequest::read(version, path, request).await?;
+    let mut body = lenient::as_sent(&req.body)?;
     api.caller.check(|| judge(&mut body))?;
-    asked.body = serde_json::to_vec(&body)
+    req.body = serde_json::to_vec(&body)
         .map_err(|error| ApiError::bad_request(format!("invalid JSON: {error}")))?
         .into();
     // The body's length has changed.
-    asked.headers.remove(hyper::header::CONTENT_LENGTH);
-    Ok(Cleared::Read(asked))
+    req.headers.remove(hyper::header::CONTENT_LENGTH);
+    Ok(AuthorizedRequest::Read(req))
 }
 
 /// Returns a container's full ID if the caller would be allowed to create that container.
 async fn let_touch(api: &Api, engine: &Engine, container: &str) -> Result<String, ApiError> {
-    let found = ask(engine, &format!("/containers/{}/json", encode(container))).await?;
+    let found = inspect(engine, &format!("/containers/{}/json", encode(container))).await?;
     let id = found["Id"].as_str().unwrap_or_default();
     let state = api.control.local_state();
     let task = found["Config"]["Labels"][LABEL_TASK].as_str();
@@ -188,16 +188,16 @@ async fn let_touch(api: &Api, engine: &Engine, container: &str) -> Result<String
             None => swarmr_access::present_container(&found["HostConfig"], mounts),
         };
         judged.map_err(|denied| Denied {
-            why: format!("only admins may touch such a container: {}", denied.why),
+            why: format!("access to this container requires the admin role: {}", denied.why),
             ..denied
         })
     })?;
     Ok(id.to_owned())
 }
 
-async fn ask(engine: &Engine, path: &str) -> Result<Value, ApiError> {
-    let asked = engine.ask(Method::GET, path, HeaderMap::new(), LOOK_DEADLINE);
-    match asked.await? {
+async fn inspect(engine: &Engine, path: &str) -> Result<Value, ApiError> {
+    let req = engine.ask(Method::GET, path, HeaderMap::new(), INSPECT_DEADLINE);
+    match req.await? {
         (status, found) if status.is_success() => Ok(found),
         (status, found) => Err(crate::http::error::engine_message(status, &found)),
     }

@@ -1,4 +1,4 @@
-//! The containers of all nodes as one list.
+//! Lists the containers of all nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,26 +23,26 @@ use crate::http::query::{ApiVersion, Query};
 use crate::http::reply;
 use crate::http::request::BufferedRequest;
 
-/// For another node to list its own: a list waits for nobody longer.
+/// Deadline for another node to list its containers.
 const LIST_DEADLINE: Duration = Duration::from_secs(3);
-/// The same where the engine measures what containers have written.
+/// The same deadline if sizes are requested, which the engine has to compute.
 const SIZES_DEADLINE: Duration = Duration::from_secs(30);
-/// Nodes that are asked at once.
+/// Number of nodes that are queried concurrently.
 const AT_ONCE: usize = 64;
-/// Nodes of which a list says nothing, where there are any.
+/// Response header that names the nodes whose containers are missing from the list.
 const MISSING: HeaderName = HeaderName::from_static("x-swarmr-missing-nodes");
 
-/// This node's containers as its engine lists them, then those of tasks on other nodes.
-pub(crate) async fn list(api: &Api, asked: &BufferedRequest) -> HandlerResult {
+/// Lists this node's containers, followed by the task containers of other nodes.
+pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let state = api.control.local_state();
     let translation = Translation::new(&Catalog::cached(api));
     let Some(here) = api
         .here_if_cluster_wide()
         .filter(|_| state.nodes().len() > 1)
     else {
-        return list_local(api, asked, &translation).await;
+        return list_local(api, req, &translation).await;
     };
-    let mut wanted = Wanted::read(api, here, &state, asked).await?;
+    let mut wanted = ListQuery::read(api, here, &state, req).await?;
     translation.extend_filter(&mut wanted.filters);
     let others = state.nodes().filter(|node| {
         node.id != here && wanted.includes(node.id) && state.tasks_on(node.id).next().is_some()
@@ -61,7 +61,7 @@ pub(crate) async fn list(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     let (ours, theirs) = tokio::join!(ours, theirs);
     let (status, ours) = ours?;
     let Value::Array(mut all) = ours else {
-        // It refused the request: so would the others.
+        // The local engine rejected the request, so the others would too.
         return reply::json(status, &ours);
     };
     let mut missing = Vec::new();
@@ -88,19 +88,19 @@ pub(crate) async fn list(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     Ok(answer)
 }
 
-/// The list on a node that asks no other.
+/// Lists containers without querying other nodes.
 async fn list_local(
     api: &Api,
-    asked: &BufferedRequest,
+    req: &BufferedRequest,
     translation: &Translation,
 ) -> HandlerResult {
-    let mut request = asked.clone();
+    let mut request = req.clone();
     // The engine explains what is wrong with filters that cannot be read.
-    if let Ok(mut filters) = Filters::read(asked.query.get("filters"))
+    if let Ok(mut filters) = Filters::read(req.query.get("filters"))
         && filters.has("network")
     {
         translation.extend_filter(&mut filters);
-        let query = asked.query.with("filters", &filters.to_json());
+        let query = req.query.with("filters", &filters.to_json());
         request.target = format!("/containers/json?{query}");
     }
     let response = api.engine.pass(&request).await?;
@@ -114,31 +114,31 @@ async fn list_local(
     reply::json(status, &containers)
 }
 
-/// Seconds since 1970.
+/// Returns the creation time as a Unix timestamp.
 fn created(container: &Value) -> i64 {
     container["Created"].as_i64().unwrap_or_default()
 }
 
-/// What a list is to show.
-struct Wanted {
+/// The selection of containers to list.
+struct ListQuery {
     version: ApiVersion,
     query: Query,
     filters: Filters,
-    /// Only these nodes' containers, where some are named.
+    /// If not empty, only these nodes' containers are listed.
     nodes: Vec<NodeId>,
     bounds: Vec<Bound>,
-    /// The latest so many.
+    /// Maximum number of containers, newest first.
     limit: Option<usize>,
     deadline: Duration,
 }
 
-/// `before=` or `since=`: only containers that were made before or after another one.
+/// `before=` or `since=`: only containers that were created before or after another one.
 struct Bound {
     key: &'static str,
     container: String,
-    /// Whose engine knows that container, and can tell to the nanosecond.
+    /// The reference container's node, whose engine can compare with nanosecond precision.
     node: NodeId,
-    /// When it was made, in seconds since 1970.
+    /// The reference container's creation time, as a Unix timestamp.
     created: i64,
 }
 
@@ -152,8 +152,8 @@ impl Bound {
         let path = format!("/containers/{}/json", encode(reference));
         let there = elsewhere(api, &path).await?;
         let ask = async |engine: &Engine, path: &str| {
-            let asked = engine.ask(Method::GET, path, HeaderMap::new(), LIST_DEADLINE);
-            asked.await.map_err(ApiError::from)
+            let req = engine.ask(Method::GET, path, HeaderMap::new(), LIST_DEADLINE);
+            req.await.map_err(ApiError::from)
         };
         let (node, (status, found)) = match there {
             Some(there) => {
@@ -168,7 +168,7 @@ impl Bound {
         let created = found["Created"].as_str();
         let created = created.and_then(|at| at.parse::<Timestamp>().ok());
         let created = created.ok_or_else(|| {
-            ApiError::engine_unreachable(format!("nobody knows when {reference} was made"))
+            ApiError::engine_unreachable(format!("cannot determine when {reference} was created"))
         })?;
         Ok(Self {
             key,
@@ -178,7 +178,8 @@ impl Bound {
         })
     }
 
-    /// Whether a container of another node is in it. Lists tell seconds only, so one of the same second is.
+    /// Returns whether another node's container is within the bound. Lists have a resolution of one second, so a
+    /// container from the same second is included.
     fn includes(&self, container: &Value) -> bool {
         match self.key {
             "before" => created(container) <= self.created,
@@ -187,14 +188,14 @@ impl Bound {
     }
 }
 
-impl Wanted {
+impl ListQuery {
     async fn read(
         api: &Api,
         here: NodeId,
         state: &State,
-        asked: &BufferedRequest,
+        req: &BufferedRequest,
     ) -> Result<Self, ApiError> {
-        let mut filters = Filters::read(asked.query.get("filters"))?;
+        let mut filters = Filters::read(req.query.get("filters"))?;
         let nodes = filters.take("node");
         let nodes = nodes
             .iter()
@@ -206,15 +207,15 @@ impl Wanted {
                 bounds.push(Bound::find(api, here, key, &reference).await?);
             }
         }
-        let limit = asked.query.get("limit").and_then(|text| text.parse().ok());
+        let limit = req.query.get("limit").and_then(|text| text.parse().ok());
         Ok(Self {
-            version: asked.version,
-            query: asked.query.clone(),
+            version: req.version,
+            query: req.query.clone(),
             filters,
             nodes,
             bounds,
             limit: limit.filter(|limit| *limit > 0),
-            deadline: match asked.query.loose_flag("size") {
+            deadline: match req.query.loose_flag("size") {
                 true => SIZES_DEADLINE,
                 false => LIST_DEADLINE,
             },
@@ -225,7 +226,7 @@ impl Wanted {
         self.nodes.is_empty() || self.nodes.contains(&node)
     }
 
-    /// What the engine of a node answers, less what it cannot leave out itself.
+    /// Queries a node's engine, and applies the filters that it cannot apply itself.
     async fn list(
         &self,
         engine: &Engine,
@@ -241,15 +242,15 @@ impl Wanted {
         let query = self.query.with("filters", &filters.to_json());
         let target = format!("/containers/json?{query}");
         let headers = HeaderMap::new();
-        let asked = engine.ask_in(self.version, Method::GET, &target, headers, deadline);
-        let (status, mut answer) = asked.await?;
+        let req = engine.ask_in(self.version, Method::GET, &target, headers, deadline);
+        let (status, mut answer) = req.await?;
         if let Value::Array(containers) = &mut answer {
             containers.retain(|container| others.iter().all(|bound| bound.includes(container)));
         }
         Ok((status, answer))
     }
 
-    /// The containers of another node's tasks, or the node's name when it does not tell.
+    /// Lists another node's task containers. On failure, returns the node's name.
     async fn list_of(&self, api: &Api, node: Arc<Node>) -> Result<Vec<Value>, String> {
         let hostname = name(&node).to_owned();
         if !node.responds() {
@@ -261,7 +262,7 @@ impl Wanted {
             Ok((status, answer)) => format!("{status}: {}", answer["message"]),
             Err(error) => error.body.message,
         };
-        tracing::warn!(node = %hostname, why, "its containers are missing from a list");
+        tracing::warn!(node = %hostname, why, "omitting a node's containers from the list");
         Err(hostname)
     }
 }

@@ -11,7 +11,7 @@ const ID_LENGTH: usize = 64;
 
 /// The result of looking up a reference on the other nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Whereabouts {
+pub(crate) enum ContainerLocation {
     Nowhere,
     Node(Found),
     /// The reference is a prefix of this many IDs.
@@ -29,12 +29,12 @@ pub(crate) struct Found {
 }
 
 /// Looks up a container by name, ID or ID prefix on all nodes but this one.
-pub(crate) fn find(state: &State, here: NodeId, reference: &str) -> Whereabouts {
+pub(crate) fn find(state: &State, here: NodeId, reference: &str) -> ContainerLocation {
     let reference = reference.trim_start_matches('/');
     let elsewhere = |task: &Task| task.node.filter(|node| *node != here);
     if let Some(task) = task_named(reference).and_then(|task| state.task(task)) {
-        return elsewhere(task).map_or(Whereabouts::Nowhere, |node| {
-            Whereabouts::Node(Found {
+        return elsewhere(task).map_or(ContainerLocation::Nowhere, |node| {
+            ContainerLocation::Node(Found {
                 node,
                 container: reference.to_owned(),
                 is_short: false,
@@ -42,7 +42,7 @@ pub(crate) fn find(state: &State, here: NodeId, reference: &str) -> Whereabouts 
         });
     }
     if reference.is_empty() || !reference.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        return Whereabouts::Nowhere;
+        return ContainerLocation::Nowhere;
     }
     let mut found: Vec<Found> = state
         .tasks()
@@ -57,9 +57,9 @@ pub(crate) fn find(state: &State, here: NodeId, reference: &str) -> Whereabouts 
         })
         .collect();
     match (found.pop(), found.len()) {
-        (None, _) => Whereabouts::Nowhere,
-        (Some(only), 0) => Whereabouts::Node(only),
-        (Some(_), others) => Whereabouts::Ambiguous(others + 1),
+        (None, _) => ContainerLocation::Nowhere,
+        (Some(only), 0) => ContainerLocation::Node(only),
+        (Some(_), others) => ContainerLocation::Ambiguous(others + 1),
     }
 }
 

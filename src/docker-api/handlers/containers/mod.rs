@@ -1,4 +1,4 @@
-//! Containers: this node's by its own engine and, from a manager, those of tasks on all other nodes.
+//! Container requests. They go to the local engine or, on a manager, to the node that runs the task.
 
 mod guard;
 mod key_order;
@@ -23,7 +23,7 @@ use swarmr_protocol::engine::EngineRequest;
 use swarmr_spec::NodeId;
 use swarmr_state::Node;
 
-use self::location::{Found, Whereabouts};
+use self::location::{Found, ContainerLocation};
 use super::networks::{self, Catalog, Translation};
 use super::volumes;
 use crate::context::Api;
@@ -34,14 +34,14 @@ use crate::http::reply;
 use crate::http::upload::Upload;
 use crate::{Body, HandlerResult};
 
-/// For an engine to list its containers, or to say what it knows of one.
+/// Deadline for an engine to list its containers or inspect one.
 const ENGINE_DEADLINE: Duration = Duration::from_secs(60);
-/// For another node to begin an answer that it need not wait for.
+/// Deadline for another node to start its response to a non-blocking request.
 const BEGIN_DEADLINE: Duration = Duration::from_secs(30);
 
-/// Hands a request that is not swarmr's own to the engine that it is for: this node's, unless it is
-/// about the container of a task on another one.
-pub(crate) async fn hand_on(
+/// Forwards a request that swarmr does not handle to the local engine, or to another node's if it
+/// refers to a task container there.
+pub(crate) async fn forward_to_engine(
     api: &Api,
     request: Request<Upload>,
     version: ApiVersion,
@@ -49,7 +49,7 @@ pub(crate) async fn hand_on(
     look: BodyCheck,
 ) -> HandlerResult {
     if let Some(there) = elsewhere(api, path).await? {
-        return hand_over(api, request, version, path, there, look).await;
+        return forward_to_node(api, request, version, path, there, look).await;
     }
     let (method, parts) = (request.method().clone(), segments(path));
     let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
@@ -86,7 +86,7 @@ async fn with_cluster_networks(
     reply::ok(&Ordered(&container, &order))
 }
 
-/// A connection to a port of a container, wherever that is.
+/// Connects to a port of a container on any node.
 pub(crate) async fn connect(
     api: &Api,
     request: Request<Upload>,
@@ -96,19 +96,19 @@ pub(crate) async fn connect(
 ) -> HandlerResult {
     let path = format!("/containers/{}/connect", encode(container));
     if let Some(there) = elsewhere(api, &path).await? {
-        return hand_over(api, request, version, &path, there, look).await;
+        return forward_to_node(api, request, version, &path, there, look).await;
     }
     let container = guard::container(api, &api.engine, request.headers(), container).await?;
     connect::connect(&api.engine, &container, request).await
 }
 
-/// Hands a request to the engine of another node, if that is allowed.
-async fn hand_over(
+/// Forwards a request to another node's engine, if that is allowed.
+async fn forward_to_node(
     api: &Api,
     request: Request<Upload>,
     version: ApiVersion,
     path: &str,
-    there: There,
+    there: RemoteTarget,
     look: BodyCheck,
 ) -> HandlerResult {
     let Some(errand) = EngineRequest::read(request.method().as_str(), &there.path) else {
@@ -149,14 +149,14 @@ async fn hand_over(
     }
 }
 
-/// Where another node's engine is asked instead of ours, and for what.
+/// The remote node and path to which a request is forwarded.
 #[derive(Debug)]
-struct There {
+struct RemoteTarget {
     node: Arc<Node>,
     path: String,
 }
 
-async fn elsewhere(api: &Api, path: &str) -> Result<Option<There>, ApiError> {
+async fn elsewhere(api: &Api, path: &str) -> Result<Option<RemoteTarget>, ApiError> {
     let state = api.control.local_state();
     let Some(here) = api
         .here_if_cluster_wide()
@@ -168,16 +168,16 @@ async fn elsewhere(api: &Api, path: &str) -> Result<Option<There>, ApiError> {
     let found = match parts.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["exec", exec, ..] => read_exec(exec),
         ["containers", reference, ..] => match location::find(&state, here, reference) {
-            Whereabouts::Nowhere => None,
-            Whereabouts::Node(Found { is_short: true, .. }) | Whereabouts::Ambiguous(_)
+            ContainerLocation::Nowhere => None,
+            ContainerLocation::Node(Found { is_short: true, .. }) | ContainerLocation::Ambiguous(_)
                 if is_here(&api.engine, reference).await =>
             {
                 None
             }
-            Whereabouts::Node(found) => Some((found.node, found.container)),
-            Whereabouts::Ambiguous(matches) => {
+            ContainerLocation::Node(found) => Some((found.node, found.container)),
+            ContainerLocation::Ambiguous(matches) => {
                 return Err(ApiError::bad_request(format!(
-                    "{reference} begins the ids of {matches} containers of tasks; give more of the id"
+                    "ID prefix {reference} is ambiguous: it matches {matches} task containers; use a longer prefix"
                 )));
             }
         },
@@ -186,7 +186,7 @@ async fn elsewhere(api: &Api, path: &str) -> Result<Option<There>, ApiError> {
     let Some((node, object)) = found else {
         return Ok(None);
     };
-    // A node that was removed has no engine to ask; ours says that it does not know the container.
+    // If the node was removed, let the local engine report that the container does not exist.
     let node = state.node(node).filter(|node| node.id != here).cloned();
     Ok(node.map(|node| {
         let rest = parts.get(2..).unwrap_or_default();
@@ -195,26 +195,26 @@ async fn elsewhere(api: &Api, path: &str) -> Result<Option<There>, ApiError> {
             path.push('/');
             path.push_str(&encode(part));
         }
-        There { node, path }
+        RemoteTarget { node, path }
     }))
 }
 
-/// Whether this node's engine knows a container by that reference. Its own come first.
+/// Returns whether the local engine has a container with this reference. Local containers take precedence.
 async fn is_here(engine: &Engine, reference: &str) -> bool {
     let path = format!("/containers/{}/json", encode(reference));
-    let asked = engine.ask(Method::GET, &path, HeaderMap::new(), ENGINE_DEADLINE);
-    let answer = asked.await;
+    let req = engine.ask(Method::GET, &path, HeaderMap::new(), ENGINE_DEADLINE);
+    let answer = req.await;
     answer.is_ok_and(|(status, _)| status != StatusCode::NOT_FOUND)
 }
 
-/// `ID.NODE`: what clients call a command in a container of another node, so that every manager
-/// finds it again without having to remember it.
+/// Parses `ID.NODE`, the ID of an exec on another node. It includes the node, so that any manager
+/// can route it without keeping state.
 fn read_exec(exec: &str) -> Option<(NodeId, String)> {
     let (exec, node) = exec.split_once('.')?;
     Some((node.parse().ok()?, exec.to_owned()))
 }
 
-/// Puts the node into the id of a command that was just made there.
+/// Appends the node to the ID of an exec that was just created there.
 async fn with_node(answer: Response<Body>, node: NodeId) -> HandlerResult {
     let status = answer.status();
     let broken = |why: String| ApiError::engine_unreachable(format!("node {node}: {why}"));

@@ -1,5 +1,5 @@
-//! What the engines of all nodes tell: this node's of everything, the others of the containers of tasks. An
-//! engine that breaks off is asked again from where it was.
+//! Engine events from all nodes: every event of the local engine, and task container events of the others. An
+//! interrupted stream is resumed from its last event.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,34 +15,34 @@ use swarmr_control::daemon::Control;
 use swarmr_spec::{Nanos, NodeId, Timestamp};
 use tokio::time::{Interval, interval, sleep};
 
-use super::order::Told;
-use super::pick::Pick;
+use super::order::SourceMessage;
+use super::filter::EventFilter;
 use crate::context::Api;
 use crate::engine::Engine;
 use crate::http::instant::seconds;
 
-/// For an engine to begin its stream.
+/// Deadline for an engine to start its stream.
 const ENGINE_DEADLINE: Duration = Duration::from_secs(5);
-/// Before an engine that broke off is asked again, and between looks for nodes that have joined.
+/// Delay before reconnecting to an engine, and interval for checking for new nodes.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Longest line that is waited for.
+/// Maximum length of a line.
 const MAX_LINE_BYTES: usize = 1 << 20;
 
-/// The engines that are listened to.
+/// The subscriptions to the engines' events.
 pub(super) struct Engines {
     engine: Arc<Engine>,
     control: Arc<dyn Control>,
-    /// `None` if no other node is listened to.
+    /// `None` if no other node is subscribed to.
     here: Option<NodeId>,
-    /// For the other nodes, if anything of them is wanted.
+    /// The filters for other nodes; `None` if none of their events can match.
     filters: Option<String>,
     extent: Extent,
     known: BTreeSet<NodeId>,
-    sources: SelectAll<BoxStream<'static, Told>>,
+    sources: SelectAll<BoxStream<'static, SourceMessage>>,
     looks: Interval,
 }
 
-/// From when until when.
+/// The time range of events.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Extent {
     pub(super) since: Option<Timestamp>,
@@ -50,7 +50,7 @@ pub(super) struct Extent {
 }
 
 impl Engines {
-    pub(super) fn new(api: &Api, pick: &Pick, extent: Extent) -> Self {
+    pub(super) fn new(api: &Api, pick: &EventFilter, extent: Extent) -> Self {
         let mut engines = Self {
             engine: api.engine.clone(),
             control: api.control.clone(),
@@ -64,46 +64,46 @@ impl Engines {
         if let Some(filters) = pick.of_engine() {
             engines.listen(None, filters);
         }
-        engines.look();
-        // What nodes that come later have told before is wanted too.
+        engines.discover_nodes();
+        // Fix the start time, so that nodes that are subscribed to later also send the events since then.
         let now = engines.control.now();
         engines.extent.since = engines.extent.since.or(Some(now));
         engines
     }
 
-    /// Engines that were asked and have not answered yet.
+    /// Returns the number of engines that are subscribed to.
     pub(super) fn len(&self) -> usize {
         self.sources.len()
     }
 
-    pub(super) fn told(self) -> impl Stream<Item = Told> + Send {
+    pub(super) fn messages(self) -> impl Stream<Item = SourceMessage> + Send {
         stream::unfold(self, |mut engines| async move {
-            let told = engines.next().await?;
-            Some((told, engines))
+            let messages = engines.next().await?;
+            Some((messages, engines))
         })
     }
 
-    async fn next(&mut self) -> Option<Told> {
+    async fn next(&mut self) -> Option<SourceMessage> {
         loop {
             let until = self.extent.until;
-            let goes_on = until.is_none_or(|until| self.control.now() < until);
+            let continues = until.is_none_or(|until| self.control.now() < until);
             tokio::select! {
-                told = self.sources.next(), if !self.sources.is_empty() => if told.is_some() {
-                    return told;
+                messages = self.sources.next(), if !self.sources.is_empty() => if messages.is_some() {
+                    return messages;
                 },
-                _ = self.looks.tick(), if goes_on => self.look(),
+                _ = self.looks.tick(), if continues => self.discover_nodes(),
                 else => return None,
             }
         }
     }
 
-    /// Begins to listen to nodes that are new.
-    fn look(&mut self) {
+    /// Subscribes to new nodes.
+    fn discover_nodes(&mut self) {
         let Some(filters) = self.filters.clone() else {
             return;
         };
         let state = self.control.local_state();
-        // Only a manager knows others, and may ask them.
+        // Only a manager knows the other nodes and may query them.
         let others = state.nodes().map(|node| node.id);
         let others = others.filter(|node| self.here.is_some_and(|here| here != *node));
         let new: Vec<NodeId> = others.filter(|node| !self.known.contains(node)).collect();
@@ -123,11 +123,11 @@ impl Engines {
             lines: None,
             has_begun: false,
         };
-        let told = stream::unfold(source, |mut source| async move {
-            let told = source.next().await?;
-            Some((told, source))
+        let messages = stream::unfold(source, |mut source| async move {
+            let messages = source.next().await?;
+            Some((messages, source))
         });
-        self.sources.push(told.boxed());
+        self.sources.push(messages.boxed());
     }
 }
 
@@ -143,7 +143,7 @@ struct Source {
     has_begun: bool,
 }
 
-/// What an event is ordered by.
+/// The timestamp by which an event is ordered.
 #[derive(Deserialize)]
 struct At {
     #[serde(rename = "timeNano")]
@@ -151,13 +151,13 @@ struct At {
 }
 
 impl Source {
-    async fn next(&mut self) -> Option<Told> {
+    async fn next(&mut self) -> Option<SourceMessage> {
         loop {
             if let Some(lines) = &mut self.lines {
                 if let Some(line) = lines.next().await {
                     let at = serde_json::from_slice(&line).map_or(0, |at: At| at.nanos);
                     self.extent.since = Some(Timestamp(at) + Nanos(1));
-                    return Some(Told::Event { at, line });
+                    return Some(SourceMessage::Event { at, line });
                 }
                 self.lines = None;
                 if self.has_ended() {
@@ -168,7 +168,7 @@ impl Source {
             let opened = self.open().await;
             if !std::mem::replace(&mut self.has_begun, true) {
                 self.lines = opened.ok().flatten();
-                return Some(Told::Begun);
+                return Some(SourceMessage::Begun);
             }
             match opened {
                 Ok(Some(lines)) => self.lines = Some(lines),
@@ -186,7 +186,7 @@ impl Source {
         is_gone || until.is_some_and(|until| self.control.now() >= until)
     }
 
-    /// Its lines; `None` if it will never tell any, an error if it may later.
+    /// Opens the stream of lines. Returns `None` for a permanent failure, and an error for a transient one.
     async fn open(&mut self) -> Result<Option<BoxStream<'static, Bytes>>, ()> {
         let engine = match self.node {
             None if self.engine.is_fake() => return Ok(None),
@@ -206,18 +206,18 @@ impl Source {
         match engine.stream(&path, ENGINE_DEADLINE).await {
             Ok(answer) if answer.status().is_success() => Ok(Some(lines(answer.into_body()))),
             Ok(answer) => {
-                tracing::warn!(status = %answer.status(), node = ?self.node, "an engine tells no events");
+                tracing::warn!(status = %answer.status(), node = ?self.node, "engine event stream is unavailable");
                 Ok(None)
             }
             Err(error) => {
-                tracing::debug!(%error, "an engine tells no events for now");
+                tracing::debug!(%error, "engine event stream is temporarily unavailable");
                 Err(())
             }
         }
     }
 }
 
-/// A body cut into whole lines.
+/// Splits a body into complete lines.
 fn lines(body: Incoming) -> BoxStream<'static, Bytes> {
     let read = (body, BytesMut::new());
     let lines = stream::unfold(read, |(mut body, mut pending)| async move {
@@ -239,7 +239,7 @@ fn lines(body: Incoming) -> BoxStream<'static, Bytes> {
     lines.boxed()
 }
 
-/// What an engine in Docker's own swarm mode tells of that: its services are not the cluster's.
+/// Returns whether an event comes from the engine's own swarm mode, whose objects are not this cluster's.
 fn is_of_dockers_swarm(line: &[u8]) -> bool {
     const SCOPE: &[u8] = br#""scope":"swarm""#;
     line.windows(SCOPE.len()).any(|part| part == SCOPE)

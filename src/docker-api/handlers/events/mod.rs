@@ -3,7 +3,7 @@
 
 mod engines;
 mod order;
-mod pick;
+mod filter;
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,9 +17,9 @@ use hyper::header::{CONTENT_TYPE, HeaderValue};
 use swarmr_control::events::hub::Reader;
 
 use self::engines::{Engines, Extent};
-use self::order::{Told, ordered};
-use self::pick::Pick;
-pub(crate) use self::pick::filter_keys;
+use self::order::{SourceMessage, ordered};
+use self::filter::EventFilter;
+pub(crate) use self::filter::filter_keys;
 use swarmr_api_types::Event;
 pub(crate) use swarmr_control::events::changes::OURS;
 
@@ -32,22 +32,22 @@ use crate::{Body, HandlerResult};
 const BEGIN_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Streams past and future events in time order, as one line of JSON each.
-pub(crate) async fn stream(api: &Api, asked: &BufferedRequest) -> HandlerResult {
+pub(crate) async fn stream(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let now = api.control.now();
     let bound = |name: &str| {
-        let text = asked.query.get(name).filter(|text| !text.is_empty());
+        let text = req.query.get(name).filter(|text| !text.is_empty());
         text.map(|text| instant(text, now)).transpose()
     };
     let extent = Extent {
         since: bound("since")?,
         until: bound("until")?,
     };
-    let pick = Pick::read(&asked.query)?;
+    let pick = EventFilter::read(&req.query)?;
     let engines = Engines::new(api, &pick, extent);
     let beginning = engines.len();
-    let told = stream::select(ours(api, pick, extent), engines.told());
+    let messages = stream::select(ours(api, pick, extent), engines.messages());
     let shutdown = api.engine.shutdown().cancelled_owned();
-    let lines = ordered(told, beginning, BEGIN_DEADLINE).take_until(Box::pin(shutdown));
+    let lines = ordered(messages, beginning, BEGIN_DEADLINE).take_until(Box::pin(shutdown));
     let body: Body = StreamBody::new(lines.map(|line| Ok(Frame::data(line)))).boxed_unsync();
     let mut response = Response::new(body);
     response
@@ -57,7 +57,7 @@ pub(crate) async fn stream(api: &Api, asked: &BufferedRequest) -> HandlerResult 
 }
 
 /// Returns the stream of cluster events.
-fn ours(api: &Api, pick: Pick, extent: Extent) -> impl Stream<Item = Told> + Send + use<> {
+fn ours(api: &Api, pick: EventFilter, extent: Extent) -> impl Stream<Item = SourceMessage> + Send + use<> {
     // Without `since` or `until`, the client gets only new events.
     let with_past = extent.since.is_some() || extent.until.is_some();
     let mut reader = Reader::new(api.events.clone(), with_past);
@@ -88,7 +88,7 @@ fn ours(api: &Api, pick: Pick, extent: Extent) -> impl Stream<Item = Told> + Sen
         std::future::ready(line.map(|mut line| {
             line.push(b'\n');
             let line = line.into();
-            Told::Event { at, line }
+            SourceMessage::Event { at, line }
         }))
     })
 }

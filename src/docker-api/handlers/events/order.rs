@@ -17,7 +17,7 @@ const HELD: usize = 1 << 16;
 
 /// A message from an event source.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Told {
+pub(super) enum SourceMessage {
     /// The source has responded or is unavailable, so the merge need not wait for it any longer.
     Begun,
     /// A line of the response, with its time in nanoseconds since the Unix epoch.
@@ -25,7 +25,7 @@ pub(super) enum Told {
 }
 
 struct Ordered<S> {
-    told: Pin<Box<S>>,
+    messages: Pin<Box<S>>,
     has_ended: bool,
     /// Number of sources that have not started yet. They are awaited until `patience`.
     beginning: usize,
@@ -41,12 +41,12 @@ struct Ordered<S> {
 
 /// Yields lines in time order, once `beginning` sources have started or `patience` has elapsed.
 pub(super) fn ordered(
-    told: impl Stream<Item = Told> + Send,
+    messages: impl Stream<Item = SourceMessage> + Send,
     beginning: usize,
     patience: Duration,
 ) -> impl Stream<Item = Bytes> + Send {
     let ordered = Ordered {
-        told: Box::pin(told),
+        messages: Box::pin(messages),
         has_ended: false,
         beginning,
         patience: Instant::now() + patience,
@@ -61,7 +61,7 @@ pub(super) fn ordered(
     })
 }
 
-impl<S: Stream<Item = Told>> Ordered<S> {
+impl<S: Stream<Item = SourceMessage>> Ordered<S> {
     async fn next(&mut self) -> Option<Bytes> {
         loop {
             if let Some(Reverse((at, ..))) = self.held.peek()
@@ -78,8 +78,8 @@ impl<S: Stream<Item = Told>> Ordered<S> {
                 _ => hold.map(|until| until.max(self.patience)),
             };
             tokio::select! {
-                told = self.told.next() => match told {
-                    Some(told) => self.take(told),
+                messages = self.messages.next() => match messages {
+                    Some(messages) => self.take(messages),
                     None => self.has_ended = true,
                 },
                 () = sleep_until(until.unwrap_or_else(Instant::now)), if until.is_some() => {
@@ -92,9 +92,9 @@ impl<S: Stream<Item = Told>> Ordered<S> {
         }
     }
 
-    fn take(&mut self, told: Told) {
-        match told {
-            Told::Begun => {
+    fn take(&mut self, messages: SourceMessage) {
+        match messages {
+            SourceMessage::Begun => {
                 self.beginning = self.beginning.saturating_sub(1);
                 if self.beginning == 0 {
                     // Restart the hold period, so that this source's past events can still be
@@ -103,7 +103,7 @@ impl<S: Stream<Item = Told>> Ordered<S> {
                     self.holds.iter_mut().for_each(|hold| hold.0 = until);
                 }
             }
-            Told::Event { at, line } => {
+            SourceMessage::Event { at, line } => {
                 self.held.push(Reverse((at, self.came, line)));
                 self.came += 1;
                 self.holds.push_back((Instant::now() + HOLD, at));
@@ -116,9 +116,9 @@ impl<S: Stream<Item = Told>> Ordered<S> {
 mod tests {
     use super::*;
 
-    fn event(at: i64) -> Told {
+    fn event(at: i64) -> SourceMessage {
         let line = at.to_string().into();
-        Told::Event { at, line }
+        SourceMessage::Event { at, line }
     }
 
     async fn read(lines: impl Stream<Item = Bytes>, count: usize) -> Vec<String> {
@@ -130,24 +130,24 @@ mod tests {
     #[tokio::test]
     async fn the_past_of_all_sources_comes_in_its_order() {
         let (others_are_through, wait) = tokio::sync::oneshot::channel();
-        let early = stream::iter([Told::Begun, event(2)]).chain(stream::once(async {
+        let early = stream::iter([SourceMessage::Begun, event(2)]).chain(stream::once(async {
             others_are_through.send(()).unwrap();
             event(3)
         }));
         let late = stream::once(async {
             wait.await.unwrap();
-            Told::Begun
+            SourceMessage::Begun
         });
         let late = late.chain(stream::iter([event(1), event(4)]));
-        let told = stream::select(early, late).chain(stream::pending());
-        let lines = ordered(told, 2, Duration::from_secs(600));
+        let messages = stream::select(early, late).chain(stream::pending());
+        let lines = ordered(messages, 2, Duration::from_secs(600));
         assert_eq!(read(lines, 4).await, ["1", "2", "3", "4"]);
     }
 
     #[tokio::test]
     async fn who_does_not_answer_is_not_waited_for_for_ever() {
-        let told = stream::iter([event(2), event(1)]).chain(stream::pending());
-        let lines = ordered(told, 1, Duration::from_millis(1));
+        let messages = stream::iter([event(2), event(1)]).chain(stream::pending());
+        let lines = ordered(messages, 1, Duration::from_millis(1));
         assert_eq!(read(lines, 2).await, ["1", "2"]);
         let ended = ordered(
             stream::iter([event(5), event(4)]),

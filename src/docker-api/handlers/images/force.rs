@@ -13,13 +13,13 @@ use crate::context::Api;
 use crate::http::error::ApiError;
 use crate::http::request::BufferedRequest;
 
-/// What the digest of a service's image is.
+/// The kind of digest that a service's image is pinned to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum PinKind {
     RegistryDigest,
     /// The id of an image that a user built or loaded.
     Build,
-    /// The id of a registry's image, taken from a node while the registry did not answer.
+    /// The id of a registry's image, taken from a node while the registry was unreachable.
     Fallback,
     /// A registry digest if the registry has it.
     Unknown,
@@ -29,11 +29,11 @@ enum PinKind {
 /// id. Returns warnings.
 pub(crate) async fn resolve_forced_update(
     api: &Api,
-    asked: &BufferedRequest,
+    req: &BufferedRequest,
     old: &ServiceSpec,
     change: &mut ServiceChange,
 ) -> Result<Vec<String>, ApiError> {
-    let keeps_image = asked.query.strict_flag("keepImage")?;
+    let keeps_image = req.query.strict_flag("keepImage")?;
     let ServiceChange::Spec(spec) = change else {
         return Ok(Vec::new());
     };
@@ -48,7 +48,7 @@ pub(crate) async fn resolve_forced_update(
     if !applies {
         return Ok(Vec::new());
     }
-    let repository = Repository::new(api, &asked.headers, name);
+    let repository = Repository::new(api, &req.headers, name);
     let tag = image::familiar(name);
     let (of_digest, of_tag) = tokio::join!(
         api.control.image_holders(pinned),
@@ -75,7 +75,7 @@ pub(crate) async fn resolve_forced_update(
     };
     let resolved: ResolvedImage = match serde_json::from_value(resolution.description) {
         Ok(resolved) => resolved,
-        Err(error) => return kept(&format!("the registry's answer is unreadable: {error}")),
+        Err(error) => return kept(&format!("invalid response from the registry: {error}")),
     };
     // A build gives way to the registry's image only after a user has pushed or pulled that.
     let resolved_digest: Option<Digest> = resolved.descriptor.digest.parse().ok();

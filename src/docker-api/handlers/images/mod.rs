@@ -28,7 +28,7 @@ const AT_ONCE: usize = 32;
 pub(crate) const REGISTRY_AUTH: HeaderName = HeaderName::from_static("x-registry-auth");
 
 /// The images of one node.
-struct Stock {
+struct NodeImages {
     node: NodeId,
     addr: String,
     hostname: String,
@@ -102,7 +102,7 @@ fn is_meant(held: &HeldImage, name: &str) -> bool {
     held.names.contains(&familiar) || held.id == name || (name.len() >= 12 && hex.starts_with(name))
 }
 
-async fn stocks(api: &Api) -> Result<Vec<Stock>, ApiError> {
+async fn stocks(api: &Api) -> Result<Vec<NodeImages>, ApiError> {
     let state = api.read().await?;
     let stocks = futures::stream::iter(state.nodes().cloned()).map(|node| async move {
         let images = if node.responds() {
@@ -112,7 +112,7 @@ async fn stocks(api: &Api) -> Result<Vec<Stock>, ApiError> {
         } else {
             Err("the node's daemon does not respond".to_owned())
         };
-        Stock {
+        NodeImages {
             node: node.id,
             addr: node.addr.clone(),
             hostname: name(&node).to_owned(),

@@ -21,7 +21,7 @@ use crate::context::Api;
 use crate::handlers::services;
 use crate::http::error::ApiError;
 
-/// For a query whose answer decides which image runs, including all logins that are tried.
+/// Deadline for a query whose result decides which image runs, including all logins that are tried.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(45);
 
 /// How engines report a missing or rejected login. They do so under several status codes.
@@ -92,7 +92,7 @@ impl<'a> Repository<'a> {
             Err(ApiError::new(
                 StatusCode::SERVICE_UNAVAILABLE,
                 format!(
-                    "registry {} did not answer within {} s",
+                    "registry {} did not respond within {} s",
                     self.host,
                     limit.as_secs()
                 ),

@@ -16,7 +16,7 @@ use crate::http::error::ApiError;
 use crate::http::reply;
 use crate::http::request::BufferedRequest;
 
-/// For the registry's answer where it can only add a warning, so that a cluster without internet
+/// Deadline for the registry's response if it can only add a warning, so that a cluster without internet
 /// access does not wait for Docker Hub.
 const COURTESY_DEADLINE: Duration = Duration::from_secs(2);
 const CONFIG_TYPE: &str = "application/vnd.docker.container.image.v1+json";
@@ -31,12 +31,12 @@ pub(crate) struct Resolution {
 }
 
 /// `GET /distribution/{name}/json`, which clients call before they write a service.
-pub(crate) async fn distribution(api: &Api, asked: &BufferedRequest, name: &str) -> HandlerResult {
-    let wants_warnings = asked.query.strict_flag("warnings")?;
+pub(crate) async fn distribution(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
+    let wants_warnings = req.query.strict_flag("warnings")?;
     // The name becomes part of a path at the engine.
     image::check_reference(name)
         .map_err(|error| ApiError::bad_request(format!("invalid reference format: {error}")))?;
-    let repository = Repository::new(api, &asked.headers, name);
+    let repository = Repository::new(api, &req.headers, name);
     if name.contains('@') || !api.control.standing().is_manager() {
         return reply::ok(&repository.inspect(name, registry::DEADLINE).await?);
     }
@@ -210,7 +210,7 @@ impl<'a> Resolver<'a> {
             }),
         };
         let (mut resolution, used) = match (deployed, tagged) {
-            (Some((resolution, _)), _) => (resolution, "which is deployed already".to_owned()),
+            (Some((resolution, _)), _) => (resolution, "which is already deployed".to_owned()),
             (None, Some(holder)) => (
                 self.held_by(holder),
                 format!("from node {}", holder.hostname),

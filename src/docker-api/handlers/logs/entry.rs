@@ -1,39 +1,38 @@
-//! A log's entries: cut from what an engine sends, and written as a client wants them. Pure.
+//! Log entries: decoded from an engine's stream, and encoded for a client. Performs no I/O.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 
-/// Stream, three zeros, and the length of the payload: what each entry begins with, unless it is of a
-/// terminal.
+/// Size of a frame header: the stream, three zeros and the payload length. TTY logs have no headers.
 const HEADER_BYTES: usize = 8;
-/// `2026-11-23T00:00:00Z`: no time is written shorter.
+/// Minimum length of a timestamp, as in `2026-11-23T00:00:00Z`.
 const SHORTEST_TIME: usize = 20;
-/// A terminal's line that is longer comes in pieces: some programs never end one.
-const LONGEST_LINE_BYTES: usize = 64 << 10;
-/// Engines cut what is written into far shorter entries. An answer of a node that says otherwise is no log.
-const LONGEST_ENTRY_BYTES: usize = 4 << 20;
+/// Longer TTY lines are split, because some programs never write a newline.
+const MAX_LINE_BYTES: usize = 64 << 10;
+/// Engines split output into much shorter entries, so a longer one means that the stream is corrupt.
+const MAX_ENTRY_BYTES: usize = 4 << 20;
 
-/// What wrote an entry.
+/// The source of an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Origin {
     Output,
     Errors,
-    /// The daemon, which has something to say of the log itself.
+    /// A message from the daemon about the log itself.
     Daemon,
 }
 
-/// One entry of a task's log, mostly a line.
+/// One entry of a task's log, usually a line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Entry {
     pub(super) origin: Origin,
-    /// When it was written, as its engine says. Such texts are in the order of their times.
+    /// The engine's timestamp. These strings sort chronologically.
     pub(super) at: Bytes,
     pub(super) text: Bytes,
-    /// `name=value,…`, as the log options `labels`, `env` and `tag` ask for.
+    /// `name=value,…`, as selected by the log options `labels`, `env` and `tag`.
     pub(super) attributes: Bytes,
 }
 
 impl Entry {
-    /// Takes the attributes off the text of an entry that was requested with details.
+    /// Splits the attributes from the text of an entry that was requested with details.
     pub(super) fn split_attributes(mut self) -> Self {
         if let Some(space) = self.text.iter().position(|byte| *byte == b' ') {
             self.attributes = self.text.split_to(space);
@@ -43,15 +42,15 @@ impl Entry {
     }
 }
 
-/// Cuts what comes into entries. All engines are asked for times.
+/// Splits a stream into entries. Timestamps are always requested from the engine.
 #[derive(Debug)]
-pub(super) struct Cutter {
+pub(super) struct EntryDecoder {
     pending: BytesMut,
-    /// Of a terminal, whose lines come without headers.
+    /// Whether the log is from a TTY, whose lines have no headers.
     is_raw: bool,
 }
 
-impl Cutter {
+impl EntryDecoder {
     pub(super) fn new(is_raw: bool) -> Self {
         Self {
             pending: BytesMut::new(),
@@ -63,22 +62,22 @@ impl Cutter {
         self.pending.extend_from_slice(bytes);
     }
 
-    /// The next whole entry.
+    /// Returns the next complete entry.
     pub(super) fn take(&mut self) -> Option<Entry> {
         if self.is_raw {
-            let mut line = self.pending.iter().take(LONGEST_LINE_BYTES);
+            let mut line = self.pending.iter().take(MAX_LINE_BYTES);
             let end = match line.position(|byte| *byte == b'\n') {
                 Some(last) => last + 1,
-                None if self.pending.len() >= LONGEST_LINE_BYTES => LONGEST_LINE_BYTES,
+                None if self.pending.len() >= MAX_LINE_BYTES => MAX_LINE_BYTES,
                 None => return None,
             };
             return Some(entry(Origin::Output, self.pending.split_to(end).freeze()));
         }
         let length: [u8; 4] = self.pending.get(4..HEADER_BYTES)?.try_into().ok()?;
         let length = u32::from_be_bytes(length) as usize;
-        if length > LONGEST_ENTRY_BYTES {
+        if length > MAX_ENTRY_BYTES {
             self.pending.clear();
-            let text = format!("the log broke off: an entry of {length} bytes is announced\n");
+            let text = format!("the log stream is corrupt: an entry of {length} bytes exceeds the limit\n");
             return Some(entry(Origin::Daemon, text.into()));
         }
         let end = HEADER_BYTES + length;
@@ -95,7 +94,7 @@ impl Cutter {
         Some(entry(origin, payload))
     }
 
-    /// What a terminal had written of its last line.
+    /// Returns a TTY's unterminated last line.
     pub(super) fn rest(&mut self) -> Option<Entry> {
         let rest = self.pending.split().freeze();
         (self.is_raw && !rest.is_empty()).then(|| entry(Origin::Output, rest))
@@ -119,13 +118,13 @@ fn entry(origin: Origin, mut payload: Bytes) -> Entry {
     }
 }
 
-/// How a client wants entries.
+/// The output format that a client requested.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Style {
     pub(super) timestamps: bool,
-    /// Which task wrote an entry stands in front of its text.
+    /// Whether to prefix each entry with the details of its task.
     pub(super) details: bool,
-    /// Without headers, as a terminal gets it.
+    /// Whether to omit headers, as for a TTY.
     pub(super) is_raw: bool,
 }
 
@@ -183,7 +182,7 @@ mod tests {
     }
 
     fn cut(is_raw: bool, wire: &[u8]) -> Vec<Entry> {
-        let mut cutter = Cutter::new(is_raw);
+        let mut cutter = EntryDecoder::new(is_raw);
         let mut found = Vec::new();
         for byte in wire {
             cutter.add(&[*byte]);
@@ -208,14 +207,14 @@ mod tests {
 
     #[test]
     fn a_line_without_end_and_an_entry_that_never_comes_take_no_more_than_their_room() {
-        let mut cutter = Cutter::new(true);
-        cutter.add(&vec![b'\r'; 2 * LONGEST_LINE_BYTES + 1]);
+        let mut cutter = EntryDecoder::new(true);
+        cutter.add(&vec![b'\r'; 2 * MAX_LINE_BYTES + 1]);
         let pieces: Vec<usize> = std::iter::from_fn(|| cutter.take())
             .map(|entry| entry.text.len())
             .collect();
-        assert_eq!(pieces, [LONGEST_LINE_BYTES; 2]);
+        assert_eq!(pieces, [MAX_LINE_BYTES; 2]);
         assert_eq!(cutter.rest(), Some(output("", "\r")));
-        let mut cutter = Cutter::new(false);
+        let mut cutter = EntryDecoder::new(false);
         cutter.add(&[1, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, b'x']);
         assert_eq!(cutter.take().unwrap().origin, Origin::Daemon);
         assert_eq!(cutter.take(), None);

@@ -1,4 +1,4 @@
-//! Logs that go on: of the tasks that there are, and of those that come while somebody listens.
+//! Follows the logs of existing tasks, and of tasks that are created while the client is connected.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,20 +15,20 @@ use super::entry::{Entry, Origin};
 use super::source::{Entries, Extent, Missing, Reader, Source, Written};
 use crate::http::instant::seconds;
 
-/// Before a log that broke off, or that cannot be read yet, is tried again.
+/// Retry delay for a log that was interrupted or is not readable yet.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Whose logs are read.
+/// The object whose logs are read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Subject {
     Service(ServiceId),
     Task(TaskId),
-    /// All that runs there.
+    /// All tasks on a node.
     Node(NodeId),
 }
 
 impl Subject {
-    /// Those of its tasks that have written anything.
+    /// Returns the subject's tasks that can have logs.
     pub fn tasks(self, state: &State) -> Vec<Arc<Task>> {
         let has_written = |task: &&Arc<Task>| task.status.container.is_some();
         match self {
@@ -44,10 +44,10 @@ impl Subject {
     }
 }
 
-/// Everybody whose logs are followed.
+/// The set of tasks whose logs are followed.
 struct Following {
     subject: Subject,
-    /// Logs that are read at once.
+    /// Maximum number of logs that are read concurrently.
     most: usize,
     reader: Reader,
     extent: Extent,
@@ -56,8 +56,8 @@ struct Following {
     logs: SelectAll<BoxStream<'static, Written>>,
 }
 
-/// Entries of all the subject's tasks as they come, until there will be no more. Of more than `most` tasks, some are
-/// left out until others have ended.
+/// Streams the entries of the subject's tasks until there can be no more. Tasks beyond the first `most` are skipped
+/// until others have exited.
 pub(super) fn follow(
     subject: Subject,
     most: usize,
@@ -75,8 +75,8 @@ pub(super) fn follow(
         known: BTreeSet::new(),
         logs: SelectAll::new(),
     };
-    following.look(&state);
-    // What comes later is wanted from its beginning.
+    following.discover_tasks(&state);
+    // Logs of later tasks are read from the start.
     following.extent.tail = None;
     following.extent.since = None;
     stream::unfold(following, |mut following| async move {
@@ -88,23 +88,23 @@ pub(super) fn follow(
 impl Following {
     async fn next(&mut self) -> Option<Written> {
         loop {
-            let goes_on = self.goes_on();
+            let continues = self.continues();
             tokio::select! {
                 written = self.logs.next(), if !self.logs.is_empty() => if written.is_some() {
                     return written;
                 },
-                changed = self.states.changed(), if goes_on => {
+                changed = self.states.changed(), if continues => {
                     changed.ok()?;
                     let state = self.states.borrow_and_update().clone();
-                    self.look(&state);
+                    self.discover_tasks(&state);
                 }
                 else => return None,
             }
         }
     }
 
-    /// Whether there may be tasks that are not followed yet.
-    fn goes_on(&self) -> bool {
+    /// Returns whether there may be tasks that are not followed yet.
+    fn continues(&self) -> bool {
         let state = self.states.borrow();
         match self.subject {
             Subject::Service(service) => state.service(service).is_some(),
@@ -113,8 +113,8 @@ impl Following {
         }
     }
 
-    /// Begins to follow tasks that have a container by now.
-    fn look(&mut self, state: &State) {
+    /// Starts following the tasks that now have a container.
+    fn discover_tasks(&mut self, state: &State) {
         for task in self.subject.tasks(state) {
             if self.logs.len() < self.most && self.known.insert(task.id) {
                 let source = Source::new(state, &task);
@@ -125,25 +125,25 @@ impl Following {
     }
 }
 
-/// How far one task's log was followed.
+/// The position in one task's log.
 struct Followed {
     source: Arc<Source>,
     reader: Reader,
     extent: Extent,
     entries: Option<Entries>,
-    /// Its reader was told that something is missing.
-    was_told: bool,
+    /// Whether the client has been notified of a gap.
+    was_notified: bool,
     is_first: bool,
 }
 
-/// One task's log until the task has ended; taken up again where it broke off.
+/// Streams one task's log until the task exits, and resumes it after interruptions.
 fn one(source: Source, reader: Reader, extent: Extent) -> impl Stream<Item = Written> + Send {
     let followed = Followed {
         source: Arc::new(source),
         reader,
         extent,
         entries: None,
-        was_told: false,
+        was_notified: false,
         is_first: true,
     };
     stream::unfold(followed, |mut followed| async move {
@@ -157,7 +157,7 @@ impl Followed {
     async fn next(&mut self) -> Option<Entry> {
         loop {
             let Some(entries) = &mut self.entries else {
-                // Asked before its last entries are read, or some could be missed.
+                // Check this before reading the last entries, or some could be missed.
                 let has_ended = self.has_ended();
                 if !std::mem::take(&mut self.is_first) {
                     sleep(PAUSE).await;
@@ -166,7 +166,7 @@ impl Followed {
                     Ok(entries) => self.entries = Some(entries),
                     Err(Missing::Gone) if has_ended => return None,
                     Err(Missing::Gone) => {}
-                    Err(Missing::Unreadable(why)) => match self.tell(&why) {
+                    Err(Missing::Unreadable(why)) => match self.gap_notice(&why) {
                         Some(told) => return Some(told),
                         None if has_ended => return None,
                         None => {}
@@ -176,13 +176,13 @@ impl Followed {
             };
             match entries.next().await {
                 Some(Ok(entry)) => {
-                    self.was_told = false;
-                    self.go_on_after(&entry);
+                    self.was_notified = false;
+                    self.resume_after(&entry);
                     return Some(entry);
                 }
                 Some(Err(why)) => {
                     self.entries = None;
-                    if let Some(told) = self.tell(&why) {
+                    if let Some(told) = self.gap_notice(&why) {
                         return Some(told);
                     }
                 }
@@ -202,8 +202,8 @@ impl Followed {
         task.is_none_or(|task| task.has_ended())
     }
 
-    /// The next time only what was written after this entry is wanted.
-    fn go_on_after(&mut self, entry: &Entry) {
+    /// Makes the next attempt resume after this entry.
+    fn resume_after(&mut self, entry: &Entry) {
         let at = std::str::from_utf8(&entry.at).ok();
         if let Some(at) = at.and_then(|at| at.parse::<Timestamp>().ok()) {
             self.extent.since = Some(seconds(at + Nanos(1)));
@@ -211,9 +211,9 @@ impl Followed {
         }
     }
 
-    /// A line among the task's own errors, once for each time that its log breaks off.
-    fn tell(&mut self, why: &str) -> Option<Entry> {
-        if std::mem::replace(&mut self.was_told, true) {
+    /// Returns a notice for the task's stderr, once per interruption.
+    fn gap_notice(&mut self, why: &str) -> Option<Entry> {
+        if std::mem::replace(&mut self.was_notified, true) {
             return None;
         }
         let now = self.reader.control.now().to_string();

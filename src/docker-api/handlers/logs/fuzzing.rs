@@ -1,8 +1,8 @@
-//! Logs as engines send them.
+//! Fuzzing entry point for engine log streams.
 
-use super::entry::{Cutter, Origin, Style};
+use super::entry::{EntryDecoder, Origin, Style};
 
-/// The first byte says whether it is a terminal's log, which has no headers.
+/// The first byte selects whether it is a TTY log, which has no headers.
 pub fn log(bytes: &[u8]) -> Option<()> {
     let (first, log) = bytes.split_first()?;
     let is_raw = first % 2 == 1;
@@ -11,7 +11,7 @@ pub fn log(bytes: &[u8]) -> Option<()> {
         details: false,
         is_raw,
     };
-    let mut cutter = Cutter::new(is_raw);
+    let mut cutter = EntryDecoder::new(is_raw);
     let mut entries = 0;
     for piece in log.chunks(700) {
         cutter.add(piece);
@@ -19,10 +19,10 @@ pub fn log(bytes: &[u8]) -> Option<()> {
             if entry.origin == Origin::Daemon {
                 return None;
             }
-            let mut again = Cutter::new(is_raw);
+            let mut again = EntryDecoder::new(is_raw);
             again.add(&style.write(&entry, ""));
             let read = again.take().or_else(|| again.rest());
-            let read = read.expect("what was written can be read");
+            let read = read.expect("an encoded entry must decode");
             assert_eq!((&read.at, &read.text), (&entry.at, &entry.text));
             entries += 1;
         }

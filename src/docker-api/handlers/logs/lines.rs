@@ -1,4 +1,4 @@
-//! Logs as a page shows them: line by line, of many tasks at once.
+//! Log lines for the web UI, from many tasks at once.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
@@ -21,37 +21,37 @@ use crate::context::Api;
 use crate::http::instant::seconds;
 use crate::http::query::Query;
 
-/// For the ends of all logs to come.
+/// Deadline for reading the tails of all logs.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// Of one line; some programs never end one.
-const MOST_CHARACTERS: usize = 2000;
-/// Whose logs are read together; of more, those that were made last.
-const MOST_TASKS: usize = 200;
-/// For each line that is wanted with a certain text in it, so many are looked at in each log.
+/// Maximum length of a line, because some programs never write a newline.
+const MAX_CHARACTERS: usize = 2000;
+/// Maximum number of tasks whose logs are read together. The newest are chosen.
+const MAX_TASKS: usize = 200;
+/// In a search, this many lines of each log are scanned per requested line.
 const SEARCHED: usize = 10;
 
-/// One line, as it can be read without a terminal.
+/// One log line, without terminal control sequences.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogLine {
-    /// Whose log it is in.
+    /// The task that the line belongs to.
     pub task: TaskId,
     pub at: Timestamp,
     pub text: String,
-    /// The task has not written it: it says why its log is not whole.
+    /// Whether this is a notice about missing logs instead of the task's output.
     pub is_missing: bool,
 }
 
-/// Which lines somebody wants to see.
+/// A selection of log lines.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LogQuery {
     pub whose: Vec<Subject>,
-    /// Only those that have this in them, in whichever case.
+    /// Text that lines must contain, ignoring case.
     pub text: String,
-    /// So many in all.
+    /// Maximum total number of lines.
     pub most: usize,
 }
 
-/// The last ones that there are, in the order of their times.
+/// Returns the last matching lines in time order.
 pub(crate) async fn last_lines(api: &Api, want: &LogQuery) -> Vec<LogLine> {
     let tasks = newest(&api.control.local_state(), &want.whose);
     let search = Search {
@@ -64,7 +64,7 @@ pub(crate) async fn last_lines(api: &Api, want: &LogQuery) -> Vec<LogLine> {
     let ends = stream::iter(sources(api, &tasks))
         .map(|source| search.end_of(source))
         .buffer_unordered(AT_ONCE);
-    // However many logs there are, no more is kept than is wanted.
+    // Keep only the requested number of lines, regardless of the number of logs.
     let last = ends.fold(Vec::new(), |mut lines: Vec<LogLine>, end| {
         lines.extend(end);
         lines.sort_by_key(|line| line.at);
@@ -74,7 +74,7 @@ pub(crate) async fn last_lines(api: &Api, want: &LogQuery) -> Vec<LogLine> {
     last.await
 }
 
-/// Those that are written from that moment on, as they come: two of different tasks may change places.
+/// Streams the matching lines from a given time on. Lines of different tasks may be out of order.
 pub(crate) fn follow_lines(
     api: &Api,
     want: &LogQuery,
@@ -83,7 +83,7 @@ pub(crate) fn follow_lines(
     let reader = reader(api);
     let extent = Extent {
         since: Some(seconds(since)),
-        // Of what was written long ago nobody can show all.
+        // Limit the backlog, in case the start time is long ago.
         tail: Some(want.most.to_string()),
         follow: true,
         ..Extent::default()
@@ -91,7 +91,7 @@ pub(crate) fn follow_lines(
     let logs = followed(&api.control.local_state(), &want.whose).into_iter();
     let logs = logs.map(|subject| {
         let (reader, extent) = (reader.clone(), extent.clone());
-        follow(subject, MOST_TASKS, reader, extent).boxed()
+        follow(subject, MAX_TASKS, reader, extent).boxed()
     });
     let (control, text) = (api.control.clone(), want.text.to_lowercase());
     let written = stream::select_all(logs.collect::<Vec<_>>());
@@ -102,7 +102,7 @@ pub(crate) fn follow_lines(
     lines.boxed()
 }
 
-/// All that they have written and that is still there: `TIME NAME TEXT`.
+/// Streams all retained lines as `TIME NAME TEXT`.
 pub(crate) async fn all_lines(api: &Api, whose: &[Subject]) -> BoxStream<'static, Bytes> {
     let reader = reader(api);
     let tasks = newest(&api.control.local_state(), whose);
@@ -138,20 +138,20 @@ fn sources(api: &Api, tasks: &[Arc<Task>]) -> Vec<Source> {
     tasks.iter().map(|task| Source::new(&state, task)).collect()
 }
 
-/// Their tasks, each once, and no more than can be read together.
+/// Returns the subjects' newest tasks, without duplicates, up to the limit.
 fn newest(state: &State, whose: &[Subject]) -> Vec<Arc<Task>> {
     let tasks = whose.iter().flat_map(|subject| subject.tasks(state));
     let tasks: BTreeMap<TaskId, Arc<Task>> = tasks.map(|task| (task.id, task)).collect();
     let mut tasks: Vec<Arc<Task>> = tasks.into_values().collect();
     tasks.sort_by_key(|task| Reverse(task.meta.created_at));
-    tasks.truncate(MOST_TASKS);
+    tasks.truncate(MAX_TASKS);
     tasks
 }
 
-/// Whoever has too many tasks is followed only as far as these go.
+/// Returns the subjects to follow. If they have too many tasks, only the newest are followed.
 fn followed(state: &State, whose: &[Subject]) -> Vec<Subject> {
     let tasks = whose.iter().map(|subject| subject.tasks(state).len());
-    match tasks.sum::<usize>() > MOST_TASKS {
+    match tasks.sum::<usize>() > MAX_TASKS {
         true => {
             let newest = newest(state, whose).into_iter();
             newest.map(|task| Subject::Task(task.id)).collect()
@@ -160,19 +160,19 @@ fn followed(state: &State, whose: &[Subject]) -> Vec<Subject> {
     }
 }
 
-/// How the ends of logs are read.
+/// Parameters for reading the tails of logs.
 struct Search {
     reader: Reader,
     /// In lower case.
     text: String,
     most: usize,
-    /// Whether there is one log only.
+    /// Whether there is only one log.
     is_alone: bool,
     deadline: Instant,
 }
 
 impl Search {
-    /// What came in time of the end of one log, and why there is not more of it.
+    /// Returns as much of a log's tail as arrived in time, with a notice if it is incomplete.
     async fn end_of(&self, source: Source) -> VecDeque<LogLine> {
         let (task, now) = (source.task.id, self.reader.control.now());
         let depth = match self.text.is_empty() {
@@ -193,10 +193,10 @@ impl Search {
         let read = async {
             let mut entries = match self.reader.open(&source, &extent).await {
                 Ok(entries) => entries.take(depth),
-                // Of many containers some were removed, and nobody misses their logs.
+                // Among many tasks, removed containers are normal and not worth a notice.
                 Err(Missing::Gone) if !self.is_alone => return,
                 Err(Missing::Gone) => {
-                    lines.push_back(missing("its container was removed, and its log with it"));
+                    lines.push_back(missing("its container and logs were removed"));
                     return;
                 }
                 Err(Missing::Unreadable(why)) => {
@@ -220,13 +220,13 @@ impl Search {
             }
         };
         if timeout_at(self.deadline, read).await.is_err() {
-            lines.push_back(missing("its log did not come in time"));
+            lines.push_back(missing("timed out reading its logs"));
         }
         lines
     }
 }
 
-/// An entry without a time is as old as the one before it.
+/// Converts an entry. One without a timestamp inherits that of the previous entry.
 fn line(task: TaskId, entry: &Entry, before: Timestamp) -> LogLine {
     let at = std::str::from_utf8(&entry.at).ok();
     LogLine {
@@ -238,16 +238,16 @@ fn line(task: TaskId, entry: &Entry, before: Timestamp) -> LogLine {
 }
 
 impl LogLine {
-    /// Whether that is in it, which is in lower case.
+    /// Returns whether the line contains `text`, which must be in lower case.
     fn has(&self, text: &str) -> bool {
         text.is_empty() || self.is_missing || self.text.to_lowercase().contains(text)
     }
 }
 
-/// Without what colours a terminal, or commands it otherwise.
+/// Strips ANSI escape sequences and control characters.
 fn readable(text: &str) -> String {
     let mut shown = String::new();
-    let mut chars = text.trim_end().chars().take(MOST_CHARACTERS);
+    let mut chars = text.trim_end().chars().take(MAX_CHARACTERS);
     while let Some(char) = chars.next() {
         match char {
             // `ESC [`, numbers, and a letter.
@@ -277,7 +277,7 @@ mod tests {
         ] {
             assert_eq!(readable(written), shown, "{written:?}");
         }
-        assert_eq!(readable(&"x".repeat(5000)).len(), MOST_CHARACTERS);
+        assert_eq!(readable(&"x".repeat(5000)).len(), MAX_CHARACTERS);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The logs of several tasks as one, in the order in which their entries were written.
+//! Merges the logs of several tasks in time order.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -13,36 +13,36 @@ use tokio::time::timeout;
 use super::entry::{Entry, Origin, Style};
 use super::source::Entries;
 
-/// For the next entry of a log that nobody writes to any more, or for its end.
+/// Deadline for the next entry, or the end, of a log that is not followed.
 const ENTRY_DEADLINE: Duration = Duration::from_secs(10);
 
-/// Several logs, each with its first entry that was not written yet.
+/// Several logs, each with its next unsent entry.
 struct Merged {
     logs: Vec<Log>,
-    /// The times of those entries and whose they are.
+    /// The timestamps of those entries, with the indexes of their logs.
     order: BinaryHeap<Reverse<(Bytes, usize)>>,
-    /// Whose entry was written last: its next one is not known yet.
+    /// The log whose entry was sent last. Its next entry has not been read yet.
     taken: Option<usize>,
     style: Style,
-    /// Which logs are not whole, and why.
+    /// The incomplete logs, with the reasons.
     missing: Vec<String>,
 }
 
 /// A log that is being read.
 pub(super) struct Log {
-    /// Whose it is: `web.1.ID`.
+    /// The task's name: `web.1.ID`.
     name: String,
-    /// What its entries say of that.
+    /// The details that identify the task in each entry.
     details: String,
     entries: Entries,
     next: Option<Entry>,
-    /// When the last entry with a time was written: one without is as old.
+    /// The latest timestamp, which entries without one inherit.
     at: Bytes,
-    /// Why there is no more of it, unless it is whole.
+    /// The error, if the log is incomplete.
     broken: Option<String>,
 }
 
-/// Writes all logs as one. What is missing, also of those that could not be opened, is said at the end.
+/// Merges the logs. Those that are incomplete or could not be opened are reported at the end.
 pub(super) async fn merge(
     mut logs: Vec<Log>,
     style: Style,
@@ -87,7 +87,7 @@ impl Log {
                 None
             }
             Err(_) => {
-                self.broken = Some(format!("nothing came for {} s", ENTRY_DEADLINE.as_secs()));
+                self.broken = Some(format!("no data received for {} s", ENTRY_DEADLINE.as_secs()));
                 None
             }
         };
@@ -125,7 +125,7 @@ impl Merged {
     }
 }
 
-/// What Docker's clients show as an error once they have shown everything else.
+/// Returns the final entry, which Docker's clients show as an error.
 fn incomplete(missing: &[String]) -> Entry {
     let why = missing.join("\n  ");
     Entry {

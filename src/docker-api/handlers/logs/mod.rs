@@ -32,8 +32,8 @@ const AT_ONCE: usize = 64;
 /// The first API version in which the content type distinguishes multiplexed from raw streams.
 const MULTIPLEXED_SINCE: ApiVersion = ApiVersion::new(1, 42);
 
-pub(crate) async fn of_service(api: &Api, asked: &BufferedRequest, name: &str) -> HandlerResult {
-    check_streams(&asked.query)?;
+pub(crate) async fn of_service(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
+    check_streams(&req.query)?;
     let state = api.read().await?;
     let service = state.find_service(name)?;
     let tasks = state.tasks_of(service.id);
@@ -41,7 +41,7 @@ pub(crate) async fn of_service(api: &Api, asked: &BufferedRequest, name: &str) -
         .filter(|task| task.status.container.is_some())
         .map(|task| Source::new(&state, task))
         .collect();
-    let request = LogRequest::read(api, asked, sources);
+    let request = LogRequest::read(api, req, sources);
     if request.extent.follow {
         return Ok(request.follow(api, Subject::Service(service.id)));
     }
@@ -55,8 +55,8 @@ pub(crate) async fn of_service(api: &Api, asked: &BufferedRequest, name: &str) -
     Ok(request.answer(api, merged))
 }
 
-pub(crate) async fn of_task(api: &Api, asked: &BufferedRequest, name: &str) -> HandlerResult {
-    check_streams(&asked.query)?;
+pub(crate) async fn of_task(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
+    check_streams(&req.query)?;
     let state = api.read().await?;
     let task = state.find_task(name)?;
     if task.status.container.is_none() {
@@ -65,7 +65,7 @@ pub(crate) async fn of_task(api: &Api, asked: &BufferedRequest, name: &str) -> H
             format!("task {} has no container yet, so it has no log", task.id),
         ));
     }
-    let request = LogRequest::read(api, asked, vec![Source::new(&state, task)]);
+    let request = LogRequest::read(api, req, vec![Source::new(&state, task)]);
     if request.extent.follow {
         return Ok(request.follow(api, Subject::Task(task.id)));
     }
@@ -73,10 +73,10 @@ pub(crate) async fn of_task(api: &Api, asked: &BufferedRequest, name: &str) -> H
     match missing.into_iter().next() {
         Some((name, Missing::Gone)) => Err(ApiError::new(
             StatusCode::NOT_FOUND,
-            format!("the container of task {name} was removed, and its log with it"),
+            format!("the container of task {name} was removed, along with its logs"),
         )),
         Some((name, Missing::Unreadable(why))) => Err(ApiError::engine_unreachable(format!(
-            "the log of task {name} cannot be read: {why}"
+            "cannot read the logs of task {name}: {why}"
         ))),
         None => {
             let merged = merge::merge(logs, request.style, Vec::new()).await;
@@ -105,8 +105,8 @@ struct LogRequest {
 }
 
 impl LogRequest {
-    fn read(api: &Api, asked: &BufferedRequest, sources: Vec<Source>) -> Self {
-        let query = &asked.query;
+    fn read(api: &Api, req: &BufferedRequest, sources: Vec<Source>) -> Self {
+        let query = &req.query;
         let text = |name: &str| query.get(name).map(str::to_owned);
         let is_raw = sources.iter().any(|source| source.is_raw);
         Self {
@@ -123,7 +123,7 @@ impl LogRequest {
                 details: query.loose_flag("details") && !is_raw,
                 is_raw,
             },
-            version: asked.version,
+            version: req.version,
             sources,
         }
     }

@@ -1,4 +1,4 @@
-//! The log of one task, wherever its container is.
+//! Reads one task's log from the engine of its node.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -16,17 +16,17 @@ use swarmr_control::status::name;
 use swarmr_spec::NodeId;
 use swarmr_state::{State, Task};
 
-use super::entry::{Cutter, Entry, Origin};
+use super::entry::{EntryDecoder, Entry, Origin};
 use crate::context::Api;
 use crate::engine::Engine;
 use crate::http::query::Query;
 
-/// For an engine to begin a stream.
+/// Deadline for an engine to start a stream.
 const BEGIN_DEADLINE: Duration = Duration::from_secs(5);
 const MAX_REFUSAL_BYTES: usize = 64 << 10;
 const ATTRIBUTE_OPTIONS: [&str; 5] = ["labels", "labels-regex", "env", "env-regex", "tag"];
 
-/// Entries in the order in which they were written; an error is the last.
+/// Entries in time order. An error ends the stream.
 pub(super) type Entries = Pin<Box<dyn Stream<Item = Result<Entry, String>> + Send>>;
 
 /// Why a task's log cannot be read.
@@ -37,7 +37,7 @@ pub(super) enum Missing {
     Unreadable(String),
 }
 
-/// What part of a log is wanted, in the words of the API.
+/// The range of a log to read, as API parameters.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Extent {
     pub(super) since: Option<String>,
@@ -46,7 +46,7 @@ pub(super) struct Extent {
     pub(super) follow: bool,
 }
 
-/// A task, and what tells its entries from those of others.
+/// A task, with the details that identify its entries.
 #[derive(Debug, Clone)]
 pub(super) struct Source {
     pub(super) task: Arc<Task>,
@@ -54,13 +54,13 @@ pub(super) struct Source {
     pub(super) name: String,
     /// `com.docker.swarm.node.id=…,…`
     pub(super) details: String,
-    /// It writes to a terminal.
+    /// Whether the task has a TTY.
     pub(super) is_raw: bool,
     /// Its log options make the engine store attributes with each entry.
     has_attributes: bool,
 }
 
-/// An entry, and whose it is.
+/// An entry and its source.
 #[derive(Debug, Clone)]
 pub(super) struct Written {
     pub(super) source: Arc<Source>,
@@ -93,7 +93,7 @@ pub(super) struct Reader {
     engine: Arc<Engine>,
     pub(super) control: Arc<dyn Control>,
     here: Option<NodeId>,
-    /// The query's part that says which streams are wanted.
+    /// The query parameters that select the streams.
     streams: String,
 }
 
@@ -108,7 +108,7 @@ impl Reader {
         }
     }
 
-    /// Begins to read a task's log.
+    /// Opens a task's log.
     pub(super) async fn open(&self, source: &Source, extent: &Extent) -> Result<Entries, Missing> {
         let container = source.task.status.container.as_ref();
         let container = container.ok_or(Missing::Gone)?.id.to_string();
@@ -154,7 +154,7 @@ impl Reader {
     }
 }
 
-/// Why an engine would not.
+/// Extracts the message from an engine's error response.
 async fn refusal(body: Incoming) -> String {
     let read = tokio::time::timeout(
         BEGIN_DEADLINE,
@@ -162,11 +162,11 @@ async fn refusal(body: Incoming) -> String {
     );
     let bytes = match read.await {
         Ok(Ok(read)) => read.to_bytes(),
-        _ => return "its engine refused".to_owned(),
+        _ => return "its engine rejected the request".to_owned(),
     };
     let value: serde_json::Value = serde_json::from_slice(&bytes).unwrap_or_default();
     let message = value["message"].as_str();
-    message.unwrap_or("its engine refused").to_owned()
+    message.unwrap_or("its engine rejected the request").to_owned()
 }
 
 fn entries(body: Incoming, source: &Source) -> Entries {
@@ -178,12 +178,12 @@ fn entries(body: Incoming, source: &Source) -> Entries {
 }
 
 fn cut(body: Incoming, is_raw: bool) -> Entries {
-    let read = (Some(body), Cutter::new(is_raw));
+    let read = (Some(body), EntryDecoder::new(is_raw));
     Box::pin(stream::unfold(read, |(mut body, mut cutter)| async move {
         loop {
             if let Some(entry) = cutter.take() {
                 return Some(match entry.origin {
-                    Origin::Daemon => (Err(in_words(&entry)), (None, Cutter::new(true))),
+                    Origin::Daemon => (Err(in_words(&entry)), (None, EntryDecoder::new(true))),
                     _ => (Ok(entry), (body, cutter)),
                 });
             }
@@ -194,8 +194,8 @@ fn cut(body: Incoming, is_raw: bool) -> Entries {
                     }
                 }
                 Some(Err(error)) => {
-                    let broken = Err(format!("the log broke off: {error}"));
-                    return Some((broken, (None, Cutter::new(true))));
+                    let broken = Err(format!("the log stream was interrupted: {error}"));
+                    return Some((broken, (None, EntryDecoder::new(true))));
                 }
                 None => {
                     let rest = cutter.rest()?;

@@ -34,7 +34,7 @@ const RETRY: Duration = Duration::from_secs(5);
 const GOOD_FOR: Duration = Duration::from_secs(1);
 
 /// The cached responses, without and with per-task metrics.
-type Said = [Mutex<Option<(Instant, Bytes)>>; 2];
+type ResponseCache = [Mutex<Option<(Instant, Bytes)>>; 2];
 
 /// Serves metrics until the server shuts down, if an address is configured.
 pub(crate) async fn follow(api: Arc<Api>, tasks: TaskTracker) {
@@ -49,7 +49,7 @@ pub(crate) async fn follow(api: Arc<Api>, tasks: TaskTracker) {
                     return accept(&api, &tasks, listener).await;
                 }
                 Err(error) => {
-                    tracing::warn!(%address, %error, "/metrics cannot be answered there");
+                    tracing::warn!(%address, %error, "cannot serve /metrics on this address");
                     sleep(RETRY).await;
                 }
             }
@@ -63,7 +63,7 @@ pub(crate) async fn follow(api: Arc<Api>, tasks: TaskTracker) {
 
 async fn accept(api: &Arc<Api>, tasks: &TaskTracker, listener: TcpListener) {
     let places = Arc::new(Semaphore::new(MAX_CLIENTS));
-    let said = Arc::<Said>::default();
+    let cache = Arc::<ResponseCache>::default();
     loop {
         let accepted: io::Result<(TcpStream, SocketAddr)> = listener.accept().await;
         let Ok((stream, _)) = accepted else {
@@ -73,16 +73,16 @@ async fn accept(api: &Arc<Api>, tasks: &TaskTracker, listener: TcpListener) {
         let Ok(place) = places.clone().try_acquire_owned() else {
             continue;
         };
-        let (api, said) = (api.clone(), said.clone());
+        let (api, cache) = (api.clone(), cache.clone());
         tasks.spawn(async move {
-            serve(&api, &said, stream).await;
+            serve(&api, &cache, stream).await;
             drop(place);
         });
     }
 }
 
-async fn serve(api: &Api, said: &Said, stream: TcpStream) {
-    let service = service_fn(|request| answer(api, said, request));
+async fn serve(api: &Api, cache: &ResponseCache, stream: TcpStream) {
+    let service = service_fn(|request| answer(api, cache, request));
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(IDLE)
@@ -96,21 +96,21 @@ async fn serve(api: &Api, said: &Said, stream: TcpStream) {
 
 async fn answer(
     api: &Api,
-    said: &Said,
+    cache: &ResponseCache,
     request: Request<Incoming>,
 ) -> Result<Response<Body>, Infallible> {
     if request.method() != Method::GET || request.uri().path() != "/metrics" {
-        let mut response = Response::new(reply::whole("only GET /metrics is answered here\n"));
+        let mut response = Response::new(reply::whole("this port serves only GET /metrics\n"));
         *response.status_mut() = StatusCode::NOT_FOUND;
         return Ok(response);
     }
     let by_task = Query::parse(request.uri().query()).loose_flag("tasks");
-    let [of_services, of_tasks] = said;
+    let [of_services, of_tasks] = cache;
     let last = if by_task { of_tasks } else { of_services };
     // Concurrent requests wait here and share the result.
     let mut last = last.lock().await;
     let (at, text) = match last.take().filter(|(at, _)| at.elapsed() < GOOD_FOR) {
-        Some(said) => said,
+        Some(cache) => cache,
         None => {
             let text = super::text(api, by_task).await.into();
             (Instant::now(), text)

@@ -20,8 +20,8 @@ use crate::http::reply;
 use crate::http::request::BufferedRequest;
 use crate::{Body, HandlerResult};
 
-pub(crate) async fn answer(api: &Api, asked: &BufferedRequest) -> HandlerResult {
-    let by_task = asked.query.strict_flag("tasks")?;
+pub(crate) async fn answer(api: &Api, req: &BufferedRequest) -> HandlerResult {
+    let by_task = req.query.strict_flag("tasks")?;
     Ok(response(text(api, by_task).await))
 }
 
@@ -36,15 +36,15 @@ async fn text(api: &Api, by_task: bool) -> String {
     let control = &api.control;
     let figures = control.figures().await;
     let mut page = Page::default();
-    node::tell(&figures, by_task, &mut page);
-    api.requests.tell(&mut page);
+    node::collect(&figures, by_task, &mut page);
+    api.requests.write_metrics(&mut page);
     let state = control.local_state();
     if let (Some(here), Some(_)) = (api.here(), state.cluster()) {
         let (consensus, standing) = (control.consensus(), control.standing());
         let report = status_report(&state, &consensus, &standing, control.now());
-        cluster::tell(&state, &report, &mut page);
+        cluster::collect(&state, &report, &mut page);
         if let Some(manager) = &figures.manager {
-            cluster::tell_manager(here, &consensus, manager, &mut page);
+            cluster::collect_manager(here, &consensus, manager, &mut page);
         }
     }
     page.finish()

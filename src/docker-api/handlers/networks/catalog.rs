@@ -32,7 +32,7 @@ impl Catalog {
         match api.read().await {
             Ok(state) => Self::of_state(state),
             Err(Unavailable::NoQuorum(reason)) => {
-                tracing::warn!(%reason, "networks are listed from memory");
+                tracing::warn!(%reason, "listing networks from the local state");
                 Self::of_state(api.control.local_state())
             }
             Err(Unavailable::NotManager) => Self::of_worker(api),
@@ -40,7 +40,7 @@ impl Catalog {
         }
     }
 
-    /// What this node knows without asking another one.
+    /// Uses only this node's local knowledge, without querying other nodes.
     pub(crate) fn cached(api: &Api) -> Self {
         match api.control.standing().is_manager() {
             true => Self::of_state(api.control.local_state()),

@@ -27,7 +27,7 @@ pub(super) fn require_admin(api: &Api) -> Result<(), ApiError> {
     Ok(api.caller.check(|| {
         Err(Denied {
             needs: ClientRole::Admin,
-            why: "only overlay networks are the cluster's, others are their node's own".to_owned(),
+            why: "only overlay networks are cluster-wide; other networks are local to their node".to_owned(),
         })
     })?)
 }
@@ -35,10 +35,10 @@ pub(super) fn require_admin(api: &Api) -> Result<(), ApiError> {
 /// Passes a request about a network that is not the cluster's to the engine.
 pub(super) async fn pass_to_engine(
     api: &Api,
-    asked: &BufferedRequest,
+    req: &BufferedRequest,
     name: &str,
 ) -> HandlerResult {
-    if asked.method != Method::GET {
+    if req.method != Method::GET {
         require_admin(api)?;
     }
     let found = inspect(api, name).await;
@@ -48,7 +48,7 @@ pub(super) async fn pass_to_engine(
             format!("network {name} not found"),
         ));
     }
-    Ok(api.engine.pass(asked).await?)
+    Ok(api.engine.pass(req).await?)
 }
 
 /// Whether `name` is the name, the id or the short id of one of the engine's own networks.
@@ -84,11 +84,11 @@ pub(super) async fn engine_networks(api: &Api, filters: Option<&str>) -> Vec<Val
             networks
         }
         Ok((status, _)) => {
-            tracing::warn!(%status, "the engine did not list its networks");
+            tracing::warn!(%status, "failed to list the engine's networks");
             Vec::new()
         }
         Err(error) => {
-            tracing::warn!(%error, "the engine did not list its networks");
+            tracing::warn!(%error, "failed to list the engine's networks");
             Vec::new()
         }
     }

@@ -35,11 +35,11 @@ pub(crate) const FILTERS: [&str; 7] =
 
 /// For tasks to stop: twice the default grace period.
 const TASKS_STOP_WITHIN: Duration = Duration::from_secs(20);
-/// For a node to report that a standalone container has stopped.
+/// Deadline for a node to report that a standalone container has stopped.
 const REPORT_WITHIN: Duration = Duration::from_secs(3);
 
-pub(crate) async fn list(api: &Api, asked: &BufferedRequest) -> HandlerResult {
-    let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
+pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
+    let filters = Filters::parse(req.query.get("filters"), &FILTERS)?;
     filters.check_words("type", &["custom", "builtin"])?;
     let dangling = filters.flag("dangling")?;
     let catalog = Catalog::read(api).await;
@@ -51,17 +51,17 @@ pub(crate) async fn list(api: &Api, asked: &BufferedRequest) -> HandlerResult {
         .filter_map(|network| serde_json::to_value(network).ok())
         .collect();
     if filters.fits("scope", |scope| scope == "local") {
-        networks.extend(engine_networks(api, asked.query.get("filters")).await);
+        networks.extend(engine_networks(api, req.query.get("filters")).await);
     }
     reply::ok(&networks)
 }
 
-pub(crate) async fn create(api: &Api, asked: &BufferedRequest) -> HandlerResult {
-    let create: NetworkCreate = lenient::read(&asked.body)?;
+pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
+    let create: NetworkCreate = lenient::read(&req.body)?;
     let is_overlay = create.driver == "overlay";
     if !is_overlay && (create.scope != "swarm" || create.config_only) {
         require_admin(api)?;
-        return Ok(api.engine.pass(asked).await?);
+        return Ok(api.engine.pass(req).await?);
     }
     let id = NetworkId::from_bits(api.control.fresh_id());
     let mut warnings = Vec::new();
@@ -98,20 +98,20 @@ pub(crate) async fn create(api: &Api, asked: &BufferedRequest) -> HandlerResult 
     reply::json(StatusCode::CREATED, &created)
 }
 
-pub(crate) async fn inspect(api: &Api, asked: &BufferedRequest, name: &str) -> HandlerResult {
-    let scope = asked.query.get("scope").unwrap_or_default();
+pub(crate) async fn inspect(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
+    let scope = req.query.get("scope").unwrap_or_default();
     // Docker's client looks up the networks of a service in this scope and then uses their ids.
     if scope == "swarm" && is_nodes_own(name) {
         return reply::ok(&wire::network::render_predefined(name));
     }
     if !matches!(scope, "" | "swarm") {
-        return pass_to_engine(api, asked, name).await;
+        return pass_to_engine(api, req, name).await;
     }
     let catalog = Catalog::read(api).await;
     let Some(network) = catalog.find(name)? else {
-        return pass_to_engine(api, asked, name).await;
+        return pass_to_engine(api, req, name).await;
     };
-    let mut shown = catalog.describe(network, api.here(), asked.query.loose_flag("verbose"));
+    let mut shown = catalog.describe(network, api.here(), req.query.loose_flag("verbose"));
     if let Some(instance) = instance(api, network).await {
         let containers = shown.containers.get_or_insert_default();
         containers.extend(instance.containers.unwrap_or_default());
@@ -124,10 +124,10 @@ pub(crate) async fn inspect(api: &Api, asked: &BufferedRequest, name: &str) -> H
     reply::ok(&shown)
 }
 
-pub(crate) async fn remove(api: &Api, asked: &BufferedRequest, name: &str) -> HandlerResult {
+pub(crate) async fn remove(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
     let catalog = Catalog::read(api).await;
     let Some(network) = catalog.find(name)? else {
-        return pass_to_engine(api, asked, name).await;
+        return pass_to_engine(api, req, name).await;
     };
     let id = network.id();
     // A refusal is stored under the request's idempotency key, so the wait comes first.

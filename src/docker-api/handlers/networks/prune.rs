@@ -28,8 +28,8 @@ pub(crate) struct Pruned {
 }
 
 /// Removes unused networks: first the cluster's, then the engine's own.
-pub(crate) async fn prune(api: &Api, asked: &BufferedRequest) -> HandlerResult {
-    let filters = Filters::parse(asked.query.get("filters"), &PRUNE_FILTERS)?;
+pub(crate) async fn prune(api: &Api, req: &BufferedRequest) -> HandlerResult {
+    let filters = Filters::parse(req.query.get("filters"), &PRUNE_FILTERS)?;
     let until = match filters.values("until") {
         [] => None,
         [text, ..] => Some(instant(text, api.control.now())?),

@@ -15,12 +15,12 @@ use crate::http::request::BufferedRequest;
 
 pub(crate) async fn steer(
     api: &Api,
-    asked: &BufferedRequest,
+    req: &BufferedRequest,
     name: &str,
     verb: Verb,
 ) -> HandlerResult {
     let state = api.read().await?;
-    let op = change(&state, state.find_service(name)?, verb, &asked.query)?;
+    let op = change(&state, state.find_service(name)?, verb, &req.query)?;
     api.propose(op).await?;
     reply::empty(StatusCode::OK)
 }
@@ -78,7 +78,7 @@ pub(crate) async fn revision(api: &Api, name: &str, revision: &str) -> HandlerRe
 fn number(text: &str) -> Result<u64, ApiError> {
     text.parse().map_err(|_| {
         ApiError::bad_request(format!(
-            "invalid revision: got {text:?}, want a number from 1 on"
+            "invalid revision: got {text:?}, expected a number of 1 or more"
         ))
     })
 }

@@ -1,4 +1,4 @@
-//! Services.
+//! Handlers for services.
 
 pub(crate) mod actions;
 mod docker_wait;
@@ -32,12 +32,12 @@ use crate::http::{lenient, reply};
 use crate::{HandlerResult, admit};
 
 pub(crate) const FILTERS: [&str; 5] = ["id", "label", "mode", "name", "runtime"];
-/// To say what one of its networks is called.
+/// Deadline for the local engine to look up a network's name.
 const ENGINE_DEADLINE: Duration = Duration::from_secs(5);
 
-pub(crate) async fn list(api: &Api, asked: &BufferedRequest) -> HandlerResult {
-    let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
-    let with_status = asked.query.strict_flag("status")?;
+pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
+    let filters = Filters::parse(req.query.get("filters"), &FILTERS)?;
+    let with_status = req.query.strict_flag("status")?;
     let state = api.read().await?;
     let services: Vec<wire::Service> = state
         .services()
@@ -50,10 +50,10 @@ pub(crate) async fn list(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     reply::ok(&services)
 }
 
-pub(crate) async fn create(api: &Api, asked: &BufferedRequest) -> HandlerResult {
-    let (id, spec) = new_service(api, asked).await?;
-    let login = login(&asked.headers, &spec.task_template.container_spec.image);
-    let mut warnings = mistakes(api, asked, &spec)?;
+pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
+    let (id, spec) = new_service(api, req).await?;
+    let login = login(&req.headers, &spec.task_template.container_spec.image);
+    let mut warnings = mistakes(api, req, &spec)?;
     warnings.extend(volumes::warnings(&api.control.local_state(), id, &spec));
     warnings.extend(
         api.image_warnings
@@ -61,7 +61,7 @@ pub(crate) async fn create(api: &Api, asked: &BufferedRequest) -> HandlerResult 
     );
     let missing = mounts::missing(api, &spec);
     let created = api.propose(Op::CreateService { id, spec, login });
-    // Only who may mount a path hears whether it is there.
+    // Only a caller who is allowed to mount a path may learn whether it exists.
     warnings.extend(tokio::try_join!(created, missing.map(Ok))?.1);
     let created = Created {
         id: id.to_string(),
@@ -72,10 +72,10 @@ pub(crate) async fn create(api: &Api, asked: &BufferedRequest) -> HandlerResult 
 
 async fn new_service(
     api: &Api,
-    asked: &BufferedRequest,
+    req: &BufferedRequest,
 ) -> Result<(ServiceId, Box<ServiceSpec>), ApiError> {
     let mut spec = admit::service(
-        admit::with_name(&asked.body, || names::generated(api.control.fresh_id()))?,
+        admit::with_name(&req.body, || names::generated(api.control.fresh_id()))?,
         None,
     )?;
     admission::autoscale::scale_new(&mut spec)?;
@@ -85,7 +85,7 @@ async fn new_service(
     Ok((id, Box::new(spec)))
 }
 
-/// Why a service's tasks wait.
+/// Explains why a service's tasks are pending.
 pub(crate) async fn explain(api: &Api, name: &str) -> HandlerResult {
     let state = api.read().await?;
     let service = state.find_service(name)?;
@@ -94,13 +94,13 @@ pub(crate) async fn explain(api: &Api, name: &str) -> HandlerResult {
     reply::ok(&explanation)
 }
 
-/// What an update, or without a name a creation, would do. Nothing is done.
-pub(crate) async fn plan(api: &Api, asked: &BufferedRequest, name: Option<&str>) -> HandlerResult {
+/// Performs a dry run of an update or, without a name, of a creation.
+pub(crate) async fn plan(api: &Api, req: &BufferedRequest, name: Option<&str>) -> HandlerResult {
     let state = api.read().await?;
     let mut image_warnings = Vec::new();
     let (id, name, missing, op) = match name {
         None => {
-            let (id, spec) = new_service(api, asked).await?;
+            let (id, spec) = new_service(api, req).await?;
             let name = spec.name.clone();
             let missing = mounts::missing(api, &spec);
             let login = None;
@@ -108,15 +108,15 @@ pub(crate) async fn plan(api: &Api, asked: &BufferedRequest, name: Option<&str>)
         }
         Some(name) => {
             let service = state.find_service(name)?.clone();
-            let (missing, op) = match asked.query.get("steer") {
+            let (missing, op) = match req.query.get("steer") {
                 Some(verb) => {
-                    let op = actions::change(&state, &service, steer_verb(verb)?, &asked.query)?;
+                    let op = actions::change(&state, &service, steer_verb(verb)?, &req.query)?;
                     (mounts::missing(api, &service.spec), op)
                 }
                 None => {
-                    let mut change = change(api, asked, &service).await?;
+                    let mut change = change(api, req, &service).await?;
                     image_warnings =
-                        resolve_forced_update(api, asked, &service.spec, &mut change).await?;
+                        resolve_forced_update(api, req, &service.spec, &mut change).await?;
                     let missing = mounts::missing(api, spec_after(&service, &change));
                     let op = Op::UpdateService {
                         id: service.id,
@@ -141,7 +141,7 @@ pub(crate) async fn plan(api: &Api, asked: &BufferedRequest, name: Option<&str>)
     };
     let mut of_spec = Vec::new();
     if let Some(spec) = written {
-        of_spec = mistakes(api, asked, spec)?;
+        of_spec = mistakes(api, req, spec)?;
         of_spec.extend(volumes::warnings(&state, id, spec));
     }
     let mut rehearsal = api.control.rehearse(&state, op, (id, &name))?;
@@ -160,14 +160,14 @@ fn steer_verb(word: &str) -> Result<swarmr_api_types::route::service_action::Ver
             .map(|(word, _)| *word)
             .collect();
         ApiError::bad_request(format!(
-            "invalid steer: got {word:?}, want {}",
+            "invalid steer: got {word:?}, expected {}",
             words.join(", ")
         ))
     })
 }
 
-pub(crate) async fn inspect(api: &Api, asked: &BufferedRequest, name: &str) -> HandlerResult {
-    let insert_defaults = asked.query.strict_flag("insertDefaults")?;
+pub(crate) async fn inspect(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
+    let insert_defaults = req.query.strict_flag("insertDefaults")?;
     let state = api.read().await?;
     let found = state.find_service(name)?;
     let mut service = wire::service::render(found, &state);
@@ -177,32 +177,32 @@ pub(crate) async fn inspect(api: &Api, asked: &BufferedRequest, name: &str) -> H
     if insert_defaults {
         service.spec = wire::service::insert_defaults(&service.spec).into();
     }
-    if asked.query.strict_flag("settled")? {
+    if req.query.strict_flag("settled")? {
         service.swarmr.settled = api.control.settled(&state, found);
     }
-    if !insert_defaults && docker_wait::is_docker_cli(&asked.headers) {
+    if !insert_defaults && docker_wait::is_docker_cli(&req.headers) {
         docker_wait::end(&mut service, api.control.settled(&state, found));
     }
     reply::ok(&service)
 }
 
-pub(crate) async fn update(api: &Api, asked: &BufferedRequest, name: &str) -> HandlerResult {
-    let version = asked.query.version("service")?;
-    // Both are kept anyway: a service has the newest login for each registry of its images.
-    let auth_from = asked.query.get("registryAuthFrom").unwrap_or_default();
+pub(crate) async fn update(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
+    let version = req.query.version("service")?;
+    // Both are kept anyway: a service stores the latest credentials for each registry of its images.
+    let auth_from = req.query.get("registryAuthFrom").unwrap_or_default();
     if !matches!(auth_from, "" | "spec" | "previous-spec") {
         return Err(ApiError::bad_request(format!(
-            "invalid registryAuthFrom: got {auth_from:?}, want spec or previous-spec"
+            "invalid registryAuthFrom: got {auth_from:?}, expected spec or previous-spec"
         )));
     }
     let service = api.read().await?.find_service(name)?.clone();
-    let mut change = change(api, asked, &service).await?;
-    let mut warnings = resolve_forced_update(api, asked, &service.spec, &mut change).await?;
+    let mut change = change(api, req, &service).await?;
+    let mut warnings = resolve_forced_update(api, req, &service.spec, &mut change).await?;
     let image = &spec_after(&service, &change)
         .task_template
         .container_spec
         .image;
-    let login = login(&asked.headers, image);
+    let login = login(&req.headers, image);
     let next = spec_after(&service, &change);
     warnings.extend(volumes::warnings(
         &api.control.local_state(),
@@ -211,8 +211,8 @@ pub(crate) async fn update(api: &Api, asked: &BufferedRequest, name: &str) -> Ha
     ));
     warnings.extend(api.image_warnings.take(image));
     if matches!(change, ServiceChange::Spec(_)) {
-        warnings.extend(mistakes(api, asked, next)?);
-        warnings.extend(admission::autoscale::asked_for(&service, next, version));
+        warnings.extend(mistakes(api, req, next)?);
+        warnings.extend(admission::autoscale::replica_notice(&service, next, version));
     }
     let missing = mounts::missing(api, next);
     let updated = api.propose(Op::UpdateService {
@@ -229,10 +229,10 @@ pub(crate) async fn update(api: &Api, asked: &BufferedRequest, name: &str) -> Ha
 /// The probable mistakes in a request, whose admitted form is `spec`.
 fn mistakes(
     api: &Api,
-    asked: &BufferedRequest,
+    req: &BufferedRequest,
     spec: &ServiceSpec,
 ) -> Result<Vec<String>, ApiError> {
-    let mut warnings = admit::service_warnings(&asked.body)?;
+    let mut warnings = admit::service_warnings(&req.body)?;
     let state = api.control.local_state();
     for attachment in spec
         .networks()
@@ -254,25 +254,25 @@ fn mistakes(
     Ok(warnings)
 }
 
-/// What a request asks for: another spec, or to roll back.
+/// Decodes the requested change: a new spec or a rollback.
 async fn change(
     api: &Api,
-    asked: &BufferedRequest,
+    req: &BufferedRequest,
     service: &Service,
 ) -> Result<ServiceChange, ApiError> {
-    match asked.query.get("rollback").unwrap_or_default() {
+    match req.query.get("rollback").unwrap_or_default() {
         "" | "none" => {}
         "previous" => return Ok(ServiceChange::RollBack),
         other => {
             return Err(ApiError::bad_request(format!(
-                "invalid rollback option: got {other:?}, want previous"
+                "invalid rollback option: got {other:?}, expected previous"
             )));
         }
     }
-    let mut spec = admit::service(lenient::parse(&asked.body)?, Some(&service.spec))?;
+    let mut spec = admit::service(lenient::parse(&req.body)?, Some(&service.spec))?;
     resolve_networks(api, &mut spec).await?;
     admission::ports::check_reserved(&spec, &api.control.local_state())?;
-    // A client that knows Docker's fields only has lost ours on the way.
+    // A client that knows only Docker's fields drops swarmr's extensions.
     let knows_ours = spec.swarmr.is_some();
     if !knows_ours && let Some(mut own) = service.spec.swarmr.clone() {
         own.keep_ports_of(spec.ports());
@@ -288,10 +288,10 @@ pub(crate) async fn remove(api: &Api, name: &str) -> HandlerResult {
     reply::empty(StatusCode::OK)
 }
 
-/// Runs a job now, beside what its schedule says. Not Docker's.
+/// Runs a job now, in addition to its schedule (a swarmr extension).
 pub(crate) async fn run_now(api: &Api, name: &str) -> HandlerResult {
     let id = api.read().await?.find_service(name)?.id;
-    // The same request, sent again, starts no second run.
+    // A retried request must not start a second run.
     let request = match &api.write {
         Some(write) => write.id().bits(),
         None => api.control.fresh_id(),
@@ -301,26 +301,26 @@ pub(crate) async fn run_now(api: &Api, name: &str) -> HandlerResult {
     run_started(&api.control.local_state(), &id.to_string(), request)
 }
 
-/// Which run was started by that request.
+/// Responds with the run that a request started.
 pub(crate) fn run_started(state: &State, service: &str, request: RequestId) -> HandlerResult {
     let service = state.find_service(service).ok();
     let run = service
         .and_then(|service| service.job.as_ref())
         .and_then(|job| {
-            let asked = Cause::Requested(request);
-            job.runs().rev().find(|run| run.cause == asked)
+            let req = Cause::Requested(request);
+            job.runs().rev().find(|run| run.cause == req)
         })
         .map(|run| run.number);
     reply::json(StatusCode::CREATED, &RunStarted { run })
 }
 
-/// Moves tasks until the service's nodes are even, once. The answer does not wait for that.
+/// Starts a one-time rebalancing of a service's tasks. Does not wait for it to finish.
 pub(crate) async fn rebalance(api: &Api, name: &str) -> HandlerResult {
     let state = api.read().await?;
     let service = state.find_service(name)?;
     if !matches!(service.spec.mode, Mode::Replicated(_)) {
         return Err(ApiError::bad_request(format!(
-            "service {} is not replicated: only tasks of replicated services are moved",
+            "service {} is not replicated: only replicated services can be rebalanced",
             service.name()
         )));
     }
@@ -363,20 +363,20 @@ async fn resolve_networks(api: &Api, spec: &mut ServiceSpec) -> Result<(), ApiEr
     Ok(admission::service::resolve_networks(spec, &state)?)
 }
 
-/// The name of a network that every node has, by the id that the engine here knows it by: Docker's
-/// client asks for that.
+/// Returns the name of a predefined node-local network from its ID in the local engine, which is
+/// what Docker's client sends.
 async fn nodes_network(api: &Api, id: &str) -> Option<String> {
     let path = format!("/networks/{}", encode(id));
-    let asked = api
+    let req = api
         .engine
         .ask(Method::GET, &path, HeaderMap::new(), ENGINE_DEADLINE);
-    let (status, network) = asked.await.ok()?;
+    let (status, network) = req.await.ok()?;
     let name = network.get("Name")?.as_str()?;
     (status.is_success() && is_nodes_own(name)).then(|| name.to_owned())
 }
 
-/// The login that a client sends along, which is for the registry of that image. `{}` means none, and
-/// what cannot be read is no reason to fail.
+/// Decodes the credentials that a client sent for the image's registry. `{}` means none, and an
+/// invalid header is ignored.
 pub(crate) fn login(headers: &HeaderMap, image: &str) -> Option<RegistryAuth> {
     let text = headers.get(&REGISTRY_AUTH)?.to_str().ok()?;
     let text = text.trim_end_matches('=');
@@ -388,7 +388,7 @@ pub(crate) fn login(headers: &HeaderMap, image: &str) -> Option<RegistryAuth> {
             .is_ok_and(|value: serde_json::Value| value.is_object() && !lenient::is_trivial(&value))
     });
     if auth.is_none() && !matches!(text, "" | "e30") {
-        tracing::warn!("the client's X-Registry-Auth cannot be read; it is ignored");
+        tracing::warn!("ignoring an invalid X-Registry-Auth header");
     }
     Some(RegistryAuth {
         registry: image::registry(image).to_owned(),
@@ -396,7 +396,7 @@ pub(crate) fn login(headers: &HeaderMap, image: &str) -> Option<RegistryAuth> {
     })
 }
 
-/// What a service is after a change.
+/// Returns a service's spec after a change.
 fn spec_after<'a>(service: &'a Service, change: &'a ServiceChange) -> &'a ServiceSpec {
     match change {
         ServiceChange::Spec(spec) => spec,

@@ -14,12 +14,12 @@ use tokio::time::timeout;
 
 use crate::context::Api;
 
-/// Nodes that are asked at once.
+/// Number of nodes that are queried concurrently.
 const AT_ONCE: usize = 32;
-/// Nobody waits longer for it: nodes that have not answered by then are not spoken of.
+/// Deadline for the check. Nodes that have not responded by then produce no warning.
 const DEADLINE: Duration = Duration::from_secs(1);
-/// Nodes that are named.
-const MOST_NAMES: usize = 5;
+/// Maximum number of nodes that a warning names.
+const MAX_LISTED: usize = 5;
 
 /// The warnings about a service's bind mounts.
 pub(crate) fn missing<'a>(
@@ -33,13 +33,13 @@ pub(crate) fn missing<'a>(
         .filter(|node| !sources.is_empty() && may_run(spec, node));
     let nodes: Vec<Arc<Node>> = nodes.cloned().collect();
     let mut warnings = bare_engine_warnings(spec, api.control.is_alongside_swarm());
-    ask(api, sources, nodes).map(move |missing| {
+    check_nodes(api, sources, nodes).map(move |missing| {
         warnings.extend(missing);
         warnings
     })
 }
 
-/// Mounts through which a task reaches the engine instead of the cluster, without having asked for that.
+/// Mounts through which a task reaches the engine instead of the cluster, without opting in.
 fn bare_engine_warnings(spec: &ServiceSpec, is_alongside_swarm: bool) -> Vec<String> {
     let mounts = &spec.task_template.container_spec.mounts;
     let has_socket = mounts.iter().any(Mount::binds_engine_socket);
@@ -64,15 +64,15 @@ fn bare_engine_warnings(spec: &ServiceSpec, is_alongside_swarm: bool) -> Vec<Str
     warnings.collect()
 }
 
-async fn ask(api: &Api, sources: Vec<String>, nodes: Vec<Arc<Node>>) -> Vec<String> {
-    let asked = futures::stream::iter(nodes).map(|node| {
+async fn check_nodes(api: &Api, sources: Vec<String>, nodes: Vec<Arc<Node>>) -> Vec<String> {
+    let req = futures::stream::iter(nodes).map(|node| {
         let sources = sources.clone();
         async move {
             let missing = api.control.missing_paths(node.id, &node.addr, sources);
             (name(&node).to_owned(), missing.await.unwrap_or_default())
         }
     });
-    let mut answers = std::pin::pin!(asked.buffer_unordered(AT_ONCE));
+    let mut answers = std::pin::pin!(req.buffer_unordered(AT_ONCE));
     let mut lacking: BTreeMap<String, Vec<String>> = BTreeMap::new();
     let all = async {
         while let Some((node, missing)) = answers.next().await {
@@ -81,21 +81,21 @@ async fn ask(api: &Api, sources: Vec<String>, nodes: Vec<Arc<Node>>) -> Vec<Stri
             }
         }
     };
-    // What came in time is told.
+    // On timeout, report the results so far.
     let _ = timeout(DEADLINE, all).await;
     let lacking = lacking.into_iter();
     lacking
         .map(|(path, nodes)| {
             format!(
-                "{path}, which is to be mounted, is not on {}: tasks that are placed there are rejected; make it \
-                 there, or keep them away by a constraint",
+                "bind mount source {path} does not exist on {}: tasks scheduled there will be rejected; create it, or \
+             exclude those nodes with a constraint",
                 list(nodes)
             )
         })
         .collect()
 }
 
-/// The paths of nodes that a container is to have and its engine does not make.
+/// Returns the bind mount sources that the engine does not create.
 fn sources(spec: &ServiceSpec) -> Vec<String> {
     let mounts = spec.task_template.container_spec.mounts.iter();
     let binds = mounts.filter(|mount| {
@@ -103,7 +103,7 @@ fn sources(spec: &ServiceSpec) -> Vec<String> {
             .options
             .get("BindOptions")
             .and_then(|it| it.get("CreateMountpoint"));
-        // With a placeholder it is another path for each task.
+        // A templated path differs for each task.
         mount.kind.as_deref() == Some("bind")
             && makes.and_then(serde_json::Value::as_bool) != Some(true)
             && !mount.source.contains("{{")
@@ -126,8 +126,8 @@ fn may_run(spec: &ServiceSpec, node: &Node) -> bool {
 
 fn list(mut nodes: Vec<String>) -> String {
     nodes.sort_unstable();
-    match nodes.len().checked_sub(MOST_NAMES).filter(|more| *more > 0) {
-        Some(more) => format!("{} and {more} more nodes", nodes[..MOST_NAMES].join(", ")),
+    match nodes.len().checked_sub(MAX_LISTED).filter(|more| *more > 0) {
+        Some(more) => format!("{} and {more} more nodes", nodes[..MAX_LISTED].join(", ")),
         None => nodes.join(", "),
     }
 }

@@ -14,7 +14,7 @@ use swarmr_state::Op;
 use swarmr_state::objects::cluster::JoinTokens;
 use swarmr_state::objects::rotation::RootChange;
 
-use self::root::Wish;
+use self::root::RotationRequest;
 use crate::context::Api;
 use crate::http::error::ApiError;
 use crate::http::request::BufferedRequest;
@@ -31,38 +31,38 @@ pub(crate) async fn inspect(api: &Api) -> HandlerResult {
 }
 
 /// Responds with the new node's ID as a bare JSON string.
-pub(crate) async fn init(api: &Api, asked: &BufferedRequest) -> HandlerResult {
-    let request = admit::init(&asked.body)?;
+pub(crate) async fn init(api: &Api, req: &BufferedRequest) -> HandlerResult {
+    let request = admit::init(&req.body)?;
     if request.force_new_cluster {
         return recovery::force_new_cluster(api, request).await;
     }
     reply::ok(&api.control.init(request).await?)
 }
 
-pub(crate) async fn join(api: &Api, asked: &BufferedRequest) -> HandlerResult {
-    let request = admit::join(&asked.body)?;
+pub(crate) async fn join(api: &Api, req: &BufferedRequest) -> HandlerResult {
+    let request = admit::join(&req.body)?;
     api.control.join(request).await?;
     reply::empty(StatusCode::OK)
 }
 
-pub(crate) async fn leave(api: &Api, asked: &BufferedRequest) -> HandlerResult {
-    api.control.leave(asked.query.loose_flag("force")).await?;
+pub(crate) async fn leave(api: &Api, req: &BufferedRequest) -> HandlerResult {
+    api.control.leave(req.query.loose_flag("force")).await?;
     reply::empty(StatusCode::OK)
 }
 
-pub(crate) async fn update(api: &Api, asked: &BufferedRequest) -> HandlerResult {
-    let version = asked.query.version("swarm")?;
-    let rotate_worker = asked.query.strict_flag("rotateWorkerToken")?;
-    let rotate_manager = asked.query.strict_flag("rotateManagerToken")?;
-    let rotate_lock = asked.query.strict_flag("rotateManagerUnlockKey")?;
-    let mut spec = admit::cluster(lenient::parse(&asked.body)?)?;
-    let mut wish = Wish::take_from(&mut spec);
-    wish.keep = asked.query.strict_flag("abortRootRotation")?;
-    wish.is_emergency = asked.query.strict_flag("emergencyRootRotation")?;
-    let is_emergency = wish.is_emergency;
+pub(crate) async fn update(api: &Api, req: &BufferedRequest) -> HandlerResult {
+    let version = req.query.version("swarm")?;
+    let rotate_worker = req.query.strict_flag("rotateWorkerToken")?;
+    let rotate_manager = req.query.strict_flag("rotateManagerToken")?;
+    let rotate_lock = req.query.strict_flag("rotateManagerUnlockKey")?;
+    let mut spec = admit::cluster(lenient::parse(&req.body)?)?;
+    let mut rotation_request = RotationRequest::take_from(&mut spec);
+    rotation_request.keep = req.query.strict_flag("abortRootRotation")?;
+    rotation_request.is_emergency = req.query.strict_flag("emergencyRootRotation")?;
+    let is_emergency = rotation_request.is_emergency;
     let (mut root, mut is_locked) = (None, false);
     if let Some(cluster) = api.read().await?.cluster() {
-        root = wish.change(cluster, spec.ca_config.force_rotate)?;
+        root = rotation_request.change(cluster, spec.ca_config.force_rotate)?;
         is_locked = cluster.unlock_key.is_some();
         // A client that knows only Docker's fields has dropped swarmr's, so keep the stored ones.
         if spec.swarmr.is_none() {
@@ -72,8 +72,7 @@ pub(crate) async fn update(api: &Api, asked: &BufferedRequest) -> HandlerResult 
     if let Some(change) = root {
         if rotate_worker || rotate_manager || rotate_lock || spec.locks_managers() != is_locked {
             return Err(ApiError::bad_request(
-                "the root cannot be replaced in one request with join tokens or the managers' lock: send one after \
-                 the other",
+                "cannot rotate the root CA and change join tokens or autolock in one request: send separate requests",
             ));
         }
         let change = match change {
@@ -117,7 +116,7 @@ pub(crate) async fn unlock_key(api: &Api) -> HandlerResult {
     })
 }
 
-pub(crate) async fn unlock(api: &Api, asked: &BufferedRequest) -> HandlerResult {
+pub(crate) async fn unlock(api: &Api, req: &BufferedRequest) -> HandlerResult {
     match api.control.standing() {
         LocalNodeState::Inactive | LocalNodeState::Pending => {
             return Err(Unavailable::NotInCluster.into());
@@ -127,7 +126,7 @@ pub(crate) async fn unlock(api: &Api, asked: &BufferedRequest) -> HandlerResult 
         }
         LocalNodeState::Locked => {}
     }
-    let request: wire::UnlockKey = lenient::read(&asked.body)?;
+    let request: wire::UnlockKey = lenient::read(&req.body)?;
     let key = UnlockKey::parse(&request.unlock_key)
         .map_err(|error| ApiError::bad_request(error.to_string()))?;
     api.control.unlock(key).await?;

@@ -16,7 +16,7 @@ use crate::http::error::ApiError;
 
 /// A requested root change: the fields of `CAConfig` that are not stored, and the request's flags.
 #[derive(Default)]
-pub(crate) struct Wish {
+pub(crate) struct RotationRequest {
     /// PEM. Empty if swarmr is to generate the root.
     certificate: String,
     key: String,
@@ -27,7 +27,7 @@ pub(crate) struct Wish {
     pub(crate) is_emergency: bool,
 }
 
-impl Wish {
+impl RotationRequest {
     /// Removes the root and its key from the settings, which every client can read.
     pub(crate) fn take_from(spec: &mut ClusterSpec) -> Self {
         let mut take = |name: &str| match spec.ca_config.other.remove(name) {
@@ -81,11 +81,11 @@ impl Wish {
 
     fn given(self) -> Result<Ca, ApiError> {
         if self.certificate.is_empty() {
-            return Err(invalid("the key came without its certificate"));
+            return Err(invalid("the key was given without its certificate"));
         }
         if self.key.is_empty() {
             return Err(invalid(
-                "the certificate came without its key, and authorities outside the cluster are not built yet",
+                "the certificate was given without its key, and external CAs are not supported yet",
             ));
         }
         let certificate = format!("{}\n", self.certificate.trim());
@@ -95,13 +95,13 @@ impl Wish {
 
 fn invalid(why: &str) -> ApiError {
     ApiError::bad_request(format!(
-        "invalid root (CAConfig.SigningCACert and SigningCAKey): {why}"
+        "invalid root CA (CAConfig.SigningCACert and SigningCAKey): {why}"
     ))
 }
 
 fn failed(why: &str) -> ApiError {
     ApiError::new(
         StatusCode::INTERNAL_SERVER_ERROR,
-        format!("the root cannot be replaced: {why}"),
+        format!("cannot rotate the root CA: {why}"),
     )
 }

@@ -147,7 +147,7 @@ fn locate(state: &State, name: &str, query: &Query) -> Result<Option<NodeId>, Ap
     let starts_well = name.starts_with(|first: char| first.is_ascii_alphanumeric());
     if !starts_well || !name.bytes().all(is_allowed) || name.len() > 255 {
         return Err(ApiError::bad_request(format!(
-            "invalid volume name {name:?}: use letters, digits, and after the first also _ . -"
+            "invalid volume name {name:?}: expected letters, digits, '_', '.' and '-', starting with a letter or digit"
         )));
     }
     if let Some(node) = query.get("node").filter(|node| !node.is_empty()) {

@@ -36,8 +36,8 @@ const CONCURRENCY: usize = 32;
 const UNLISTED_WITHIN: Duration = Duration::from_secs(3);
 const UNLISTED_POLL: Duration = Duration::from_millis(25);
 
-pub(crate) async fn list(api: &Api, asked: &BufferedRequest) -> HandlerResult {
-    let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
+pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
+    let filters = Filters::parse(req.query.get("filters"), &FILTERS)?;
     let state = api.read().await?;
     let names = state.volume_names().into_iter();
     let names = names.filter(|name| filters.fits_part("name", name));
@@ -54,14 +54,14 @@ pub(crate) async fn list(api: &Api, asked: &BufferedRequest) -> HandlerResult {
                 volume.services.iter().any(|it| it == service)
             })
     });
-    let errors = match asked.query.strict_flag("size")? {
+    let errors = match req.query.strict_flag("size")? {
         true => add_sizes(api, &state, &mut volumes).await,
         false => Vec::new(),
     };
     reply::ok(&VolumeList { volumes, errors })
 }
 
-pub(crate) async fn inspect(api: &Api, asked: &BufferedRequest, name: &str) -> HandlerResult {
+pub(crate) async fn inspect(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
     let state = api.read().await?;
     let mut volumes = [render(name, &state)];
     if volumes[0].copies.is_empty() {
@@ -72,13 +72,13 @@ pub(crate) async fn inspect(api: &Api, asked: &BufferedRequest, name: &str) -> H
         }
         .into());
     }
-    if asked.query.strict_flag("size")? {
+    if req.query.strict_flag("size")? {
         add_sizes(api, &state, &mut volumes).await;
     }
     reply::ok(&volumes[0])
 }
 
-/// Adds what only the nodes know. Returns the nodes that did not answer.
+/// Adds the details that only the nodes have. Returns the nodes that did not respond.
 async fn add_sizes(api: &Api, state: &State, volumes: &mut [Volume]) -> Vec<NodeError> {
     let copies = volumes.iter().flat_map(|volume| &volume.copies);
     let ids: BTreeSet<NodeId> = copies.map(|copy| copy.node_id).collect();
@@ -115,14 +115,14 @@ async fn add_sizes(api: &Api, state: &State, volumes: &mut [Volume]) -> Vec<Node
 
 pub(crate) async fn change(
     api: &Api,
-    asked: &BufferedRequest,
+    req: &BufferedRequest,
     name: &str,
     verb: Verb,
 ) -> HandlerResult {
     let state = api.read().await?;
-    let action = match (verb, node(asked, &state)?) {
+    let action = match (verb, node(req, &state)?) {
         (Verb::Bind, Some(node)) => {
-            check_binding(&state, name, node, asked.query.strict_flag("force")?)?;
+            check_binding(&state, name, node, req.query.strict_flag("force")?)?;
             VolumeAction::Bind { node }
         }
         (Verb::Bind, None) => return Err(ApiError::bad_request("the parameter node is required")),
@@ -175,9 +175,9 @@ fn check_binding(state: &State, name: &str, node: NodeId, force: bool) -> Result
 }
 
 /// Deletes the data of one copy, or of all.
-pub(crate) async fn remove(api: &Api, asked: &BufferedRequest, name: &str) -> HandlerResult {
+pub(crate) async fn remove(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
     let state = api.read().await?;
-    let only = node(asked, &state)?;
+    let only = node(req, &state)?;
     let action = VolumeAction::Remove { node: only };
     api.propose(Op::ChangeVolume {
         name: name.to_owned(),
@@ -225,8 +225,8 @@ pub(crate) async fn remove(api: &Api, asked: &BufferedRequest, name: &str) -> Ha
     .into())
 }
 
-fn node(asked: &BufferedRequest, state: &State) -> Result<Option<NodeId>, ApiError> {
-    let name = asked.query.get("node").filter(|name| !name.is_empty());
+fn node(req: &BufferedRequest, state: &State) -> Result<Option<NodeId>, ApiError> {
+    let name = req.query.get("node").filter(|name| !name.is_empty());
     Ok(name
         .map(|name| state.find_node(name))
         .transpose()?

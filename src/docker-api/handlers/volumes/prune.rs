@@ -21,13 +21,13 @@ const ANONYMOUS_ONLY_SINCE: ApiVersion = ApiVersion::new(1, 42);
 const ENGINE_DEADLINE: Duration = Duration::from_secs(600);
 
 /// Prunes with the meaning that the request has in the client's API version.
-pub(crate) async fn prune(api: &Api, asked: &BufferedRequest) -> HandlerResult {
-    if asked.version < ANONYMOUS_ONLY_SINCE
+pub(crate) async fn prune(api: &Api, req: &BufferedRequest) -> HandlerResult {
+    if req.version < ANONYMOUS_ONLY_SINCE
         || api.engine.newest_version().await? >= ANONYMOUS_ONLY_SINCE
     {
-        return Ok(api.engine.pass(asked).await?);
+        return Ok(api.engine.pass(req).await?);
     }
-    let filters = Filters::parse(asked.query.get("filters"), &["all", "label", "label!"])?;
+    let filters = Filters::parse(req.query.get("filters"), &["all", "label", "label!"])?;
     let includes_named = filters.flag("all")?.unwrap_or(false);
     let request = |method, path: String| async move {
         api.engine

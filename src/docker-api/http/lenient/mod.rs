@@ -1,5 +1,5 @@
-//! Reading bodies as Docker's own server does: keys in any case, `null` as absent, whatever the
-//! content type says.
+//! Decodes request bodies as Docker's server does: keys are case-insensitive, `null` means absent,
+//! and the content type is ignored.
 
 mod keys;
 pub(crate) mod shape;
@@ -23,7 +23,7 @@ const ENUM_KEYS: [&str; 6] = [
     "PublishMode",
 ];
 
-/// A body as plain JSON: keys as this server spells them, no `null` in any object.
+/// Parses a body into normalized JSON, with canonical keys and no `null` in any object.
 pub(crate) fn parse(bytes: &[u8]) -> Result<Value, ApiError> {
     match as_sent(bytes)? {
         Value::Object(map) => normalise(map).map(Value::Object),
@@ -31,7 +31,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Value, ApiError> {
     }
 }
 
-/// An object with its keys as they were sent.
+/// Parses an object without normalizing its keys.
 pub(crate) fn as_sent(bytes: &[u8]) -> Result<Value, ApiError> {
     if bytes.iter().all(u8::is_ascii_whitespace) {
         return Err(ApiError::bad_request(
@@ -43,13 +43,13 @@ pub(crate) fn as_sent(bytes: &[u8]) -> Result<Value, ApiError> {
     match value {
         Value::Object(map) => Ok(Value::Object(map)),
         other => Err(ApiError::bad_request(format!(
-            "invalid JSON: got {}, want an object",
+            "invalid JSON: got {}, expected an object",
             kind_of(&other)
         ))),
     }
 }
 
-/// The type that a body stands for; an error says where in the body it is wrong.
+/// Deserializes a parsed body. An error includes the path of the invalid field.
 pub(crate) fn decode<T: DeserializeOwned>(value: Value) -> Result<T, ApiError> {
     serde_path_to_error::deserialize(value).map_err(|error| {
         let path = error.path().to_string();
@@ -62,7 +62,7 @@ pub(crate) fn decode<T: DeserializeOwned>(value: Value) -> Result<T, ApiError> {
     })
 }
 
-/// What the reader says, without the names that types have here.
+/// Rewrites a serde error so that it has no Rust type names.
 fn in_words(problem: &str) -> String {
     let Some((got, expected)) = problem.rsplit_once(", expected ") else {
         return problem.to_owned();
@@ -79,10 +79,10 @@ fn in_words(problem: &str) -> String {
         other if other.starts_with("struct ") => "an object",
         _ => return problem.to_owned(),
     };
-    format!("{got}, want {wanted}")
+    format!("{got}, expected {wanted}")
 }
 
-/// Both at once.
+/// Parses and deserializes a body.
 pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ApiError> {
     decode(parse(bytes)?)
 }
@@ -101,7 +101,7 @@ fn normalise(map: Map<String, Value>) -> Result<Map<String, Value>, ApiError> {
         };
         if normal.contains_key(&key) {
             return Err(ApiError::bad_request(format!(
-                "invalid JSON: the key {key:?} is there twice, in capitals and small letters: want each once"
+                "invalid JSON: duplicate key {key:?} (keys are case-insensitive)"
             )));
         }
         normal.insert(key, value);
@@ -120,7 +120,7 @@ fn normalise_value(value: Value) -> Result<Value, ApiError> {
     })
 }
 
-/// `Options` is the user's own map in a driver, but a list or an object of ours elsewhere.
+/// `Options` is the user's own map in a driver, but a list or a structured object in other places.
 fn holds_texts(value: &Value) -> bool {
     matches!(value, Value::Object(map) if map.values().all(|value| value.is_string() || value.is_null()))
 }
@@ -212,17 +212,17 @@ mod tests {
         for (body, wanted) in [
             (
                 r#"{"Mode":{"Replicated":{"Replicas":"three"}}}"#,
-                "want a whole number of 0 or more",
+                "expected a whole number of 0 or more",
             ),
             (
                 r#"{"Name":"a","Name":"b"}"#,
-                "the key \"Name\" is there twice",
+                "duplicate key \"Name\"",
             ),
             (
                 r#"{"Name":"a","name":"b"}"#,
-                "the key \"Name\" is there twice",
+                "duplicate key \"Name\"",
             ),
-            (r#"{"TaskTemplate":[1]}"#, "want an object"),
+            (r#"{"TaskTemplate":[1]}"#, "expected an object"),
         ] {
             let message = read::<ServiceSpec>(body.as_bytes())
                 .unwrap_err()

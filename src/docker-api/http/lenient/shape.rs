@@ -178,7 +178,7 @@ impl Shape {
             (Integer, _) => "a whole number".to_owned(),
             (Unsigned, _) => "a whole number of 0 or more".to_owned(),
             (Text | Word(_), _) => "a string".to_owned(),
-            (Base64, _) => "a string in base 64".to_owned(),
+            (Base64, _) => "a base64-encoded string".to_owned(),
             (List(_), _) => "a list".to_owned(),
             (Object(_) | Partial(_), _) => "an object".to_owned(),
         };
@@ -207,7 +207,7 @@ impl Shape {
                 None => {}
             }
             if map.insert(key, value).is_some() {
-                return Err(invalid(&path, "the key once, in whichever case"));
+                return Err(invalid(&path, "the key only once (keys are case-insensitive)"));
             }
         }
         Ok(())
@@ -243,5 +243,5 @@ fn child(path: &str, key: &str) -> String {
 }
 
 fn invalid(path: &str, wanted: &str) -> ApiError {
-    ApiError::bad_request(format!("invalid request: {path}: want {wanted}"))
+    ApiError::bad_request(format!("invalid request: {path}: expected {wanted}"))
 }

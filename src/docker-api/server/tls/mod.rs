@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
-pub(crate) use self::session::{Guest, answer};
+pub(crate) use self::session::{Peer, answer};
 use swarmr_spec::ClusterId;
 use swarmr_spec::remote::RemoteApi;
 use swarmr_state::Cluster;
@@ -40,7 +40,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The desired configuration of the listener.
 #[derive(Debug, Clone, PartialEq)]
-struct Wanted {
+struct ListenerConfig {
     ip: IpAddr,
     remote: RemoteApi,
     cluster: ClusterId,
@@ -48,7 +48,7 @@ struct Wanted {
     former: Option<FormerRoot>,
 }
 
-impl Wanted {
+impl ListenerConfig {
     fn of(api: &Server, cluster: &Cluster) -> Option<Self> {
         let remote = cluster.spec.remote_api()?.clone();
         Some(Self {
@@ -64,12 +64,12 @@ impl Wanted {
 /// Reconciles the listener with the cluster's settings until the server shuts down.
 pub(crate) async fn follow(api: Arc<Server>, tasks: TaskTracker) {
     let mut states = api.control.watch_state();
-    let mut current: Option<Wanted> = None;
+    let mut current: Option<ListenerConfig> = None;
     let mut listening: Option<DropGuard> = None;
     let mut retry: Option<Instant> = None;
     loop {
         let cluster = states.borrow_and_update().cluster().cloned();
-        let wanted = cluster.and_then(|cluster| Wanted::of(&api, &cluster));
+        let wanted = cluster.and_then(|cluster| ListenerConfig::of(&api, &cluster));
         if wanted != current || retry.is_some_and(|at| at <= Instant::now()) {
             // This also closes all of the listener's connections.
             drop(listening.take());
@@ -78,7 +78,7 @@ pub(crate) async fn follow(api: Arc<Server>, tasks: TaskTracker) {
                 match open(&api, &tasks, wanted).await {
                     Ok(guard) => listening = Some(guard),
                     Err(error) => {
-                        tracing::warn!(%error, "clients from elsewhere cannot be answered");
+                        tracing::warn!(%error, "cannot listen for remote clients");
                         retry = Some(Instant::now() + RETRY);
                     }
                 }
@@ -93,7 +93,7 @@ pub(crate) async fn follow(api: Arc<Server>, tasks: TaskTracker) {
     }
 }
 
-async fn open(api: &Arc<Server>, tasks: &TaskTracker, wanted: &Wanted) -> io::Result<DropGuard> {
+async fn open(api: &Arc<Server>, tasks: &TaskTracker, wanted: &ListenerConfig) -> io::Result<DropGuard> {
     let authority = &wanted.authority;
     let authority = Ca::from_pem(&authority.root_pem, &authority.key_pem);
     let names = wanted.remote.names.clone();
@@ -110,9 +110,9 @@ async fn open(api: &Arc<Server>, tasks: &TaskTracker, wanted: &Wanted) -> io::Re
     let listener = TcpListener::bind(address)
         .await
         .map_err(|error| io::Error::new(error.kind(), format!("{address}: {error}")))?;
-    tracing::info!(%address, "answers clients from elsewhere");
+    tracing::info!(%address, "listening for remote clients");
     let stop = api.shutdown.child_token();
-    let desk = Desk {
+    let listener_context = ListenerContext {
         api: api.clone(),
         tasks: tasks.clone(),
         reception,
@@ -120,13 +120,13 @@ async fn open(api: &Arc<Server>, tasks: &TaskTracker, wanted: &Wanted) -> io::Re
         browsers: Arc::new(Semaphore::new(MAX_BROWSERS)),
         stop: stop.clone(),
     };
-    tasks.spawn(desk.accept(listener));
+    tasks.spawn(listener_context.accept(listener));
     Ok(stop.drop_guard())
 }
 
 /// The context of one listener.
 #[derive(Clone)]
-struct Desk {
+struct ListenerContext {
     api: Arc<Server>,
     tasks: TaskTracker,
     reception: Arc<Reception>,
@@ -135,7 +135,7 @@ struct Desk {
     stop: CancellationToken,
 }
 
-impl Desk {
+impl ListenerContext {
     async fn accept(self, listener: TcpListener) {
         let handshakes = Arc::new(Semaphore::new(MAX_HANDSHAKES));
         loop {
@@ -153,17 +153,17 @@ impl Desk {
             };
             match accepted {
                 Ok((stream, from)) => {
-                    let desk = self.clone();
+                    let listener_context = self.clone();
                     self.tasks.spawn(async move {
-                        let greeted = desk.greet(stream, from).await;
+                        let greeted = listener_context.greet(stream, from).await;
                         drop(place);
                         if let Some(greeted) = greeted {
-                            desk.serve(greeted, from).await;
+                            listener_context.serve(greeted, from).await;
                         }
                     });
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "cannot accept a client from elsewhere");
+                    tracing::warn!(%error, "failed to accept a remote client connection");
                     sleep(ACCEPT_PAUSE).await;
                 }
             }
@@ -182,7 +182,7 @@ impl Desk {
         };
         let greeted = greeted.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
         greeted
-            .inspect_err(|error| tracing::info!(%from, %error, "a client was refused"))
+            .inspect_err(|error| tracing::info!(%from, %error, "rejected a remote client"))
             .ok()
     }
 }

@@ -12,13 +12,13 @@ use swarmr_state::Client;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::Desk;
+use super::ListenerContext;
 use super::stream::Revocable;
 use crate::HandlerResult;
 use crate::http::error::ApiError;
 use crate::http::upload::Upload;
 use crate::server::ui::{self, RequestOrigin};
-use crate::server::{self, Entrance, Server};
+use crate::server::{self, RequestSource, Server};
 
 /// Deadline for confirming with a quorum that a client is still valid. After that, this manager's
 /// local state is used.
@@ -32,12 +32,12 @@ const LONGEST_WAIT: Nanos = Nanos::from_secs(24 * 3600);
 
 /// A connection's address and the client certificate that it presented, if any.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Guest {
+pub(crate) struct Peer {
     id: Option<ClientId>,
     from: SocketAddr,
 }
 
-impl Desk {
+impl ListenerContext {
     /// Serves a connection until either side closes it or the client is revoked.
     pub(super) async fn serve(&self, greeted: swarmr_net::tls::Guest, from: SocketAddr) {
         let id = greeted.fingerprint.as_ref();
@@ -47,11 +47,11 @@ impl Desk {
             None => &self.browsers,
         };
         let Ok(place) = places.clone().try_acquire_owned() else {
-            tracing::warn!(%from, "a client was turned away: there are too many");
+            tracing::warn!(%from, "rejected a client: too many connections");
             return;
         };
         if id.is_none() && !self.api.front.has_guests(self.api.control.now()) {
-            tracing::info!(%from, "a client was refused: it has no certificate, and nobody is let in to the page");
+            tracing::info!(%from, "rejected a client: it has no certificate, and there is no web UI session or sign-in link");
             return;
         }
         let (revoked, over) = (CancellationToken::new(), CancellationToken::new());
@@ -63,21 +63,21 @@ impl Desk {
             Some(_) => server::IDLE_DEADLINE,
             None => STRANGER_DEADLINE,
         };
-        let (desk, ended, cut) = (self.clone(), over.clone(), revoked.clone());
+        let (listener_context, ended, cut) = (self.clone(), over.clone(), revoked.clone());
         self.tasks.spawn(async move {
             let stopped = async {
-                desk.stop.cancelled().await;
+                listener_context.stop.cancelled().await;
                 sleep(LAST_ANSWER_DEADLINE).await;
             };
             tokio::select! {
                 () = ended.cancelled() => {}
-                () = locked_out(&desk.api, known) => cut.cancel(),
+                () = locked_out(&listener_context.api, known) => cut.cancel(),
                 () = stopped => cut.cancel(),
             }
         });
         let stream = Revocable::new(greeted.stream, revoked, over.drop_guard(), place);
-        let entrance = Entrance::Elsewhere(Guest { id, from });
-        server::connection(self.api.clone(), stream, entrance, idle).await;
+        let source = RequestSource::Remote(Peer { id, from });
+        server::connection(self.api.clone(), stream, source, idle).await;
     }
 }
 
@@ -117,10 +117,10 @@ async fn locked_out(api: &Server, id: Option<ClientId>) {
 }
 
 /// Handles one request, with the client's current role.
-pub(crate) async fn answer(api: &Server, guest: Guest, request: Request<Upload>) -> HandlerResult {
-    let asked = format!("{} {}", request.method(), request.uri().path());
-    let from = guest.from.ip();
-    let client = match guest.id {
+pub(crate) async fn answer(api: &Server, peer: Peer, request: Request<Upload>) -> HandlerResult {
+    let req = format!("{} {}", request.method(), request.uri().path());
+    let from = peer.from.ip();
+    let client = match peer.id {
         Some(id) => recognise(api, id).await,
         None => None,
     };
@@ -131,16 +131,16 @@ pub(crate) async fn answer(api: &Server, guest: Guest, request: Request<Upload>)
         let came = RequestOrigin::from_elsewhere(from, client);
         return ui::answer(api, came, request).await;
     }
-    let Some(id) = guest.id else {
+    let Some(id) = peer.id else {
         return Err(without_certificate());
     };
     let Some(client) = client else {
-        tracing::warn!(target: AUDIT, from = %guest.from, "refused: the certificate was revoked or is no client's");
+        tracing::warn!(target: AUDIT, from = %peer.from, "rejected a client: its certificate is revoked or is not a client certificate");
         let by = format!("client:{id}");
-        api.record_denial((by, from), &asked, "this certificate is not valid any more");
+        api.record_denial((by, from), &req, "this certificate is no longer valid");
         let mut error = ApiError::new(
             StatusCode::FORBIDDEN,
-            "this certificate is not valid any more: ask an admin for another (swarmr client create)",
+            "this certificate is no longer valid: ask an admin for a new one (swarmr client create)",
         );
         error.body.code = Some(ErrorCode::Denied);
         return Err(error);
@@ -148,11 +148,11 @@ pub(crate) async fn answer(api: &Server, guest: Guest, request: Request<Upload>)
     let mut record = Record {
         changes: !matches!(*request.method(), Method::GET | Method::HEAD),
         client: client.clone(),
-        from: guest.from,
+        from: peer.from,
         status: None,
     };
     let by = client.name.clone();
-    let caller = Caller::Elsewhere { client, from };
+    let caller = Caller::Remote { client, from };
     let answer = server::dispatch(&api.for_caller(caller), request).await;
     record.status = Some(match &answer {
         Ok(response) => response.status(),
@@ -161,14 +161,14 @@ pub(crate) async fn answer(api: &Server, guest: Guest, request: Request<Upload>)
     if let Err(error) = &answer
         && error.body.code == Some(ErrorCode::Denied)
     {
-        api.record_denial((by, from), &asked, &error.body.message);
+        api.record_denial((by, from), &req, &error.body.message);
     }
     answer
 }
 
 /// Returns the error for a browser without a certificate that requests a path outside the web UI.
 fn without_certificate() -> ApiError {
-    let why = "without a client's certificate there is only the page here, under /page";
+    let why = "a client certificate is required, except for the web UI at /page";
     let mut error = ApiError::new(StatusCode::FORBIDDEN, why);
     error.body.code = Some(ErrorCode::Denied);
     error
@@ -194,10 +194,10 @@ impl Drop for Record {
                 tracing::warn!(target: AUDIT, client, %role, %from, "refused");
             }
             Some(status) if self.changes => {
-                tracing::info!(target: AUDIT, client, %role, %from, %status, "asked for a change");
+                tracing::info!(target: AUDIT, client, %role, %from, %status, "write request");
             }
             None if self.changes => {
-                tracing::info!(target: AUDIT, client, %role, %from, "asked for a change and left before the answer");
+                tracing::info!(target: AUDIT, client, %role, %from, "write request; the client disconnected before the response");
             }
             _ => {}
         }

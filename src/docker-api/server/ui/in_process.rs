@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 use crate::HandlerResult;
 use crate::handlers::logs::{self, LogLine, LogQuery, Subject};
 use crate::http::upload::Upload;
-use crate::server::{self, Entrance, Server};
+use crate::server::{self, RequestSource, Server};
 
 /// Buffer size of an in-process connection, in each direction.
 const PIPE_BYTES: usize = 64 << 10;
@@ -58,7 +58,7 @@ impl Connector for InProcessClient {
     fn open(&self) -> Pipe {
         let (ours, theirs) = duplex(PIPE_BYTES);
         let api = Arc::new(self.api.clone());
-        let connection = server::connection(api, theirs, Entrance::Page, server::IDLE_DEADLINE);
+        let connection = server::connection(api, theirs, RequestSource::Page, server::IDLE_DEADLINE);
         self.api.engine.spawn(connection);
         Box::new(ours)
     }
@@ -160,15 +160,15 @@ impl InProcessClient {
 }
 
 /// Handles a request that the web UI sends on a user's behalf.
-pub(crate) async fn answer_insider(api: &Server, request: Request<Upload>) -> HandlerResult {
-    let asked = format!("{} {}", request.method(), request.uri().path());
+pub(crate) async fn serve_in_process(api: &Server, request: Request<Upload>) -> HandlerResult {
+    let req = format!("{} {}", request.method(), request.uri().path());
     let answer = server::dispatch(api, request).await;
     if let Err(error) = &answer
         && error.body.code == Some(ErrorCode::Denied)
         && let Some(from) = api.caller.ip()
     {
         let by = (api.caller.name(), from);
-        api.record_denial(by, &asked, &error.body.message);
+        api.record_denial(by, &req, &error.body.message);
     }
     answer
 }

@@ -16,20 +16,20 @@ use crate::http::request::BufferedRequest;
 use crate::http::{lenient, reply};
 use crate::server::Server;
 
-const LONGEST_LIFETIME: Nanos = Nanos::from_secs(30 * 24 * 3600);
+const MAX_LIFETIME: Nanos = Nanos::from_secs(30 * 24 * 3600);
 
-pub(crate) async fn invite(api: &Server, asked: &BufferedRequest) -> HandlerResult {
-    let open: PageOpen = lenient::read(&asked.body)?;
+pub(crate) async fn invite(api: &Server, req: &BufferedRequest) -> HandlerResult {
+    let open: PageOpen = lenient::read(&req.body)?;
     let own = api.caller.role();
     let role = open.role.unwrap_or(own);
     if role > own {
-        let why = "a link lets nobody do more than whoever asks for it".to_owned();
+        let why = "a sign-in link cannot grant a higher role than your own".to_owned();
         return Err(api.caller.refuse(&Denied { needs: role, why }).into());
     }
     let lifetime = open.lifetime.unwrap_or(PageOpen::LIFETIME);
-    if lifetime <= Nanos::ZERO || lifetime > LONGEST_LIFETIME {
+    if lifetime <= Nanos::ZERO || lifetime > MAX_LIFETIME {
         return Err(ApiError::bad_request(format!(
-            "invalid Lifetime: got {lifetime}, want more than 0 and at most 30 days"
+            "invalid Lifetime: got {lifetime}, expected more than 0 and at most 30 days"
         )));
     }
     // No quorum is required, because the web UI must show problems during an outage too.
@@ -70,11 +70,11 @@ async fn bases(api: &Server) -> Result<Vec<String>, ApiError> {
     if matches!(api.caller, Caller::Socket { .. }) {
         let (ring, answer) = oneshot::channel();
         let failed = |why: String| {
-            let why = format!("no port of this machine can be opened for the page: {why}");
+            let why = format!("cannot open a local port for the web UI: {why}");
             ApiError::new(StatusCode::SERVICE_UNAVAILABLE, why)
         };
         let rung = api.doorbell.send(ring).await;
-        rung.map_err(|_| failed("the daemon stops".to_owned()))?;
+        rung.map_err(|_| failed("the daemon is shutting down".to_owned()))?;
         let address = answer.await.map_err(|error| failed(error.to_string()))?;
         let address = address.map_err(|error| failed(error.to_string()))?;
         bases.push(format!("http://{address}"));

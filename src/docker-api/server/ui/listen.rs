@@ -9,7 +9,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::sleep;
 use tokio_util::task::TaskTracker;
 
-use crate::server::{self, Entrance, Server};
+use crate::server::{self, RequestSource, Server};
 
 /// Preferred port. If it is in use, the kernel picks another. Links contain the actual port.
 const USUAL_PORT: u16 = 2374;
@@ -17,7 +17,7 @@ const USUAL_PORT: u16 = 2374;
 const MAX_CONNECTIONS: usize = 256;
 
 /// Channel for requesting the listener. The reply is its address.
-pub(crate) type Doorbell = mpsc::Sender<oneshot::Sender<io::Result<SocketAddr>>>;
+pub(crate) type ListenerRequests = mpsc::Sender<oneshot::Sender<io::Result<SocketAddr>>>;
 
 /// Opens the listener on the first request and serves it until the server shuts down.
 pub(crate) async fn listen(
@@ -48,16 +48,16 @@ pub(crate) async fn listen(
                     let Ok(place) = places.clone().try_acquire_owned() else {
                         continue;
                     };
-                    let entrance = Entrance::Loopback(from.ip());
+                    let source = RequestSource::Loopback(from.ip());
                     let connection =
-                        server::connection(api.clone(), stream, entrance, server::IDLE_DEADLINE);
+                        server::connection(api.clone(), stream, source, server::IDLE_DEADLINE);
                     tasks.spawn(async move {
                         connection.await;
                         drop(place);
                     });
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "cannot accept a browser");
+                    tracing::warn!(%error, "failed to accept a web UI connection");
                     sleep(crate::http::request::ACCEPT_PAUSE).await;
                 }
             },

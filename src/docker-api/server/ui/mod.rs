@@ -17,10 +17,10 @@ use hyper::upgrade::OnUpgrade;
 use hyper::{Method, Request, Response};
 use swarmr_control::request::caller::Invitation;
 
-pub(crate) use self::in_process::answer_insider;
+pub(crate) use self::in_process::serve_in_process;
 pub use self::in_process::{InProcessClient, Refusal};
 pub(crate) use self::invite::invite;
-pub(crate) use self::listen::{Doorbell, listen};
+pub(crate) use self::listen::{ListenerRequests, listen};
 pub(crate) use self::sender::check_sender;
 pub use self::sender::is_of_another_page;
 use swarmr_control::request::caller::Caller;
@@ -109,7 +109,7 @@ impl UiRequest {
         let client = self.came.client.clone()?;
         let from = self.came.from;
         let is_good = self.lets_in(client.id);
-        is_good.then(|| self.insider(Caller::Elsewhere { client, from }))
+        is_good.then(|| self.insider(Caller::Remote { client, from }))
     }
 
     /// Returns API access for the user of a sign-in link, unless the link's issuer is revoked or

@@ -32,12 +32,12 @@ pub(crate) fn check_sender(
 ) -> Result<(), ApiError> {
     let mut why = None;
     if is_of_another_page(method, headers) {
-        why = Some("the page of somebody else sent this: it is not answered".to_owned());
+        why = Some("cross-origin request rejected".to_owned());
     } else if is_from_browser(headers) {
         let host = host_of(text(headers, &HOST).unwrap_or_default());
         if !is_ours(api, host) {
             why = Some(format!(
-                "managers are not called {host:?}: call this one by its address, or give it that name with \
+                "unknown host name {host:?}: use the manager's IP address, or allow the name with \
                  \"swarmr update --api-name\""
             ));
         }

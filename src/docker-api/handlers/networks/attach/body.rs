@@ -146,7 +146,7 @@ pub(super) fn fill_endpoint(endpoint: &mut Value, attachment: &ReservedAttachmen
     if let Some(address) = overlay.address6 {
         *entry(endpoint, &["IPAMConfig", "IPv6Address"]) = address.to_string().into();
     }
-    // Other nodes assume this address until they are told of another one.
+    // Other nodes assume this address until they learn of another one.
     if sets_mac && text(endpoint, &[MAC]).is_empty() {
         *entry(endpoint, &[MAC]) = mac_of(overlay.address).to_string().into();
     }

@@ -32,20 +32,20 @@ use crate::http::{lenient, reply};
 /// From this version on, a container can be created on several networks, each with its own MAC
 /// address.
 const PER_NETWORK_SETTINGS: ApiVersion = ApiVersion::new(1, 44);
-/// For the engine to connect or remove a container that has not started.
+/// Deadline for the engine to connect or remove a container that has not started.
 const CHANGE_DEADLINE: Duration = Duration::from_secs(60);
 const LABEL_TASK: &str = "com.docker.swarm.task.id";
 
 /// `POST /containers/create`.
-pub(crate) async fn create_container(api: &Api, mut asked: BufferedRequest) -> HandlerResult {
+pub(crate) async fn create_container(api: &Api, mut req: BufferedRequest) -> HandlerResult {
     // The engine explains what is wrong with a body that cannot be read.
-    let Ok(mut body) = lenient::as_sent(&asked.body).map(CreateBody::new) else {
-        return Ok(api.engine.pass(&asked).await?);
+    let Ok(mut body) = lenient::as_sent(&req.body).map(CreateBody::new) else {
+        return Ok(api.engine.pass(&req).await?);
     };
     let engine_version = api.engine.newest_version().await?;
     if let Some(network) = body.secondary_network_with_mac_address() {
         let what = format!("MacAddress on the additional network {network}");
-        Gap::new(asked.version, engine_version).require(PER_NETWORK_SETTINGS.minor, &what)?;
+        Gap::new(req.version, engine_version).require(PER_NETWORK_SETTINGS.minor, &what)?;
     }
     let mut reserved = Vec::new();
     for name in body.networks() {
@@ -59,10 +59,10 @@ pub(crate) async fn create_container(api: &Api, mut asked: BufferedRequest) -> H
         false => Vec::new(),
     };
     if reserved.is_empty() && deferred.is_empty() {
-        return Ok(api.engine.pass(&asked).await?);
+        return Ok(api.engine.pass(&req).await?);
     }
     // The body now has endpoint settings that older clients do not know.
-    if asked.version < PER_NETWORK_SETTINGS {
+    if req.version < PER_NETWORK_SETTINGS {
         body.copy_mac_address_to_container();
     }
     let overlays = reserved.iter().filter_map(|it| it.overlay.as_ref());
@@ -73,8 +73,8 @@ pub(crate) async fn create_container(api: &Api, mut asked: BufferedRequest) -> H
         let requested = body.name_servers();
         body.replace_name_servers(control.name_servers(overlay, &requested));
     }
-    set_body(&mut asked, &body.into_value());
-    let (status, created) = api.engine.read(api.engine.pass(&asked).await?).await?;
+    set_body(&mut req, &body.into_value());
+    let (status, created) = api.engine.read(api.engine.pass(&req).await?).await?;
     if let Some(id) = created["Id"].as_str().filter(|_| status.is_success()) {
         connect_deferred(api, id, deferred).await?;
         if !reserved.is_empty() {
@@ -85,11 +85,11 @@ pub(crate) async fn create_container(api: &Api, mut asked: BufferedRequest) -> H
 }
 
 /// `POST /networks/{name}/connect` and `POST /networks/{name}/disconnect`.
-pub(crate) async fn connect(api: &Api, asked: &BufferedRequest, name: &str) -> HandlerResult {
-    let path = asked.target.split('?').next().unwrap_or_default();
+pub(crate) async fn connect(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
+    let path = req.target.split('?').next().unwrap_or_default();
     let is_disconnect = path.trim_end_matches('/').ends_with("/disconnect");
-    let Ok(body) = lenient::as_sent(&asked.body) else {
-        return pass_to_engine(api, asked, name).await;
+    let Ok(body) = lenient::as_sent(&req.body) else {
+        return pass_to_engine(api, req, name).await;
     };
     let container = field(&body, "Container").and_then(Value::as_str);
     let container = container.unwrap_or_default();
@@ -101,10 +101,10 @@ pub(crate) async fn connect(api: &Api, asked: &BufferedRequest, name: &str) -> H
                 false => catalog.find(name)?,
             };
             let Some(network) = network else {
-                return pass_to_engine(api, asked, name).await;
+                return pass_to_engine(api, req, name).await;
             };
             refuse_task(api, container).await?;
-            let request = post(asked.version, &network.engine_name(), "disconnect", &body);
+            let request = post(req.version, &network.engine_name(), "disconnect", &body);
             let response = api.engine.pass(&request).await?;
             refresh(api).await;
             response
@@ -112,16 +112,16 @@ pub(crate) async fn connect(api: &Api, asked: &BufferedRequest, name: &str) -> H
         false => {
             let mut endpoint = field(&body, "EndpointConfig").cloned().unwrap_or_default();
             if !text(&endpoint, &["MacAddress"]).is_empty() {
-                let gap = Gap::new(asked.version, api.engine.newest_version().await?);
+                let gap = Gap::new(req.version, api.engine.newest_version().await?);
                 gap.require(PER_NETWORK_SETTINGS.minor, "EndpointConfig.MacAddress")?;
             }
             let Some(attachment) = reserve(api, name, Some(&endpoint)).await? else {
-                return pass_to_engine(api, asked, name).await;
+                return pass_to_engine(api, req, name).await;
             };
             refuse_task(api, container).await?;
             fill_endpoint(&mut endpoint, &attachment, true);
             let body = json!({"Container": container, "EndpointConfig": endpoint});
-            let request = post(asked.version, &attachment.engine_name, "connect", &body);
+            let request = post(req.version, &attachment.engine_name, "connect", &body);
             let response = api.engine.pass(&request).await?;
             refresh(api).await;
             response

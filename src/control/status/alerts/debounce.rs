@@ -11,12 +11,12 @@ use swarmr_state::{Op, State};
 use super::subject;
 
 /// Maximum number of firing alerts. More would add no useful information.
-const MOST: usize = 500;
+const MAX_ALERTS: usize = 500;
 
 /// The leader's recent findings. A new leader starts empty, but knows the start times that the
 /// state records.
 #[derive(Debug, Default)]
-pub(super) struct Memory(BTreeMap<AlertKey, Seen>);
+pub(super) struct Debouncer(BTreeMap<AlertKey, Seen>);
 
 #[derive(Debug, Clone, Copy)]
 struct Seen {
@@ -24,10 +24,10 @@ struct Seen {
     last: Timestamp,
 }
 
-impl Memory {
+impl Debouncer {
     /// Records the current findings and returns the operation that raises and resolves alerts, if
     /// one is needed.
-    pub(super) fn look(&mut self, state: &State, found: Vec<Alert>, now: Timestamp) -> Option<Op> {
+    pub(super) fn update(&mut self, state: &State, found: Vec<Alert>, now: Timestamp) -> Option<Op> {
         let mut current: BTreeMap<AlertKey, Alert> = BTreeMap::new();
         for alert in found {
             let seen = self.0.entry(alert.key()).or_insert(Seen {
@@ -62,7 +62,7 @@ impl Memory {
         let ended: Vec<AlertKey> = ended.collect();
         self.0.retain(|key, seen| !is_over(key, seen));
 
-        let room = MOST.saturating_sub(state.alerts().len());
+        let room = MAX_ALERTS.saturating_sub(state.alerts().len());
         let is_due = |alert: &Alert, since: Timestamp| {
             let kind = Kind::of(&alert.id);
             let is_new = state.alert(&alert.key()).is_none();
@@ -93,7 +93,7 @@ mod tests {
 
     struct Story {
         state: State,
-        memory: Memory,
+        memory: Debouncer,
     }
 
     impl Story {
@@ -109,7 +109,7 @@ mod tests {
                 what: String::new(),
                 next: String::new(),
             });
-            if let Some(op) = self.memory.look(&self.state, found.collect(), now) {
+            if let Some(op) = self.memory.update(&self.state, found.collect(), now) {
                 let index = self.state.index() + 1;
                 self.state.apply(index, Command::new(now, op));
             }
@@ -132,7 +132,7 @@ mod tests {
         }
         Story {
             state,
-            memory: Memory::default(),
+            memory: Debouncer::default(),
         }
     }
 
@@ -171,13 +171,13 @@ mod tests {
     #[test]
     fn among_very_many_alerts_there_is_room_for_an_urgent_one() {
         let mut story = story();
-        let names: Vec<String> = (0..2 * MOST).map(|node| format!("h{node}")).collect();
+        let names: Vec<String> = (0..2 * MAX_ALERTS).map(|node| format!("h{node}")).collect();
         let down = names.iter().map(|name| (NODE_DOWN, name.as_str(), 0_i64));
         let mut found: Vec<(&Kind, &str, i64)> = down.collect();
-        assert_eq!(story.at(60, &found).len(), MOST);
+        assert_eq!(story.at(60, &found).len(), MAX_ALERTS);
         found.push((QUORUM_AT_RISK, "", 0));
         let standing = story.at(65, &found);
-        assert_eq!(standing.len(), MOST + 1);
+        assert_eq!(standing.len(), MAX_ALERTS + 1);
         assert!(standing.iter().any(|(about, _)| about.is_empty()));
     }
 
@@ -186,11 +186,11 @@ mod tests {
         let mut story = story();
         let down = [(NODE_DOWN, "h3", 0)];
         assert_eq!(story.at(59, &down), []);
-        story.memory = Memory::default();
+        story.memory = Debouncer::default();
         let raised = [("h3".to_owned(), 0)];
         assert_eq!(story.at(60, &down), raised);
         // A new leader resolves the previous leader's alert, but only after the usual delay.
-        story.memory = Memory::default();
+        story.memory = Debouncer::default();
         assert_eq!(story.at(70, &[]), raised);
         assert_eq!(story.at(100, &[]), []);
     }

@@ -18,7 +18,7 @@ pub(super) const CONNECT_DEADLINE: Duration = Duration::from_secs(2);
 
 /// The location of an engine and the transport to it.
 #[derive(Debug, Clone)]
-pub(super) enum Way {
+pub(super) enum Transport {
     Here(EngineAddress),
     /// Through another node's QUIC endpoint, which proxies HTTP to its engine.
     There {
@@ -30,7 +30,7 @@ pub(super) enum Way {
     },
 }
 
-impl Way {
+impl Transport {
     pub(super) async fn connect(&self) -> Result<Pipe, EngineError> {
         let unreachable = |reason: String| EngineError::Unreachable {
             engine: self.to_string(),
@@ -55,7 +55,7 @@ impl Way {
     }
 }
 
-impl fmt::Display for Way {
+impl fmt::Display for Transport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Here(address) => write!(f, "at {address}"),

@@ -6,7 +6,7 @@ use swarmr_api_types::format::planning::rehearsed;
 use swarmr_api_types::planning::DryRun;
 use swarmr_docker_api::{Body, InProcessClient, Refusal, UiRequest};
 
-use super::Plan;
+use super::PendingChange;
 use crate::frame::Frame;
 use crate::gate::Visitor;
 use crate::reply;
@@ -14,10 +14,10 @@ use crate::reply;
 /// Maximum number of dry-run steps shown. There may be thousands.
 const STEPS: usize = 100;
 
-impl Plan {
+impl PendingChange {
     /// Returns whether the user still has to choose a number.
     const fn is_open(&self) -> bool {
-        self.choice.is_some() && self.rehearsal.is_none()
+        self.choice.is_some() && self.dry_run.is_none()
     }
 
     /// Returns whether the change removes an object.
@@ -27,58 +27,58 @@ impl Plan {
 }
 
 /// Renders the effects of a change, with a button to confirm it.
-pub(crate) async fn ask(visitor: &Visitor, plan: &Plan) -> Response<Body> {
-    let told = tell(&visitor.insider, plan).await;
-    let status = told
+pub(crate) async fn show_confirmation(visitor: &Visitor, plan: &PendingChange) -> Response<Body> {
+    let outcome = preview(&visitor.insider, plan).await;
+    let status = outcome
         .as_ref()
         .map_or_else(|refusal| refusal.status, |_| StatusCode::OK);
-    question(visitor, plan, status, told)
+    confirmation_page(visitor, plan, status, outcome)
 }
 
 /// Applies a change and redirects to the result.
-pub(crate) async fn make(visitor: &Visitor, visit: &UiRequest, plan: Plan) -> Response<Body> {
+pub(crate) async fn apply(visitor: &Visitor, visit: &UiRequest, plan: PendingChange) -> Response<Body> {
     if plan.is_open() {
-        return question(visitor, &plan, StatusCode::BAD_REQUEST, Ok(String::new()));
+        return confirmation_page(visitor, &plan, StatusCode::BAD_REQUEST, Ok(String::new()));
     }
     let (method, body) = (plan.method.clone(), plan.body.clone());
     let key = visit.form.get("key");
     let insider = &visitor.insider;
     match insider.change(method, &plan.target, body, key).await {
         Ok(_) => reply::redirect(&plan.after),
-        Err(refusal) => question(visitor, &plan, refusal.status, Err(refusal)),
+        Err(refusal) => confirmation_page(visitor, &plan, refusal.status, Err(refusal)),
     }
 }
 
 /// Runs the dry run and formats it as `swarmr service plan` does.
-async fn tell(insider: &InProcessClient, plan: &Plan) -> Result<String, Refusal> {
-    let Some(target) = &plan.rehearsal else {
+async fn preview(insider: &InProcessClient, plan: &PendingChange) -> Result<String, Refusal> {
+    let Some(target) = &plan.dry_run else {
         return Ok(String::new());
     };
     let body = plan.body.clone();
     let answer = insider.change(Method::POST, target, body, None).await?;
-    let mut rehearsal: DryRun = serde_json::from_slice(&answer).unwrap_or_default();
-    if rehearsal.steps.len() > STEPS {
-        rehearsal.steps.truncate(STEPS);
-        rehearsal.cut_short = true;
+    let mut dry_run: DryRun = serde_json::from_slice(&answer).unwrap_or_default();
+    if dry_run.steps.len() > STEPS {
+        dry_run.steps.truncate(STEPS);
+        dry_run.cut_short = true;
     }
-    rehearsal.waiting.truncate(STEPS);
-    Ok(rehearsed(&rehearsal))
+    dry_run.waiting.truncate(STEPS);
+    Ok(rehearsed(&dry_run))
 }
 
-fn question(
+fn confirmation_page(
     visitor: &Visitor,
-    plan: &Plan,
+    plan: &PendingChange,
     status: StatusCode,
-    told: Result<String, Refusal>,
+    outcome: Result<String, Refusal>,
 ) -> Response<Body> {
-    let can_be_made = told.is_ok() && !plan.is_open();
+    let can_be_made = outcome.is_ok() && !plan.is_open();
     let body = html! {
         p { (plan.effect) }
         @if let Some(now) = plan.choice { (chooser(now)) }
-        @match told {
+        @match outcome {
             Err(refusal) => p.refusal role="alert" { (refusal.message) },
             Ok(steps) => @if !steps.is_empty() {
-                h2 { "What would happen, and after how many seconds" }
+                h2 { "Planned steps (seconds after the change)" }
                 pre tabindex="0" { (steps) }
             },
         }
@@ -86,11 +86,11 @@ fn question(
             form method="post" {
                 input type="hidden" name="token" value=(visitor.token);
                 input type="hidden" name="key" value=(visitor.insider.fresh_key());
-                @for (name, value) in &plan.said { input type="hidden" name=(name) value=(value); }
+                @for (name, value) in &plan.params { input type="hidden" name=(name) value=(value); }
                 button.main.removes[plan.removes()] { (plan.title) }
             }
         }
-        p { a href=(plan.back) { "Back, and change nothing" } }
+        p { a href=(plan.back) { "Cancel" } }
     };
     Frame::of(visitor, &plan.title).answer(status, body)
 }
@@ -99,10 +99,10 @@ fn chooser(now: u64) -> Markup {
     html! {
         form {
             label {
-                "Tasks "
+                "Replicas "
                 input type="number" name="replicas" min="0" max="100000" required value=(now);
             }
-            button { "Show what that would do" }
+            button { "Preview" }
         }
     }
 }

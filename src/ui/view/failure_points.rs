@@ -9,13 +9,13 @@ use swarmr_state::{Node, Service, State};
 
 /// A node and the services that run only on it.
 #[derive(Debug)]
-pub(super) struct WeakPoint<'a> {
+pub(super) struct FailurePoint<'a> {
     pub(super) node: &'a Arc<Node>,
     pub(super) services: Vec<&'a Arc<Service>>,
 }
 
 /// Returns the single points of failure, those with the most services first.
-pub(super) fn weak_points(state: &State) -> Vec<WeakPoint<'_>> {
+pub(super) fn failure_points(state: &State) -> Vec<FailurePoint<'_>> {
     // In a single-node cluster this is obvious.
     if state.nodes().len() < 2 {
         return Vec::new();
@@ -26,11 +26,11 @@ pub(super) fn weak_points(state: &State) -> Vec<WeakPoint<'_>> {
             found.entry(node).or_default().push(service);
         }
     }
-    let mut found: Vec<WeakPoint<'_>> = found
+    let mut found: Vec<FailurePoint<'_>> = found
         .into_iter()
         .filter_map(|(node, services)| {
             let node = state.node(node)?;
-            Some(WeakPoint { node, services })
+            Some(FailurePoint { node, services })
         })
         .collect();
     found.sort_by_key(|point| std::cmp::Reverse(point.services.len()));

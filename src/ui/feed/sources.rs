@@ -3,19 +3,19 @@
 use swarmr_docker_api::{LogSubject, Query};
 use swarmr_state::State;
 
-use crate::parts::{stack_of, task_called};
+use crate::parts::{stack_of, find_task_by_slot};
 
 /// Selected log sources: services, including those of stacks, nodes and tasks.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Whose {
+pub(crate) struct LogSources {
     pub(crate) subjects: Vec<LogSubject>,
     /// Names that match nothing.
     pub(crate) unknown: Vec<String>,
 }
 
-impl Whose {
+impl LogSources {
     /// Resolves the names in the `of` parameter, separated by spaces or commas.
-    pub(crate) fn asked(state: &State, query: &Query) -> Self {
+    pub(crate) fn requested(state: &State, query: &Query) -> Self {
         let mut whose = Self::default();
         let names = query.get("of").unwrap_or_default();
         for name in names.split([' ', ',']).filter(|name| !name.is_empty()) {
@@ -47,7 +47,7 @@ fn called(state: &State, name: &str) -> Vec<LogSubject> {
     let node = state.find_node(name).ok();
     let found = node.map(|node| LogSubject::Node(node.id));
     let found = found.or_else(|| service.map(|service| LogSubject::Service(service.id)));
-    let task = || task_called(state, name).or_else(|| state.find_task(name).ok());
+    let task = || find_task_by_slot(state, name).or_else(|| state.find_task(name).ok());
     let found = found.or_else(|| task().map(|task| LogSubject::Task(task.id)));
     found.into_iter().collect()
 }

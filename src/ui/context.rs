@@ -22,61 +22,61 @@ use crate::view::View;
 
 /// Maximum number of services, waiting tasks and nodes in explanations. A sample is enough, even of
 /// ten thousand.
-const MOST_EXPLAINED: usize = 20;
+const MAX_EXPLAINED: usize = 20;
 /// Interval for querying nodes again.
-const ASK_EVERY: Duration = Duration::from_secs(15);
+const QUERY_INTERVAL: Duration = Duration::from_secs(15);
 /// Deadline for node queries in the initial page, so that slow nodes do not delay it.
-const FIRST_PATIENCE: Duration = Duration::from_secs(1);
+const INITIAL_DEADLINE: Duration = Duration::from_secs(1);
 /// Deadline for node queries in live updates, which add the slow nodes' data later.
-const PATIENCE: Duration = Duration::from_secs(4);
+const UPDATE_DEADLINE: Duration = Duration::from_secs(4);
 /// Minimum time range of a chart. A shorter one would show no trend.
-pub(crate) const SHORTEST: Nanos = Nanos::from_secs(60);
+pub(crate) const MIN_CHART_RANGE: Nanos = Nanos::from_secs(60);
 
 #[derive(Debug)]
-pub(crate) struct Scene {
+pub(crate) struct ViewContext {
     pub(crate) state: Arc<State>,
     pub(crate) consensus: Consensus,
     pub(crate) now: Timestamp,
     pub(crate) role: ClientRole,
     /// List parameters: search text, sort order and page.
     pub(crate) query: Query,
-    pub(crate) told: Told,
+    pub(crate) data: ViewData,
 }
 
 /// Data that only some views need.
 #[derive(Debug, Default)]
-pub(crate) struct Told {
+pub(crate) struct ViewData {
     /// The cluster's status, for the overview. Building it scans every task.
     pub(crate) report: StatusReport,
     /// Explanations for the displayed service, or for all waiting services.
     pub(crate) explanations: Vec<Explanation>,
     /// Current and past resource usage of a node, service or task.
-    pub(crate) load: Option<Answer<LoadReport>>,
-    pub(crate) images: Option<Answer<ImageList>>,
-    pub(crate) volumes: Option<Answer<VolumeList>>,
+    pub(crate) load: Option<QueryResult<LoadReport>>,
+    pub(crate) images: Option<QueryResult<ImageList>>,
+    pub(crate) volumes: Option<QueryResult<VolumeList>>,
     /// The initial lines of a streaming list.
     pub(crate) log: Vec<LogLine>,
     pub(crate) events: Vec<Event>,
 }
 
 /// The result of a query to the nodes.
-pub(crate) type Answer<T> = Arc<Result<T, String>>;
+pub(crate) type QueryResult<T> = Arc<Result<T, String>>;
 
 /// One subscriber's cached node data, and its expiry time.
 #[derive(Debug, Default)]
-pub(crate) struct Memory {
+pub(crate) struct NodeDataCache {
     until: Option<Instant>,
-    load: Option<Answer<LoadReport>>,
-    images: Option<Answer<ImageList>>,
-    volumes: Option<Answer<VolumeList>>,
+    load: Option<QueryResult<LoadReport>>,
+    images: Option<QueryResult<ImageList>>,
+    volumes: Option<QueryResult<VolumeList>>,
 }
 
-impl Scene {
-    /// Captures the current scene. `memory` is the subscriber's cache.
+impl ViewContext {
+    /// Captures the current context. `memory` is the subscriber's cache.
     pub(crate) async fn now(
         insider: &InProcessClient,
         (view, query): (&View, &Query),
-        memory: &mut Memory,
+        memory: &mut NodeDataCache,
     ) -> Self {
         let report = match view {
             View::Overview => insider.status().await,
@@ -86,13 +86,13 @@ impl Scene {
         let state = insider.state();
         Self {
             consensus: insider.consensus(),
-            told: Told {
+            data: ViewData {
                 report,
                 explanations: explanations(insider, &state, view).await,
                 load: memory.load.clone(),
                 images: memory.images.clone(),
                 volumes: memory.volumes.clone(),
-                ..Told::default()
+                ..ViewData::default()
             },
             now: insider.now(),
             role: insider.role(),
@@ -103,22 +103,22 @@ impl Scene {
 
     /// Like `now`, but with the feed's initial lines, which only the first rendering needs.
     pub(crate) async fn begin(insider: &InProcessClient, looks: (&View, &Query)) -> Self {
-        let mut scene = Self::now(insider, looks, &mut Memory::default()).await;
-        if let Some(feed) = Feed::of(looks.0, &scene.state, looks.1) {
-            (scene.told.log, scene.told.events) = feed.begin(insider).await;
+        let mut ctx = Self::now(insider, looks, &mut NodeDataCache::default()).await;
+        if let Some(feed) = Feed::of(looks.0, &ctx.state, looks.1) {
+            (ctx.data.log, ctx.data.events) = feed.begin(insider).await;
         }
-        scene
+        ctx
     }
 }
 
-impl Memory {
+impl NodeDataCache {
     /// Queries the nodes for the data that the view needs, if the cache has expired.
     async fn refresh(&mut self, insider: &InProcessClient, view: &View, query: &Query) {
         if self.until.is_some_and(|until| Instant::now() < until) {
             return;
         }
         let is_first = self.until.is_none();
-        let patience = if is_first { FIRST_PATIENCE } else { PATIENCE };
+        let patience = if is_first { INITIAL_DEADLINE } else { UPDATE_DEADLINE };
         let client = insider.client().with_deadline(patience);
         let state = insider.state();
         // The object to query, and its creation time.
@@ -131,7 +131,7 @@ impl Memory {
             _ => None,
         };
         if let Some((kind, name, Ok(meta))) = about {
-            let length = Span::asked(query).back_to(meta.created_at, insider.now());
+            let length = Span::requested(query).back_to(meta.created_at, insider.now());
             let since = format!("{}s", length.to_std().as_secs());
             let query = [(kind, name.as_str()), ("since", since.as_str())];
             let report = client.get(&target(&["swarmr", "v1", "load"], &query)).await;
@@ -153,7 +153,7 @@ impl Memory {
         let pause = if is_first && was_slow {
             Duration::ZERO
         } else {
-            ASK_EVERY
+            QUERY_INTERVAL
         };
         self.until = Some(Instant::now() + pause);
     }
@@ -171,7 +171,7 @@ pub(crate) enum Span {
 }
 
 impl Span {
-    pub(crate) fn asked(query: &Query) -> Self {
+    pub(crate) fn requested(query: &Query) -> Self {
         match query.get("span") {
             Some("day") => Self::Day,
             _ => Self::Hour,
@@ -187,7 +187,7 @@ impl Span {
 
     /// Returns the time range to show if the data starts at `first`.
     pub(crate) fn back_to(self, first: Timestamp, now: Timestamp) -> Nanos {
-        (now - first).clamp(SHORTEST, self.length())
+        (now - first).clamp(MIN_CHART_RANGE, self.length())
     }
 }
 
@@ -202,11 +202,11 @@ async fn explanations(insider: &InProcessClient, state: &State, view: &View) -> 
         scales || waits(state, service)
     };
     let services = services.into_iter().filter(has_more_to_say);
-    let mut told = Vec::new();
-    for service in services.take(MOST_EXPLAINED) {
-        told.push(shortened(insider.explain(state, service).await));
+    let mut explained = Vec::new();
+    for service in services.take(MAX_EXPLAINED) {
+        explained.push(shortened(insider.explain(state, service).await));
     }
-    told
+    explained
 }
 
 /// Returns whether a service has anything to explain. Explaining is costly, because it checks every
@@ -219,14 +219,14 @@ fn waits(state: &State, service: &Service) -> bool {
 }
 
 fn shortened(mut explanation: Explanation) -> Explanation {
-    explanation.waiting.truncate(MOST_EXPLAINED);
+    explanation.waiting.truncate(MAX_EXPLAINED);
     for waiting in &mut explanation.waiting {
-        let left = waiting.tasks.len().saturating_sub(MOST_EXPLAINED);
-        waiting.tasks.truncate(MOST_EXPLAINED);
+        let left = waiting.tasks.len().saturating_sub(MAX_EXPLAINED);
+        waiting.tasks.truncate(MAX_EXPLAINED);
         if left > 0 {
             waiting.tasks.push(format!("{left} more"));
         }
-        waiting.nodes.truncate(MOST_EXPLAINED);
+        waiting.nodes.truncate(MAX_EXPLAINED);
     }
     explanation
 }

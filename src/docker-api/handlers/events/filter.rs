@@ -35,13 +35,13 @@ pub(crate) fn filter_keys() -> Vec<&'static str> {
 
 /// A client's selection of events.
 #[derive(Debug, Clone)]
-pub(super) struct Pick {
+pub(super) struct EventFilter {
     filters: Filters,
     /// For each type in `UNKNOWN_TO_DOCKER`, whether the client requested it.
     unknown_to_docker: [bool; 2],
 }
 
-impl Pick {
+impl EventFilter {
     pub(super) fn read(query: &Query) -> Result<Self, ApiError> {
         let allowed = filter_keys();
         let filters = Filters::parse(query.get("filters"), &allowed)?;
@@ -111,9 +111,9 @@ mod tests {
 
     use super::*;
 
-    fn pick(filters: &str, more: &str) -> Pick {
+    fn pick(filters: &str, more: &str) -> EventFilter {
         let query = format!("filters={}{more}", encode(filters));
-        Pick::read(&Query::parse(Some(&query))).unwrap()
+        EventFilter::read(&Query::parse(Some(&query))).unwrap()
     }
 
     fn event(kind: &str) -> Event {
@@ -147,18 +147,18 @@ mod tests {
 
     #[test]
     fn other_nodes_are_asked_only_for_containers() {
-        let asked = |filters: &str| pick(filters, "").of_containers();
+        let req = |filters: &str| pick(filters, "").of_containers();
         assert_eq!(
-            asked("{}").as_deref(),
+            req("{}").as_deref(),
             Some(r#"{"type":{"container":true}}"#)
         );
-        assert!(asked(r#"{"type":["network","container"]}"#).is_some());
+        assert!(req(r#"{"type":["network","container"]}"#).is_some());
         for filters in [
             r#"{"type":["service"]}"#,
             r#"{"scope":["swarm"]}"#,
             r#"{"task":["web"]}"#,
         ] {
-            assert_eq!(asked(filters), None, "{filters}");
+            assert_eq!(req(filters), None, "{filters}");
         }
     }
 }
