@@ -1,5 +1,5 @@
 //! Registry credentials in the engine's format, and Docker's credential helpers (programs named
-//! `docker-credential-NAME`). Layer: shell, used by `cli`, `api` and `agent`.
+//! `docker-credential-NAME`).
 
 use std::fmt;
 use std::io;
@@ -14,7 +14,7 @@ use tokio::time::timeout;
 /// Deadline for a credential helper, which may query a keyring or a cloud service.
 const DEADLINE: Duration = Duration::from_secs(30);
 /// The message with which a helper reports that it has no credentials.
-const NO_LOGIN: &str = "credentials not found";
+const NOT_FOUND: &str = "credentials not found";
 /// The user name that marks the secret as an identity token.
 const TOKEN: &str = "<token>";
 /// The default for `HOME`. Some helpers keep files there, and systemd does not set it for services.
@@ -81,7 +81,7 @@ pub fn server(registry: &str) -> &str {
 /// A helper's response.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Known {
+struct HelperResponse {
     username: String,
     secret: String,
 }
@@ -101,7 +101,7 @@ pub async fn ask_helper(helper: &str, server: &str) -> io::Result<Option<AuthCon
         .kill_on_drop(true)
         .spawn()?;
     let stdin = child.stdin.take();
-    let answer = async {
+    let exchange = async {
         if let Some(mut stdin) = stdin {
             match stdin.write_all(server.as_bytes()).await {
                 // A helper that does not need the server name may not read it.
@@ -111,19 +111,19 @@ pub async fn ask_helper(helper: &str, server: &str) -> io::Result<Option<AuthCon
         }
         child.wait_with_output().await
     };
-    let output = timeout(DEADLINE, answer)
+    let output = timeout(DEADLINE, exchange)
         .await
-        .map_err(|_| io::Error::other(format!("no answer within {} s", DEADLINE.as_secs())))??;
+        .map_err(|_| io::Error::other(format!("timed out after {} s", DEADLINE.as_secs())))??;
     if !output.status.success() {
         // Helpers write their error to standard output.
         let why = String::from_utf8_lossy(&output.stdout).trim().to_owned();
-        return match why.starts_with(NO_LOGIN) {
+        return match why.starts_with(NOT_FOUND) {
             true => Ok(None),
             false => Err(io::Error::other(why)),
         };
     }
     // The error must not include the unparsed output, which may contain a secret.
-    let known: Known = serde_json::from_slice(&output.stdout)
-        .map_err(|_| io::Error::other("its answer is no login"))?;
-    Ok(Some(AuthConfig::new(known.username, known.secret, server)))
+    let response: HelperResponse = serde_json::from_slice(&output.stdout)
+        .map_err(|_| io::Error::other("invalid response: expected Username and Secret"))?;
+    Ok(Some(AuthConfig::new(response.username, response.secret, server)))
 }

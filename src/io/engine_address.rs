@@ -15,7 +15,7 @@ pub enum EngineAddress {
 
 /// The error for a string that is not an engine address.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{got:?} is no engine address: want unix:///PATH or fake")]
+#[error("invalid engine address {got:?}: expected unix:///PATH or fake")]
 pub struct ParseEngineAddressError {
     got: String,
 }

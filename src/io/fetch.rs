@@ -21,31 +21,31 @@ struct ErrorBody {
 /// `bytes_max`. There is no deadline, because only the caller knows how long the response is
 /// useful.
 pub async fn fetch(from: Pipe, target: &str, bytes_max: usize) -> Result<Bytes, String> {
-    let broken = |error: hyper::Error| error.to_string();
+    let describe = |error: hyper::Error| error.to_string();
     let (mut sender, connection) = http1::handshake::<_, Empty<Bytes>>(TokioIo::new(from))
         .await
-        .map_err(broken)?;
+        .map_err(describe)?;
     let request = Request::get(target)
         .header(header::HOST, "localhost")
         .body(Empty::new())
         .map_err(|error| error.to_string())?;
     let exchange = async {
-        let answer = sender.send_request(request).await.map_err(broken)?;
-        let status = answer.status();
-        let body = Limited::new(answer.into_body(), bytes_max).collect().await;
+        let response = sender.send_request(request).await.map_err(describe)?;
+        let status = response.status();
+        let body = Limited::new(response.into_body(), bytes_max).collect().await;
         let body = body.map_err(|error| error.to_string())?;
         Ok::<_, String>((status, body.to_bytes()))
     };
     let mut exchange = pin!(exchange);
     let connection = pin!(connection);
     let (status, body) = tokio::select! {
-        answered = exchange.as_mut() => answered,
+        result = exchange.as_mut() => result,
         // The connection has delivered everything, but the body may not have been read yet.
         _ = connection => exchange.await,
     }?;
     if status.is_success() {
         return Ok(body);
     }
-    let said = serde_json::from_slice::<ErrorBody>(&body);
-    Err(said.map_or_else(|_| status.to_string(), |said| said.message))
+    let error = serde_json::from_slice::<ErrorBody>(&body);
+    Err(error.map_or_else(|_| status.to_string(), |error| error.message))
 }

@@ -35,7 +35,7 @@ pub async fn receive<T: DeserializeOwned>(stream: &mut (impl AsyncRead + Unpin))
         stream.read_exact(&mut bytes).await?;
         Ok(bytes)
     });
-    // Callers take `UnexpectedEof` for the end of the data that the messages carry.
+    // Callers treat `UnexpectedEof` as the end of the data that the messages carry.
     let bytes = bytes.await.map_err(|error| match error.kind() {
         io::ErrorKind::UnexpectedEof => io::Error::other("the other node closed the stream"),
         _ => error,

@@ -1,22 +1,24 @@
-//! Single HTTP or HTTPS requests to servers outside the cluster. Response bodies are not read. Layer: shell.
+//! Single HTTP or HTTPS requests to servers outside the cluster.
+//!
+//! Requests use the proxy from `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`, except to loopback
+//! hosts. Redirects are not followed, and response bodies are not read.
 
+use std::error::Error;
+use std::net::IpAddr;
 use std::str::FromStr;
 use std::time::Duration;
-use std::{fmt, io};
+use std::{env, fmt, io, iter};
 
-use bytes::Bytes;
-use http_body_util::Full;
-use hyper::header::{CONTENT_TYPE, HOST, HeaderMap, HeaderValue, USER_AGENT};
+use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use hyper::http::response::Parts;
-use hyper::{Request, StatusCode, Uri};
-use hyper_util::rt::TokioIo;
+use hyper::{Method, Response, StatusCode, Uri};
+use reqwest::redirect::Policy;
+use reqwest::{Client, ClientBuilder, Request, Url};
 use swarmr_net::in_words;
-use swarmr_net::tls::call_outside;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
+use swarmr_net::tls::{outbound_config, outbound_config_without_roots};
 use tokio::time::timeout;
-use tokio_util::task::AbortOnDropHandle;
 
+const USER_AGENT: &str = concat!("swarmr/", env!("CARGO_PKG_VERSION"));
 /// Deadline for a whole request: name resolution, connecting and the response.
 const DEADLINE: Duration = Duration::from_secs(10);
 
@@ -24,9 +26,7 @@ const DEADLINE: Duration = Duration::from_secs(10);
 #[derive(Clone, PartialEq, Eq)]
 pub struct Target {
     is_encrypted: bool,
-    host: String,
-    port: u16,
-    /// The value of the `Host` header.
+    /// The host and the optional port.
     authority: String,
     path: String,
 }
@@ -34,17 +34,17 @@ pub struct Target {
 /// The reason why a POST request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum PostError {
-    #[error("it cannot be reached: {0}")]
+    #[error("request failed: {0}")]
     Unreachable(String),
-    #[error("it did not answer within {} s", DEADLINE.as_secs())]
+    #[error("request timed out after {} s", DEADLINE.as_secs())]
     Silent,
-    #[error("it answered {0}")]
+    #[error("server returned {0}")]
     Refused(StatusCode),
 }
 
 /// An error from parsing a target URL.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("want http://HOST[:PORT][/PATH] or https://…, without a user or password before the host")]
+#[error("expected http://HOST[:PORT][/PATH] or https://…, without a user name or password")]
 pub struct NoTarget;
 
 impl Target {
@@ -64,55 +64,79 @@ impl Target {
 
     /// Posts a JSON body. Fails if the server is unreachable, times out or responds with a status
     /// other than 2xx.
-    pub async fn post(&self, headers: HeaderMap, body: Vec<u8>) -> Result<(), PostError> {
-        let posted = timeout(DEADLINE, self.send(headers, body)).await;
-        let status = posted.map_err(|_| PostError::Silent)?;
-        let status = status.map_err(|error| PostError::Unreachable(in_words(&error)))?;
-        match status.is_success() {
+    pub async fn post(&self, mut headers: HeaderMap, body: Vec<u8>) -> Result<(), PostError> {
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        let response = timeout(DEADLINE, async {
+            let mut request = self.request(Method::POST)?;
+            *request.headers_mut() = headers;
+            *request.body_mut() = Some(body.into());
+            send(Client::builder(), request).await
+        });
+        let response = response.await.map_err(|_| PostError::Silent)?;
+        let response = response.map_err(|error| PostError::Unreachable(in_words(&error)))?;
+        match response.status.is_success() {
             true => Ok(()),
-            false => Err(PostError::Refused(status)),
+            false => Err(PostError::Refused(response.status)),
         }
     }
 
     /// Sends a HEAD request. The caller sets the deadline.
     pub async fn head(&self) -> io::Result<Parts> {
-        let request = Request::head(&*self.path).body(Full::default());
-        self.request(request.map_err(io::Error::other)?).await
+        send(Client::builder(), self.request(Method::HEAD)?).await
     }
 
-    async fn send(&self, mut headers: HeaderMap, body: Vec<u8>) -> io::Result<StatusCode> {
-        let mut request = Request::post(&*self.path)
-            .body(Full::new(Bytes::from(body)))
-            .map_err(io::Error::other)?;
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        *request.headers_mut() = headers;
-        Ok(self.request(request).await?.status)
-    }
-
-    async fn request(&self, mut request: Request<Full<Bytes>>) -> io::Result<Parts> {
-        let host = HeaderValue::from_str(&self.authority).map_err(io::Error::other)?;
-        let agent = HeaderValue::from_static(concat!("swarmr/", env!("CARGO_PKG_VERSION")));
-        request.headers_mut().insert(HOST, host);
-        request.headers_mut().insert(USER_AGENT, agent);
-        match self.is_encrypted {
-            true => exchange(call_outside(&self.host, self.port).await?, request).await,
-            false => {
-                let stream = TcpStream::connect((&*self.host, self.port)).await?;
-                exchange(stream, request).await
-            }
-        }
+    fn request(&self, method: Method) -> io::Result<Request> {
+        let url = Url::parse(&self.reveal()).map_err(io::Error::other)?;
+        Ok(Request::new(method, url))
     }
 }
 
-async fn exchange(
-    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    request: Request<Full<Bytes>>,
-) -> io::Result<Parts> {
-    let connected = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
-    let (mut sender, connection) = connected.map_err(io::Error::other)?;
-    let _connection = AbortOnDropHandle::new(tokio::spawn(connection));
-    let answer = sender.send_request(request).await;
-    Ok(answer.map_err(io::Error::other)?.into_parts().0)
+/// Sends a request on a new connection. `client` supplies the proxies, which by default are those
+/// of the environment.
+async fn send(mut client: ClientBuilder, request: Request) -> io::Result<Parts> {
+    let url = request.url();
+    let is_direct = is_loopback(url);
+    if is_direct {
+        client = client.no_proxy();
+    }
+    // Plain HTTP must work on a host without root certificates.
+    let tls = match url.scheme() == "https" || (!is_direct && http_proxy_uses_tls()) {
+        true => outbound_config().await?,
+        false => outbound_config_without_roots()?,
+    };
+    let client = client
+        .tls_backend_preconfigured(tls)
+        .redirect(Policy::none())
+        .pool_max_idle_per_host(0)
+        .user_agent(USER_AGENT)
+        .build()
+        .map_err(redact)?;
+    let response = client.execute(request).await.map_err(redact)?;
+    Ok(Response::from(response).into_parts().0)
+}
+
+fn is_loopback(url: &Url) -> bool {
+    let host = url.host_str().unwrap_or_default();
+    match host.trim_matches(['[', ']']).parse::<IpAddr>() {
+        Ok(address) => address.to_canonical().is_loopback(),
+        Err(_) => host.trim_end_matches('.').rsplit('.').next() == Some("localhost"),
+    }
+}
+
+/// Returns whether the environment names an `https://` proxy for `http://` URLs.
+fn http_proxy_uses_tls() -> bool {
+    ["HTTP_PROXY", "http_proxy", "ALL_PROXY", "all_proxy"]
+        .into_iter()
+        .filter_map(|name| env::var(name).ok())
+        .any(|proxy| proxy.to_ascii_lowercase().starts_with("https://"))
+}
+
+/// Converts an error without its URL, whose path may be a secret.
+fn redact(error: reqwest::Error) -> io::Error {
+    let error: &dyn Error = &error.without_url();
+    // The two outer layers add nothing: "error sending request: client error (Connect)".
+    let causes = iter::successors(Some(error), |&error| error.source());
+    io::Error::other(in_words(causes.take(3).last().unwrap_or(error)))
 }
 
 impl FromStr for Target {
@@ -130,16 +154,13 @@ impl FromStr for Target {
         if host.is_empty() || authority.as_str().contains('@') {
             return Err(NoTarget);
         }
-        let port = match authority.as_str().strip_prefix(authority.host()) {
-            None | Some("") if is_encrypted => 443,
-            None | Some("") => 80,
-            // The URI parser treats an invalid port as absent, so reject it here.
-            Some(_) => authority.port_u16().ok_or(NoTarget)?,
-        };
+        // The URI parser treats an invalid port as absent, so reject it here.
+        let port = authority.as_str().strip_prefix(authority.host());
+        if port.is_some_and(|port| !port.is_empty()) && authority.port_u16().is_none() {
+            return Err(NoTarget);
+        }
         Ok(Self {
             is_encrypted,
-            host: host.to_owned(),
-            port,
             authority: authority.to_string(),
             // The formatted path starts with a slash even if it is empty before the query.
             path: uri
@@ -164,19 +185,128 @@ impl fmt::Debug for Target {
 
 #[cfg(test)]
 mod tests {
+    use std::net::SocketAddr;
+
+    use reqwest::Proxy;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpListener;
+    use tokio::task::JoinHandle;
+
     use super::*;
 
+    const NO_CONTENT: &str = "HTTP/1.1 204 No Content\r\n\r\n";
+
+    /// Serves one connection. The task returns the request, which must end with `body`, once the
+    /// client has disconnected.
+    async fn serve(body: &str, response: &str) -> (SocketAddr, JoinHandle<String>) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let (end, response) = (format!("\r\n\r\n{body}"), response.to_owned());
+        let server = async move {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let mut request = Vec::new();
+            while !request.ends_with(end.as_bytes()) {
+                assert!(stream.read_buf(&mut request).await.unwrap() > 0);
+            }
+            stream.write_all(response.as_bytes()).await.unwrap();
+            // The client may reset the connection.
+            let _ = stream.read_to_end(&mut Vec::new()).await;
+            String::from_utf8(request).unwrap()
+        };
+        let server = async { timeout(DEADLINE, server).await.unwrap() };
+        (address, tokio::spawn(server))
+    }
+
+    async fn post(url: &str) -> Result<(), PostError> {
+        let target: Target = url.parse().unwrap();
+        target.post(HeaderMap::new(), b"{}".to_vec()).await
+    }
+
+    async fn head_with_proxy(url: &str, proxy: &str) -> StatusCode {
+        let client = Client::builder().proxy(Proxy::all(proxy).unwrap());
+        let request = url.parse::<Target>().unwrap().request(Method::HEAD);
+        let response = timeout(DEADLINE, send(client, request.unwrap())).await;
+        response.unwrap().unwrap().status
+    }
+
+    #[tokio::test]
+    async fn a_post_sends_json_and_does_not_wait_for_the_response_body() {
+        let (address, server) = serve("{}", "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n").await;
+        post(&format!("http://{address}/a?b=c")).await.unwrap();
+        let request = server.await.unwrap();
+        assert!(request.starts_with("POST /a?b=c HTTP/1.1\r\n"), "{request}");
+        for header in ["content-type: application/json", "user-agent: swarmr/"] {
+            assert!(request.contains(header), "{request}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_request_goes_through_the_proxy() {
+        let (proxy, server) = serve("", NO_CONTENT).await;
+        let proxy = format!("http://user:password@{proxy}");
+        assert_eq!(head_with_proxy("http://hooks.invalid/a", &proxy).await, 204);
+        let request = server.await.unwrap();
+        for part in [
+            "HEAD http://hooks.invalid/a HTTP/1.1",
+            "proxy-authorization: Basic dXNlcjpwYXNzd29yZA==",
+        ] {
+            assert!(request.contains(part), "{request}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_loopback_host_bypasses_the_proxy() {
+        let (proxy, unused) = serve("", "HTTP/1.1 502 Bad Gateway\r\n\r\n").await;
+        let (address, _server) = serve("", NO_CONTENT).await;
+        let (url, proxy) = (format!("http://{address}/"), format!("http://{proxy}"));
+        assert_eq!(head_with_proxy(&url, &proxy).await, 204);
+        unused.abort();
+    }
+
     #[test]
-    fn addresses_are_those_of_the_web_and_their_paths_are_not_printed() {
+    fn loopback_hosts_are_recognized() {
+        let check = |host: &str| is_loopback(&format!("http://{host}:1/").parse().unwrap());
+        for host in ["LocalHost", "a.localhost.", "127.1.2.3", "[::1]"] {
+            assert!(check(host), "{host}");
+        }
+        assert!(check("[::ffff:127.0.0.1]"));
+        for host in ["localhost.example", "notlocalhost", "192.0.2.1"] {
+            assert!(!check(host), "{host}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_redirect_is_not_followed() {
+        let (destination, unused) = serve("{}", NO_CONTENT).await;
+        let redirect = format!("HTTP/1.1 307 Moved\r\nLocation: http://{destination}/\r\n\r\n");
+        let (address, _server) = serve("{}", &redirect).await;
+        let error = post(&format!("http://{address}/")).await.unwrap_err();
+        assert_eq!(error.to_string(), "server returned 307 Temporary Redirect");
+        unused.abort();
+    }
+
+    #[tokio::test]
+    async fn errors_do_not_contain_the_path() {
+        for response in ["not HTTP\r\n\r\n", "HTTP/1.1 404 Not Found\r\n\r\n"] {
+            let (address, _server) = serve("{}", response).await;
+            let url = format!("http://{address}/secret?token=secret");
+            let error = post(&url).await.unwrap_err();
+            assert!(!matches!(error, PostError::Silent));
+            let text = format!("{error} {error:?}");
+            assert!(!text.contains("secret"), "{text}");
+        }
+    }
+
+    #[test]
+    fn only_http_urls_parse_and_their_paths_are_not_printed() {
         let target: Target = "https://hooks.example/T0/secret?a=b".parse().unwrap();
-        assert_eq!((&*target.host, target.port), ("hooks.example", 443));
         assert_eq!(target.reveal(), "https://hooks.example/T0/secret?a=b");
         assert_eq!(
             format!("{target} {target:?}"),
             "https://hooks.example https://hooks.example"
         );
         let target: Target = "http://[::1]:4318".parse().unwrap();
-        assert_eq!((&*target.host, target.port), ("::1", 4318));
+        assert_eq!(target.to_string(), "http://[::1]:4318");
         assert_eq!(target.below("/v1/traces").path, "/v1/traces");
         let target: Target = "http://a.example?token=b".parse().unwrap();
         assert_eq!(target.path, "/?token=b");
