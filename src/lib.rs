@@ -162,5 +162,4 @@ pub mod fuzzing {
     pub use swarmr_daemon::fuzzing::{node_keys, settings};
     pub use swarmr_docker_api::fuzzing::{body, filters, log, request_line};
     pub use swarmr_state::encoding::round_trip::{again, again_in_json};
-    pub use swarmr_ui::fuzzing::websocket;
 }

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use futures::stream::{SplitSink, SplitStream};
+use futures::{SinkExt as _, StreamExt as _};
 use hyper::upgrade::OnUpgrade;
 use hyper::{Response, StatusCode};
 use hyper_util::rt::TokioIo;
@@ -18,15 +20,17 @@ use swarmr_state::Task;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf, split};
 use tokio::sync::{Mutex, OwnedSemaphorePermit};
 use tokio::time::{sleep, timeout};
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::Message;
 
 use crate::asset::{SHELL, TERMINAL, TERMINAL_STYLE};
 use crate::frame::Frame;
 use crate::gate::{Gate, Visitor};
 use crate::parts::{path, task_name};
-use crate::websocket::{Message, Reader, accept};
+use crate::websocket::{accept, wrap};
 
 /// Maximum number of concurrent shells.
-pub(crate) const MOST: usize = 64;
+pub(crate) const SHELLS_MAX: usize = 64;
 /// Runs `bash` if it exists, or else `sh`. Most images have one of them.
 const COMMAND: [&str; 3] = [
     "/bin/sh",
@@ -34,18 +38,18 @@ const COMMAND: [&str; 3] = [
     "command -v bash >/dev/null && exec bash || exec sh",
 ];
 /// Interval for checking that the browser is still connected and its user still authenticated.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Deadline for sending a message. Otherwise a browser that stops reading could keep typing after
 /// its access is revoked.
-const TAKE_DEADLINE: Duration = Duration::from_secs(10);
+const SEND_DEADLINE: Duration = Duration::from_secs(10);
 /// Ctrl-D, twice, because engines do not stop an exec when its terminal closes. A running command
 /// continues, and the shell exits after it.
-const FAREWELL: &[u8] = b"\x04\x04";
-const FAREWELL_DEADLINE: Duration = Duration::from_secs(1);
+const EOF_KEYS: &[u8] = b"\x04\x04";
+const EOF_DEADLINE: Duration = Duration::from_secs(1);
 /// Resizing is retried, because it only works once the command is running.
 const RESIZE_TRIES: u32 = 10;
 const RESIZE_PAUSE: Duration = Duration::from_millis(20);
-const PIECE_BYTES: usize = 16 << 10;
+const CHUNK_BYTES: usize = 16 << 10;
 
 /// Renders the terminal page.
 pub(crate) fn show(visitor: &Visitor, task: &Task) -> Response<Body> {
@@ -56,29 +60,29 @@ pub(crate) fn show(visitor: &Visitor, task: &Task) -> Response<Body> {
         link rel="stylesheet" href=(TERMINAL_STYLE.href());
         div #terminal data-terminal=(TERMINAL.href()) data-nonce=(nonce)
             data-stream=(path(&["tasks", &id, "shell", "stream"])) {}
-        noscript { p { "A terminal needs a script. " code { "swarmr service exec -it " (name) " sh" } " needs none." } }
+        noscript { p { "The terminal requires JavaScript. Use " code { "swarmr service exec -it " (name) " sh" } " instead." } }
         p #said role="status" {}
         p {
             a #back href=(path(&["tasks", &id])) { "Back to the task" }
-            " · Shift and Escape leave the terminal for this link."
+            " · Press Shift+Escape to move the focus from the terminal to this link."
         }
         script type="module" src=(SHELL.href()) {}
     };
     Frame::of(visitor, &format!("Shell in {name}")).answer_with_styles(body, &nonce)
 }
 
-/// Upgrades the connection to a shell. The permit `place` is held while the shell is open.
+/// Upgrades the connection to a shell. `permit` is held while the shell is open.
 pub(crate) fn open(
     gate: Arc<Gate>,
     visitor: &Visitor,
     mut visit: UiRequest,
     task: &Task,
-    place: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
 ) -> Response<Body> {
     let mut response = Response::new(whole(Bytes::new()));
     // A browser sends its user's cookies and certificate with any site's WebSocket request.
-    let is_ours = !is_of_another_page(&visit.method, &visit.headers);
-    let accepted = accept(&visit.headers).filter(|_| is_ours);
+    let is_same_origin = !is_of_another_page(&visit.method, &visit.headers);
+    let accepted = accept(&visit.headers).filter(|_| is_same_origin);
     let (Some(headers), Some(upgrade)) = (accepted, visit.upgrade.take()) else {
         *response.status_mut() = StatusCode::BAD_REQUEST;
         return response;
@@ -86,7 +90,7 @@ pub(crate) fn open(
     *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
     response.headers_mut().extend(headers);
     let (by, id) = (visitor.insider.name(), task.id);
-    tracing::info!(target: "swarmr::audit", by, task = %id, "asks for a shell at the page");
+    tracing::info!(target: "swarmr::audit", by, task = %id, "shell requested in the web UI");
     let container = task.status.container.as_ref();
     let shell = Shell {
         client: visitor.insider.client(),
@@ -96,9 +100,9 @@ pub(crate) fn open(
     };
     visitor.insider.spawn(async move {
         if let Err(error) = shell.run(upgrade).await {
-            tracing::debug!(%error, "a browser left its shell");
+            tracing::debug!(%error, "web shell connection failed");
         }
-        drop(place);
+        drop(permit);
     });
     response
 }
@@ -112,60 +116,62 @@ struct Shell {
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Made {
+struct CreatedExec {
     id: String,
 }
 
+type Socket = WebSocketStream<Upgraded>;
 /// The write half to the browser, locked for one message at a time.
-type Browser = Mutex<WriteHalf<Upgraded>>;
+type Browser = Mutex<SplitSink<Socket, Message>>;
 
-async fn say(browser: &Browser, message: &Message) -> io::Result<()> {
-    let said = async {
-        let mut browser = browser.lock().await;
-        browser.write_all(&message.write()).await?;
-        browser.flush().await
-    };
-    timeout(TAKE_DEADLINE, said).await?
+async fn send(browser: &Browser, message: Message) -> io::Result<()> {
+    let sending = async { browser.lock().await.send(message).await };
+    let sent = timeout(SEND_DEADLINE, sending).await?;
+    sent.map_err(io::Error::other)
 }
 
 impl Shell {
     /// Relays input and output, and finally sends the reason for closing.
     async fn run(&self, upgrade: OnUpgrade) -> io::Result<()> {
         let socket = upgrade.await.map_err(io::Error::other)?;
-        let (typed, browser) = split(TokioIo::new(socket));
+        let (browser, input) = wrap(TokioIo::new(socket)).await.split();
         let browser = Mutex::new(browser);
-        let begun = match &self.container {
+        let started = match &self.container {
             None => Err("This task has no container yet.".to_owned()),
             Some(container) => {
-                let begun = self.begin(container).await;
-                begun.map_err(|error| error.to_string())
+                let started = self.start(container).await;
+                started.map_err(|error| error.to_string())
             }
         };
-        let over = match begun {
-            Err(why) => why,
+        let reason = match started {
+            Err(error) => Some(error),
             Ok((exec, shell)) => {
-                let (said, mut shell) = split(shell);
-                let over = tokio::select! {
-                    heard = hear(said, &browser) => heard.map(|()| "The shell has ended."),
-                    left = self.take(typed, &exec, &mut shell, &browser) => {
-                        left.map(|()| "You have left the shell.")
+                let (output, mut shell) = split(shell);
+                let reason = tokio::select! {
+                    result = forward_output(output, &browser) => {
+                        result.map(|()| Some("The shell has exited."))
                     }
-                    gone = self.watch(&browser) => {
-                        gone.map(|()| "You are not logged in any more.")
+                    // No message may follow the browser's close frame.
+                    result = self.forward_input(input, &exec, &mut shell) => result.map(|()| None),
+                    result = self.watch(&browser) => {
+                        result.map(|()| Some("You are no longer signed in."))
                     }
                 };
                 // If the shell has exited, nothing reads this.
-                let _ = timeout(FAREWELL_DEADLINE, shell.write_all(FAREWELL)).await;
-                over?.to_owned()
+                let _ = timeout(EOF_DEADLINE, shell.write_all(EOF_KEYS)).await;
+                reason?.map(str::to_owned)
             }
         };
-        say(&browser, &Message::Text(over)).await?;
-        say(&browser, &Message::Close).await
+        if let Some(reason) = reason {
+            send(&browser, Message::text(reason)).await?;
+        }
+        let closed = timeout(SEND_DEADLINE, browser.into_inner().close()).await?;
+        closed.map_err(io::Error::other)
     }
 
     /// Starts the exec through the API, with the user's permissions. Returns its ID and its stream.
-    async fn begin(&self, container: &str) -> Result<(String, Upgraded), ClientError> {
-        let wanted = json!({
+    async fn start(&self, container: &str) -> Result<(String, Upgraded), ClientError> {
+        let config = json!({
             "AttachStdin": true,
             "AttachStdout": true,
             "AttachStderr": true,
@@ -174,37 +180,29 @@ impl Shell {
             "Cmd": COMMAND,
         });
         let exec = target(&["containers", container, "exec"], &[]);
-        let Made { id } = self.client.post(&exec, &wanted).await?;
+        let CreatedExec { id } = self.client.post(&exec, &config).await?;
         let start = target(&["exec", &id, "start"], &[]);
-        let how = json!({"Detach": false, "Tty": true});
-        let shell = self.client.upgrade(&start, &how).await?;
+        let options = json!({"Detach": false, "Tty": true});
+        let shell = self.client.upgrade(&start, &options).await?;
         Ok((id, shell))
     }
 
     /// Forwards input until the browser closes the connection.
-    async fn take(
+    async fn forward_input(
         &self,
-        mut typed: ReadHalf<Upgraded>,
+        mut input: SplitStream<Socket>,
         exec: &str,
         shell: &mut WriteHalf<Upgraded>,
-        browser: &Browser,
     ) -> io::Result<()> {
-        let mut reader = Reader::default();
-        let mut piece = BytesMut::with_capacity(PIECE_BYTES);
-        while typed.read_buf(&mut piece).await? > 0 {
-            reader.add(&piece);
-            piece.clear();
-            while let Some(message) = reader.take().map_err(io::Error::other)? {
-                match message {
-                    Message::Binary(keys) => {
-                        shell.write_all(&keys).await?;
-                        shell.flush().await?;
-                    }
-                    Message::Text(size) => self.resize(exec, &size).await,
-                    Message::Ping(bytes) => say(browser, &Message::Pong(bytes)).await?,
-                    Message::Pong(_) => {}
-                    Message::Close => return Ok(()),
+        while let Some(message) = input.next().await {
+            match message.map_err(io::Error::other)? {
+                Message::Binary(keys) => {
+                    shell.write_all(&keys).await?;
+                    shell.flush().await?;
                 }
+                Message::Text(size) => self.resize(exec, &size).await,
+                Message::Close(_) => break,
+                Message::Ping(_) | Message::Pong(_) | Message::Frame(_) => {}
             }
         }
         Ok(())
@@ -227,19 +225,19 @@ impl Shell {
     /// Returns when the user is no longer authenticated. Fails if the browser has disconnected.
     async fn watch(&self, browser: &Browser) -> io::Result<()> {
         while self.gate.visitor(&self.visit).is_some() {
-            sleep(LOOK_EVERY).await;
-            say(browser, &Message::Ping(Bytes::new())).await?;
+            sleep(CHECK_INTERVAL).await;
+            send(browser, Message::Ping(Bytes::new())).await?;
         }
         Ok(())
     }
 }
 
 /// Forwards the shell's output until EOF.
-async fn hear(mut said: ReadHalf<Upgraded>, browser: &Browser) -> io::Result<()> {
-    let mut piece = BytesMut::with_capacity(PIECE_BYTES);
-    while said.read_buf(&mut piece).await? > 0 {
-        say(browser, &Message::Binary(piece.split().freeze())).await?;
-        piece.reserve(PIECE_BYTES);
+async fn forward_output(mut output: ReadHalf<Upgraded>, browser: &Browser) -> io::Result<()> {
+    let mut chunk = BytesMut::with_capacity(CHUNK_BYTES);
+    while output.read_buf(&mut chunk).await? > 0 {
+        send(browser, Message::Binary(chunk.split().freeze())).await?;
+        chunk.reserve(CHUNK_BYTES);
     }
     Ok(())
 }

@@ -109,13 +109,6 @@ pub(crate) const TARGETS: &[Target] = &[
     target("streams", fuzzing::streams, || {
         vec![b"\x01\0\0\0\0\0\0\x02ok\x02\0\0\0\0\0\0\x03bad".to_vec()]
     }),
-    target("websocket", fuzzing::websocket, || {
-        let (size, typed) = (
-            b"\x01\x82\0\0\0\x0080\x89\x80\0\0\0\0\x80\x83\0\0\0\0x24",
-            b"\x82\xfe\0\x06\x01\x02\x03\x04mq\x0e\x08r\x08",
-        );
-        vec![size.to_vec(), typed.to_vec()]
-    }),
     target(
         "volume-archive",
         swarmr_volume::fuzzing::archive,
