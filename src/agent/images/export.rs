@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
 use std::io;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,17 +12,21 @@ use futures::StreamExt as _;
 use swarmr_protocol::image::{ImageContents, ImagePlatform};
 use swarmr_runtime::RuntimeError;
 use swarmr_spec::Digest;
+use tokio::sync::mpsc;
+use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::Images;
-use super::archive::{self, ArchiveError, Filed, Files, MANIFEST};
-use super::draft::{Draft, read_at};
+use super::archive::{self, ArchiveError, ArchiveEntry, Files, MANIFEST};
+use super::hashing_writer::{HashingWriter, read_at};
 use super::manifest::{self, Manifest};
-use super::tar::{EntryKind, Part, TarError, TarReader};
+use super::tar::{ChannelReader, EntryKind, Part, TarError, read_parts};
 
 /// Idle timeout of an export. An engine may write the whole archive to disk before it sends the
 /// first byte.
-const SILENCE_MAX: Duration = Duration::from_secs(10 * 60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+/// Capacity, in chunks, of the channels to and from the thread that parses an archive.
+const QUEUE_LENGTH: usize = 8;
 /// Maximum size of a config or a manifest.
 const TEXT_BYTES_MAX: u64 = 4 << 20;
 
@@ -33,21 +38,21 @@ const MANIFESTS_MAX: usize = 256;
 pub(super) enum ExportError {
     #[error(transparent)]
     Engine(#[from] RuntimeError),
-    #[error("the engine's archive: {0}")]
+    #[error("cannot read the engine's image archive: {0}")]
     Tar(#[from] TarError),
     #[error(transparent)]
     Archive(#[from] ArchiveError),
-    #[error("its layers cannot be kept for other nodes: {0}")]
+    #[error("cannot cache the image's layers for other nodes: {0}")]
     Disk(#[from] io::Error),
-    #[error("the engine said nothing for {SILENCE_MAX:?}")]
-    Silent,
+    #[error("the image export timed out: the engine sent no data for {IDLE_TIMEOUT:?}")]
+    TimedOut,
 }
 
 /// The files of an archive, stored on this node's disk.
 #[derive(Default)]
 struct Unpacked {
     files: Files,
-    kept: BTreeMap<Digest, Arc<File>>,
+    blobs: BTreeMap<Digest, Arc<File>>,
 }
 
 impl Images {
@@ -68,54 +73,79 @@ impl Images {
             Err(_) => unpacked.build_for(root, platform).await?,
         };
         for layer in &contents.layers {
-            if let Some(file) = unpacked.kept.get(&layer.digest) {
-                self.shelf.add(*layer, file.clone());
+            if let Some(file) = unpacked.blobs.get(&layer.digest) {
+                self.cache.add(*layer, file.clone());
             }
         }
         Ok(contents)
     }
 
+    /// Parses the engine's archive on a blocking thread. Dropping the future closes both channels,
+    /// which stops that thread.
     async fn unpack(&self, image: Digest) -> Result<Unpacked, ExportError> {
+        let (chunk_sender, chunks) = mpsc::channel(QUEUE_LENGTH);
+        let (part_sender, parts) = mpsc::channel(QUEUE_LENGTH);
+        let parser = spawn_blocking(move || {
+            read_parts(ChannelReader::new(chunks), |part| {
+                match part_sender.blocking_send(part) {
+                    Ok(()) => ControlFlow::Continue(()),
+                    Err(_) => ControlFlow::Break(()),
+                }
+            })
+        });
+        let parse = async { Ok(parser.await.map_err(io::Error::other)??) };
+        let download = self.read_from_engine(image, chunk_sender);
+        let ((), (), unpacked) = tokio::try_join!(download, parse, self.store_parts(parts))?;
+        Ok(unpacked)
+    }
+
+    async fn read_from_engine(
+        &self,
+        image: Digest,
+        chunks: mpsc::Sender<Bytes>,
+    ) -> Result<(), ExportError> {
         let mut archive = self.engine.save(image);
-        let mut reader = TarReader::default();
-        let mut unpacked = Unpacked::default();
-        let mut writing: Option<(String, u64, Draft)> = None;
         loop {
-            let more = timeout(SILENCE_MAX, archive.next()).await;
-            let Some(more) = more.map_err(|_| ExportError::Silent)? else {
-                break;
+            let next = timeout(IDLE_TIMEOUT, archive.next()).await;
+            let Some(chunk) = next.map_err(|_| ExportError::TimedOut)? else {
+                return Ok(());
             };
-            reader.push(&more?);
-            while let Some(part) = reader.next()? {
-                match (part, &mut writing) {
-                    (Part::Data(data), Some((_, _, draft))) => draft.push(&data).await?,
-                    (Part::Data(_), None) => {}
-                    (Part::Entry(entry), _) => {
-                        let Some(path) = archive::normal(&entry.path) else {
-                            continue;
-                        };
-                        match entry.kind {
-                            EntryKind::File => {
-                                let file = Arc::new(self.shelf.blank(entry.bytes)?);
-                                writing = Some((path, entry.bytes, Draft::new(file)));
-                            }
-                            EntryKind::Link(to) => {
-                                unpacked.files.insert(path, Filed::Link(to));
-                            }
-                            EntryKind::Other => {}
+            // The parser stops at the end marker, but the engine can still report an error.
+            let _ = chunks.send(chunk?).await;
+        }
+    }
+
+    async fn store_parts(&self, mut parts: mpsc::Receiver<Part>) -> Result<Unpacked, ExportError> {
+        let mut unpacked = Unpacked::default();
+        let mut writing: Option<(String, u64, HashingWriter)> = None;
+        while let Some(part) = parts.recv().await {
+            match (part, &mut writing) {
+                (Part::Data(data), Some((_, _, writer))) => writer.push(&data).await?,
+                (Part::Data(_), None) => {}
+                (Part::Entry(entry), _) => {
+                    let Some(path) = archive::normal(&entry.path) else {
+                        continue;
+                    };
+                    match entry.kind {
+                        EntryKind::File => {
+                            let file = Arc::new(self.cache.blank(entry.bytes)?);
+                            writing = Some((path, entry.bytes, HashingWriter::new(file)));
                         }
+                        EntryKind::Link(to) => {
+                            unpacked.files.insert(path, ArchiveEntry::Link(to));
+                        }
+                        EntryKind::Other => {}
                     }
                 }
-                if let Some((path, _, draft)) =
-                    writing.take_if(|(_, all, draft)| draft.taken() == *all)
-                {
-                    let (is, file) = draft.finish().await?;
-                    unpacked.files.insert(path, Filed::File(is));
-                    unpacked.kept.insert(is.digest, file);
-                }
+            }
+            if let Some((path, _, writer)) =
+                writing.take_if(|(_, size, writer)| writer.taken() == *size)
+            {
+                let (blob, file) = writer.finish().await?;
+                unpacked.files.insert(path, ArchiveEntry::File(blob));
+                unpacked.blobs.insert(blob.digest, file);
             }
         }
-        reader.finish()?;
         Ok(unpacked)
     }
 }
@@ -128,7 +158,7 @@ impl Unpacked {
         root: Bytes,
         platform: &ImagePlatform,
     ) -> Result<ImageContents, ExportError> {
-        let has = |digest: Digest| self.kept.contains_key(&digest);
+        let has = |digest: Digest| self.blobs.contains_key(&digest);
         let mut pending = VecDeque::from([(Vec::new(), root)]);
         let mut examined = 0;
         while let Some((mut manifests, text)) = pending.pop_front() {
@@ -168,11 +198,11 @@ impl Unpacked {
     /// Reads a small file by its digest.
     async fn blob(&self, digest: Digest) -> Result<Bytes, ExportError> {
         let missing = || ArchiveError::Missing(digest.to_string());
-        let file = self.kept.get(&digest).ok_or_else(missing)?;
+        let file = self.blobs.get(&digest).ok_or_else(missing)?;
         let bytes = file.metadata()?.len();
         if bytes > TEXT_BYTES_MAX {
-            let why = format!("{bytes} bytes, at most {TEXT_BYTES_MAX} are read");
-            let what = "a text of the archive";
+            let why = format!("its {bytes} bytes exceed the limit of {TEXT_BYTES_MAX}");
+            let what = "a manifest or config in the archive";
             return Err(ArchiveError::Unreadable { what, why }.into());
         }
         Ok(read_at(file, 0, bytes).await?)

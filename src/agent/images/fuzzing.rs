@@ -1,30 +1,29 @@
 //! Fuzzing entry points for image archives and manifests from an engine or another node.
 
+use std::ops::ControlFlow;
+
 use super::archive::{layers_of, listed, normal};
 use super::manifest::{Manifest, archive_index, platform_of};
-use super::tar::{Part, TarReader};
+use super::tar::{Part, read_parts};
 
-/// Reads a tar archive in chunks.
+/// Reads a tar archive.
 pub fn image_archive(bytes: &[u8]) -> Option<()> {
-    let mut reader = TarReader::default();
-    let mut announced = 0_u64;
-    for piece in bytes.chunks(700) {
-        reader.push(piece);
-        while let Some(part) = reader.next().ok()? {
-            match part {
-                Part::Entry(entry) => {
-                    // A normalized path is only a lookup key, and is never absolute.
-                    assert!(normal(&entry.path).is_none_or(|path| !path.starts_with('/')));
-                    announced = entry.bytes;
-                }
-                Part::Data(data) => {
-                    let left = announced.checked_sub(data.len() as u64);
-                    announced = left.expect("no more comes than was announced");
-                }
+    let mut remaining = 0_u64;
+    let result = read_parts(bytes, |part| {
+        match part {
+            Part::Entry(entry) => {
+                // A normalized path is only a lookup key, and is never absolute.
+                assert!(normal(&entry.path).is_none_or(|path| !path.starts_with('/')));
+                remaining = entry.bytes;
+            }
+            Part::Data(data) => {
+                let left = remaining.checked_sub(data.len() as u64);
+                remaining = left.expect("content does not exceed the declared size");
             }
         }
-    }
-    reader.finish().ok()
+        ControlFlow::Continue(())
+    });
+    result.ok()
 }
 
 /// Parses the input as a `manifest.json`, an OCI manifest or index, and a config.
