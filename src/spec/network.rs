@@ -4,6 +4,7 @@ use std::fmt;
 use std::net::Ipv4Addr;
 use std::str::FromStr;
 
+use ipnet::Ipv4Net;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use crate::nullable::nullable;
@@ -40,10 +41,7 @@ pub const TUNNEL_PORT: u16 = 2378;
 pub const DEFAULT_BRIDGE: &str = "bridge";
 
 /// The address pool of a cluster that was created without `--default-addr-pool`.
-pub const DEFAULT_POOL: Subnet = Subnet {
-    base: 10 << 24,
-    prefix: 8,
-};
+pub const DEFAULT_POOL: Subnet = Subnet(Ipv4Net::new_assert(Ipv4Addr::new(10, 0, 0, 0), 8));
 
 /// Returns whether `name` is one of the predefined networks that are local to every engine: `host`,
 /// `bridge` or `none`.
@@ -57,14 +55,14 @@ impl NetworkSpec {
 
     /// Returns whether traffic between nodes is encrypted, which is the default.
     pub fn is_encrypted(&self) -> bool {
-        let said = self.options.get(Self::ENCRYPTED).map(String::as_str);
-        !matches!(said, Some("false" | "0"))
+        let value = self.options.get(Self::ENCRYPTED).map(String::as_str);
+        !matches!(value, Some("false" | "0"))
     }
 
     /// Returns the requested IPv6 or IPv4 subnet, if any.
     pub fn subnet_asked(&self, ipv6: bool) -> Option<&str> {
-        let mut asked = self.ipam.config.iter().map(|config| config.subnet.as_str());
-        asked.find(|subnet| !subnet.is_empty() && subnet.contains(':') == ipv6)
+        let mut subnets = self.ipam.config.iter().map(|config| config.subnet.as_str());
+        subnets.find(|subnet| !subnet.is_empty() && subnet.contains(':') == ipv6)
     }
 }
 
@@ -99,12 +97,9 @@ pub struct IpamConfig {
 
 /// An IPv4 subnet with its host bits cleared, written `10.0.1.0/24`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Subnet {
-    base: u32,
-    prefix: u8,
-}
+pub struct Subnet(Ipv4Net);
 
-/// An error from parsing a subnet.
+/// An error from parsing a subnet. Its text can be hashed into the audit log and must not change.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{got:?} is not an IPv4 subnet: want ADDRESS/LENGTH such as 10.0.1.0/24, length 8 to 29")]
 pub struct ParseSubnetError {
@@ -115,86 +110,66 @@ impl Subnet {
     /// Returns the subnet of length `prefix` that contains `address`, or `None` if `prefix` exceeds
     /// 32.
     pub fn new(address: Ipv4Addr, prefix: u8) -> Option<Self> {
-        (prefix <= 32).then(|| Self {
-            base: u32::from(address) & mask(prefix),
-            prefix,
-        })
+        Some(Self(Ipv4Net::new(address, prefix).ok()?.trunc()))
     }
 
-    /// Returns the prefix length of the subnets allocated from `pools` when a client requested
-    /// `asked`.
+    /// Returns the prefix length of the subnets allocated from `pools` for the length that a client
+    /// requested.
     ///
     /// With custom pools it is the requested length, or 24 for 0. In the default pool both 0 and 24
     /// become 20, enough for 4,000 tasks, because Docker's client sends 24 when the user specified
     /// nothing.
-    pub const fn prefix_in(pools: &[Self], asked: u8) -> u8 {
-        match asked {
+    pub const fn prefix_in(pools: &[Self], requested: u8) -> u8 {
+        match requested {
             0 | 24 if pools.is_empty() => 20,
             0 => 24,
-            _ => asked,
+            _ => requested,
         }
     }
 
     pub const fn prefix(&self) -> u8 {
-        self.prefix
+        self.0.prefix_len()
     }
 
     /// The network address.
     pub fn base(&self) -> Ipv4Addr {
-        Ipv4Addr::from(self.base)
+        self.0.addr()
     }
 
     /// Returns the address at `offset`, or `None` for the broadcast address and beyond.
     pub fn host(&self, offset: u32) -> Option<Ipv4Addr> {
-        (u64::from(offset) + 1 < self.size()).then(|| Ipv4Addr::from(self.base + offset))
+        let address = Ipv4Addr::from_bits(self.base().to_bits().checked_add(offset)?);
+        (address < self.0.broadcast()).then_some(address)
     }
 
     /// Returns the offset of `address`, if it is in the subnet.
     pub fn offset(&self, address: Ipv4Addr) -> Option<u32> {
         self.contains(address)
-            .then(|| u32::from(address) - self.base)
+            .then(|| address.to_bits() - self.base().to_bits())
     }
 
     /// Returns the number of addresses, including the network and broadcast addresses.
     pub fn size(&self) -> u64 {
-        1 << (32 - u32::from(self.prefix))
+        u64::from(self.0.hostmask().to_bits()) + 1
     }
 
     pub fn contains(&self, address: Ipv4Addr) -> bool {
-        u32::from(address) & mask(self.prefix) == self.base
+        self.0.contains(&address)
     }
 
     pub fn overlaps(&self, other: &Self) -> bool {
-        let shorter = self.prefix.min(other.prefix);
-        self.base & mask(shorter) == other.base & mask(shorter)
+        self.0.contains(&other.0) || other.0.contains(&self.0)
     }
 
     /// Splits the subnet into subnets of length `prefix`, in order.
     pub fn split(self, prefix: u8) -> impl Iterator<Item = Self> {
-        let count: u64 = if prefix < self.prefix || prefix > 32 {
-            0
-        } else {
-            1 << (prefix - self.prefix)
-        };
-        (0..count).map(move |ordinal| Self {
-            // `ordinal` is below 2^(prefix - self.prefix), so the shifted value fits in 32 bits.
-            base: self.base | u32::try_from(ordinal << (32 - u32::from(prefix))).unwrap_or(0),
-            prefix,
-        })
-    }
-}
-
-fn mask(prefix: u8) -> u32 {
-    if prefix == 0 {
-        0
-    } else {
-        u32::MAX << (32 - u32::from(prefix))
+        self.0.subnets(prefix).into_iter().flatten().map(Self)
     }
 }
 
 impl fmt::Display for Subnet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.base(), self.prefix)
+        fmt::Display::fmt(&self.0, f)
     }
 }
 
@@ -207,6 +182,7 @@ impl fmt::Debug for Subnet {
 impl FromStr for Subnet {
     type Err = ParseSubnetError;
 
+    // `ipnet` has its own parser, which accepts different text, such as leading zeros.
     fn from_str(text: &str) -> Result<Self, ParseSubnetError> {
         text.split_once('/')
             .and_then(|(address, prefix)| Some((address.parse().ok()?, prefix.parse::<u8>().ok()?)))
@@ -250,11 +226,31 @@ mod tests {
     }
 
     #[test]
-    fn networks_are_larger_where_nobody_said_how_large() {
+    fn the_default_pool_has_larger_subnets_by_default() {
         let pools = ["10.20.0.0/16".parse().unwrap()];
         let length = Subnet::prefix_in;
-        assert_eq!([0, 24, 22].map(|asked| length(&[], asked)), [20, 20, 22]);
-        assert_eq!([0, 24, 22].map(|asked| length(&pools, asked)), [24, 24, 22]);
+        assert_eq!([0, 24, 22].map(|bits| length(&[], bits)), [20, 20, 22]);
+        assert_eq!([0, 24, 22].map(|bits| length(&pools, bits)), [24, 24, 22]);
+    }
+
+    #[test]
+    fn the_last_pool_is_split_without_overflow() {
+        let pool: Subnet = "255.255.255.240/28".parse().unwrap();
+        assert_eq!(pool.split(29).count(), 2);
+        assert_eq!(pool.split(32).count(), 16);
+        assert_eq!(pool.host(u32::MAX), None);
+    }
+
+    #[test]
+    fn subnets_are_ordered_by_address_and_then_by_length() {
+        let sorted = ["9.255.0.0/16", "10.0.0.0/8", "10.0.0.0/24", "10.0.1.0/24"];
+        assert!(sorted.map(|it| it.parse::<Subnet>().unwrap()).is_sorted());
+    }
+
+    #[test]
+    fn the_accepted_syntax_is_stable() {
+        assert_eq!("10.1.2.3/+008".parse(), Ok(DEFAULT_POOL));
+        assert!("010.0.0.0/8".parse::<Subnet>().is_err());
     }
 
     #[test]

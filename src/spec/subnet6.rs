@@ -4,18 +4,17 @@ use std::fmt;
 use std::net::Ipv6Addr;
 use std::str::FromStr;
 
+use ipnet::Ipv6Net;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use crate::network::Subnet;
 
 /// An IPv6 subnet with its host bits cleared, written `fd00:1::/64`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Subnet6 {
-    base: Ipv6Addr,
-    prefix: u8,
-}
+pub struct Subnet6(Ipv6Net);
 
-/// An error from parsing an IPv6 subnet.
+/// An error from parsing an IPv6 subnet. Its text can be hashed into the audit log and must not
+/// change.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{got:?} is not an IPv6 subnet: want ADDRESS/LENGTH such as fd00:1::/64, length 8 to 125")]
 pub struct ParseSubnet6Error {
@@ -26,47 +25,40 @@ impl Subnet6 {
     /// Returns the subnet of length `prefix` that contains `address`, or `None` if `prefix` exceeds
     /// 128.
     pub fn new(address: Ipv6Addr, prefix: u8) -> Option<Self> {
-        (prefix <= 128).then(|| Self {
-            base: Ipv6Addr::from_bits(address.to_bits() & mask(prefix)),
-            prefix,
-        })
+        Some(Self(Ipv6Net::new(address, prefix).ok()?.trunc()))
     }
 
     /// The network address.
     pub const fn base(&self) -> Ipv6Addr {
-        self.base
+        self.0.addr()
     }
 
     pub const fn prefix(&self) -> u8 {
-        self.prefix
+        self.0.prefix_len()
     }
 
     /// The `offset`-th address.
     pub fn host(&self, offset: u32) -> Ipv6Addr {
-        Ipv6Addr::from_bits(self.base.to_bits() | u128::from(offset))
+        Ipv6Addr::from_bits(self.base().to_bits() | u128::from(offset))
     }
 
     pub fn contains(&self, address: Ipv6Addr) -> bool {
-        address.to_bits() & mask(self.prefix) == self.base.to_bits()
+        self.0.contains(&address)
     }
 
     pub fn overlaps(&self, other: &Self) -> bool {
-        self.contains(other.base) || other.contains(self.base)
+        self.0.contains(&other.0) || other.0.contains(&self.0)
     }
 
     /// Returns whether this subnet has at least as many addresses as `subnet`.
     pub fn is_as_large_as(&self, subnet: Subnet) -> bool {
-        128 - self.prefix >= 32 - subnet.prefix()
+        128 - self.prefix() >= 32 - subnet.prefix()
     }
-}
-
-fn mask(prefix: u8) -> u128 {
-    u128::MAX.checked_shl(128 - u32::from(prefix)).unwrap_or(0)
 }
 
 impl fmt::Display for Subnet6 {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.base, self.prefix)
+        fmt::Display::fmt(&self.0, f)
     }
 }
 

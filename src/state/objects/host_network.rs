@@ -3,6 +3,7 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 
+use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::network::Subnet;
 use swarmr_spec::subnet6::Subnet6;
@@ -51,7 +52,7 @@ pub struct AddressConflict {
     pub role: AddressRole,
 }
 
-/// What an address is to a node.
+/// The function that an address has for a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AddressRole {
     Own,
@@ -72,18 +73,17 @@ pub struct BlockedNetwork {
 impl Prefix {
     /// Whether the two ranges have an address in common.
     pub fn overlaps(self, other: Self) -> bool {
-        let left_aligned = |address| match address {
-            IpAddr::V4(address) => u128::from(address.to_bits()) << 96,
-            IpAddr::V6(address) => address.to_bits(),
-        };
-        let common = (left_aligned(self.address) ^ left_aligned(other.address)).leading_zeros();
-        self.address.is_ipv4() == other.address.is_ipv4()
-            && common >= u32::from(self.length.min(other.length))
+        let (this, other) = (self.to_net(), other.to_net());
+        this.contains(&other) || other.contains(&this)
     }
 
     pub fn contains(self, address: IpAddr) -> bool {
-        let length = if address.is_ipv4() { 32 } else { 128 };
-        self.overlaps(Self { length, address })
+        self.to_net().contains(&address)
+    }
+
+    /// A length that is too large for the address family selects a single address.
+    fn to_net(self) -> IpNet {
+        IpNet::new(self.address, self.length).unwrap_or_else(|_| self.address.into())
     }
 
     /// The ranges of a network.
@@ -213,6 +213,9 @@ mod tests {
             ("fd00::/8", "fd12:1::/64", true),
             ("fd12:1::/64", "fd12:2::/64", false),
             ("a00::/8", "10.0.0.0/8", false),
+            ("10.0.0.9/24", "10.0.0.0/30", true),
+            ("10.0.0.9/40", "10.0.0.0/24", true),
+            ("10.0.0.9/40", "10.0.0.0/30", false),
         ] {
             assert_eq!(
                 prefix(one).overlaps(prefix(other)),
