@@ -30,6 +30,7 @@ mod stack;
 mod strict;
 mod task_socket;
 mod tools;
+mod tutorial;
 mod updates;
 mod upgrade;
 mod volume_archives;
