@@ -29,7 +29,7 @@ use crate::commands::service::ServiceCommand;
 use crate::commands::stack::StackCommand;
 use crate::commands::status::StatusArgs;
 use crate::commands::system::{InfoArgs, VersionArgs};
-use crate::commands::ui::PageArgs;
+use crate::commands::ui::UiArgs;
 use crate::commands::uninstall::UninstallArgs;
 use crate::commands::volume::VolumeCommand;
 use crate::commands::webhook::WebhookCommand;
@@ -99,7 +99,7 @@ pub(crate) enum Command {
     Top(TopArgs),
     /// Print a link to the web UI
     #[command(alias = "page")]
-    Ui(PageArgs),
+    Ui(UiArgs),
     /// Check that this host meets the requirements
     Check(CheckArgs),
     /// Remove everything that swarmr created on this host
@@ -247,6 +247,7 @@ mod tests {
             socket(&["swarmr", "-H", "unix:///c", "status"]),
             PathBuf::from("/c")
         );
-        assert!(Cli::try_parse_from(["swarmr", "-H", "tcp://x", "status"]).is_err());
+        let error = Cli::try_parse_from(["swarmr", "-H", "tcp://x", "status"]).unwrap_err();
+        assert_eq!(error.kind(), clap::error::ErrorKind::ValueValidation);
     }
 }

@@ -98,7 +98,7 @@ mod tests {
             &format!("sha256:{}", "é".repeat(32)),
             &format!("sha512:{}", "0a".repeat(32)),
         ] {
-            assert!(text.parse::<Digest>().is_err(), "{text}");
+            assert_eq!(text.parse::<Digest>(), Err(ParseDigestError(text.to_owned())));
         }
     }
 }

@@ -73,6 +73,7 @@ mod tests {
         assert_eq!(with("bare-engine"), with("bare-engine,consistency=cached"));
         assert!(!with("bare-engine=false").unwrap().is_bare_engine());
         assert!(!with("consistency=cached").unwrap().is_bare_engine());
-        assert!(mount("type=volume,src=data,dst=/x,bare-engine").is_err());
+        let error = mount("type=volume,src=data,dst=/x,bare-engine").unwrap_err().allowed;
+        assert!(error.contains("type=bind with bare-engine"), "{error}");
     }
 }

@@ -291,7 +291,7 @@ mod tests {
             "zzzzzzzzzzzzzzzzzzzzzzzzz",
             "0123456789abcdefghijklmnop",
         ] {
-            assert!(text.parse::<NodeId>().is_err(), "{text}");
+            assert_eq!(text.parse::<NodeId>().unwrap_err().got, text);
         }
     }
 

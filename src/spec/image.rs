@@ -248,25 +248,25 @@ mod tests {
 
     #[test]
     fn references_that_name_nothing_are_refused() {
-        for text in [
-            "",
-            "Nginx",
-            "nginx:",
-            "nginx:-a",
-            "nginx@sha256:12",
-            "nginx@sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcde",
-            "nginx@sha256",
-            "a//b",
-            "/nginx",
-            "nginx/",
-            "a..b",
-            "a___b",
-            "-a",
-            "a b",
-            "registry.example:port/app",
-            "not a valid image",
+        for (text, error) in [
+            ("", ReferenceError::Empty),
+            ("Nginx", ReferenceError::UpperCase),
+            ("nginx:", ReferenceError::Tag("".into())),
+            ("nginx:-a", ReferenceError::Tag("-a".into())),
+            ("nginx@sha256:12", ReferenceError::Digest("sha256:12".into())),
+            ("nginx@sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcde", ReferenceError::Digest("sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcde".into())),
+            ("nginx@sha256", ReferenceError::Digest("sha256".into())),
+            ("a//b", ReferenceError::Name("a//b".into())),
+            ("/nginx", ReferenceError::Name("/nginx".into())),
+            ("nginx/", ReferenceError::Name("nginx/".into())),
+            ("a..b", ReferenceError::Name("a..b".into())),
+            ("a___b", ReferenceError::Name("a___b".into())),
+            ("-a", ReferenceError::Name("-a".into())),
+            ("a b", ReferenceError::Name("a b".into())),
+            ("registry.example:port/app", ReferenceError::Name("registry.example:port".into())),
+            ("not a valid image", ReferenceError::Name("not a valid image".into())),
         ] {
-            assert!(check_reference(text).is_err(), "{text}");
+            assert_eq!(check_reference(text), Err(error), "{text}");
         }
     }
 }

@@ -89,7 +89,8 @@ mod tests {
             printed.contains("db") && !printed.contains("hunter"),
             "{printed}"
         );
-        assert!(serde_json::to_string(&spec).is_err());
+        let error = serde_json::to_string(&spec).unwrap_err().to_string();
+        assert!(error.contains("cannot be serialized as text"), "{error}");
         let packed = rmp_serde::to_vec_named(&spec).unwrap();
         assert_eq!(rmp_serde::from_slice::<SecretSpec>(&packed).unwrap(), spec);
     }

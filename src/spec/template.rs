@@ -24,7 +24,7 @@ pub struct TemplateFields {
 
 /// A lookup by name that is available only in the templates of secrets and configs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Ask<'a> {
+pub enum Lookup<'a> {
     /// A variable of the container's environment.
     Env(&'a str),
     /// The content of one of the same container's secrets, by its target.
@@ -99,7 +99,7 @@ pub fn expand(text: &str, fields: &TemplateFields) -> Result<String, TemplateErr
 pub fn expand_file(
     text: &str,
     fields: &TemplateFields,
-    resolve: impl Fn(Ask<'_>) -> Option<String>,
+    resolve: impl Fn(Lookup<'_>) -> Option<String>,
 ) -> Result<String, FileTemplateError> {
     render(text, fields, Some(&resolve)).map_err(|error| file_error(text, &error))
 }
@@ -122,7 +122,7 @@ pub fn check_file(text: &str) -> Result<(), FileTemplateError> {
     }
 }
 
-type Resolver<'a> = &'a dyn Fn(Ask<'_>) -> Option<String>;
+type Resolver<'a> = &'a dyn Fn(Lookup<'_>) -> Option<String>;
 
 /// Renders with empty fields. An index that is out of range for them may be right for a real task.
 fn certain_error(text: &str, resolve: Option<Resolver<'_>>) -> Option<Error> {
@@ -177,9 +177,9 @@ fn render(
         };
         Some(name.as_text().and_then(|name| {
             let found = resolve(match function {
-                "config" => Ask::Config(name),
-                "secret" => Ask::Secret(name),
-                _ => Ask::Env(name),
+                "config" => Lookup::Config(name),
+                "secret" => Lookup::Secret(name),
+                _ => Lookup::Env(name),
             });
             found
                 .map(Value::from)
@@ -228,6 +228,11 @@ fn data(fields: &TemplateFields) -> Value {
     ]
     .into()
 }
+
+
+/// Deprecated name of [`Lookup`].
+#[doc(hidden)]
+pub use self::Lookup as Ask;
 
 #[cfg(test)]
 mod tests {
@@ -282,10 +287,10 @@ mod tests {
 
     #[test]
     fn files_may_ask_for_more_and_their_errors_do_not_quote_them() {
-        let resolve = |ask: Ask<'_>| match ask {
-            Ask::Env("HOME") => Some("/root".to_owned()),
-            Ask::Secret("db") => Some("{{hunter2}}".to_owned()),
-            Ask::Config("/site") => Some("site".to_owned()),
+        let resolve = |ask: Lookup<'_>| match ask {
+            Lookup::Env("HOME") => Some("/root".to_owned()),
+            Lookup::Secret("db") => Some("{{hunter2}}".to_owned()),
+            Lookup::Config("/site") => Some("site".to_owned()),
             _ => None,
         };
         let text = "{{.Task.Slot}} {{ env \"HOME\" }}\n{{secret `db`}}{{config \"/site\"}}";
@@ -314,7 +319,8 @@ mod tests {
             assert!(!error.to_string().contains("hunter2"), "{error}");
         }
         assert!(check_file("{{secret \"none\"}}{{slice .Task.ID 0 8}}").is_ok());
-        assert!(check_file("{{if .Task.Slot}}").is_err());
+        let error = check_file("{{if .Task.Slot}}").unwrap_err().to_string();
+        assert!(error.contains("line 1 is not valid"), "{error}");
     }
 
     #[test]
@@ -338,8 +344,13 @@ mod tests {
     fn what_stands_for_nothing_is_named() {
         let unknown = expand("x{{.Task.Nope}}", &fields()).unwrap_err();
         assert!(unknown.to_string().contains(".Task.Nope"), "{unknown}");
-        for text in ["{{.Task.Slot", "{{index .Service.Labels tier}}", "{{}}"] {
-            assert!(expand(text, &fields()).is_err(), "{text}");
+        for (text, reason) in [
+            ("{{.Task.Slot", "is not closed"),
+            ("{{index .Service.Labels tier}}", "function \"tier\" is not defined"),
+            ("{{}}", "a value is missing"),
+        ] {
+            let error = expand(text, &fields()).unwrap_err().to_string();
+            assert!(error.contains(reason), "{text}: {error}");
         }
     }
 }

@@ -161,35 +161,36 @@ fn templates_render_as_in_go() {
 
 #[test]
 fn what_go_refuses_is_refused() {
-    for text in [
-        "{{.ID",
-        "{{}}",
-        "{{if .ID}}x",
-        "{{end}}",
-        "{{else}}",
-        "{{range}}{{end}}",
-        "{{nosuch .ID}}",
-        r#"{{"open}}"#,
-        "{{$undeclared}}",
-        "{{(.ID}}",
-        "{{break}}",
-        "{{.Nope}}",
-        "{{.None.P}}",
-        "{{.ID.P}}",
-        "{{.ID 1}}",
-        "{{1 | .ID}}",
-        "{{index .Tags 3}}",
-        "{{slice .ID 2 1}}",
-        "{{slice .ID 0 4}}",
-        "{{range .ID}}{{end}}",
-        r#"{{eq .N "3"}}"#,
-        "{{len .N}}",
-        r#"{{template "none"}}"#,
-        "{{'ab'}}",
-        "{{if 1}}{{$x := 1}}{{end}}{{$x}}",
+    for (text, reason) in [
+        ("{{.ID", "an action is not closed"),
+        ("{{}}", "a value is missing"),
+        ("{{if .ID}}x", "{{if}} without an {{end}}"),
+        ("{{end}}", "{{end}} without"),
+        ("{{else}}", "{{else}} without"),
+        ("{{range}}{{end}}", "a value is missing"),
+        ("{{nosuch .ID}}", "function \"nosuch\" is not defined"),
+        (r#"{{"open}}"#, "a string is not closed"),
+        ("{{$undeclared}}", "undefined variable $undeclared"),
+        ("{{(.ID}}", "a parenthesis is not closed"),
+        ("{{break}}", "break outside a range"),
+        ("{{.Nope}}", "Nope"),
+        ("{{.None.P}}", "nil pointer evaluating .P"),
+        ("{{.ID.P}}", "unknown field .P"),
+        ("{{.ID 1}}", "only a function can take arguments"),
+        ("{{1 | .ID}}", "only a function can take arguments"),
+        ("{{index .Tags 3}}", "index out of range: 3"),
+        ("{{slice .ID 2 1}}", "index out of range: 2"),
+        ("{{slice .ID 0 4}}", "index out of range: 4"),
+        ("{{range .ID}}{{end}}", "can't iterate over a string"),
+        (r#"{{eq .N "3"}}"#, "incompatible types"),
+        ("{{len .N}}", "expected string, slice or map"),
+        (r#"{{template "none"}}"#, "template \"none\" is not defined"),
+        ("{{'ab'}}", "single quotes"),
+        ("{{if 1}}{{$x := 1}}{{end}}{{$x}}", "undefined variable $x"),
     ] {
         let result = render(text);
-        assert!(result.is_err(), "{text}: {result:?}");
+        let error = result.expect_err(text).fault.message;
+        assert!(error.contains(reason), "{text}: {error}");
     }
 }
 

@@ -246,14 +246,15 @@ mod tests {
             refused(&["a"], config(&[1, 1])),
             ArchiveError::Layers { got: 1, want: 2 }
         );
-        for text in [
-            "",
-            "[]",
-            "[{},{}]",
-            "{}",
-            r#"[{"Config":"a"},{"Config":"b"}]"#,
+        for (text, reason) in [
+            ("", "EOF while parsing"),
+            ("[]", "has 0 images"),
+            ("[{},{}]", "missing field `Config`"),
+            ("{}", "invalid type: map"),
+            (r#"[{"Config":"a"},{"Config":"b"}]"#, "has 2 images"),
         ] {
-            assert!(listed(text.as_bytes()).is_err(), "{text}");
+            let error = listed(text.as_bytes()).unwrap_err().to_string();
+            assert!(error.contains(reason), "{text}: {error}");
         }
     }
 

@@ -15,7 +15,7 @@ use tokio_util::io::ReaderStream;
 use crate::connect::context::Context;
 use crate::output::data::Data;
 use crate::output::failure::{Exit, Failure};
-use crate::output::format::{self, Columns, Wanted};
+use crate::output::format::{self, Columns, ListOptions};
 use crate::output::{short_id, size};
 
 /// Size of the read buffer for image archives.
@@ -124,7 +124,7 @@ fn loaded(reply: &[u8]) -> Result<String, Failure> {
 
 async fn list(context: &Context, args: &ListArgs) -> Result<(), Failure> {
     let list: ImageList = context.get(&["swarmr", "v1", "images"], &[]).await?;
-    let wanted = Wanted {
+    let wanted = ListOptions {
         format: args.format.as_deref(),
         quiet: args.quiet,
     };
@@ -216,7 +216,7 @@ mod tests {
             now,
         );
         assert_eq!(
-            format::list(COLUMNS, &rows, Wanted::default()).unwrap(),
+            format::list(COLUMNS, &rows, ListOptions::default()).unwrap(),
             "IMAGE     ID             CREATED       SIZE      NODES\n\
              web:1     0a0a0a0a0a0a   2 hours ago   100MiB    h2, h10\n\
              <none>    0a0a0a0a0a0a   2 hours ago   100MiB    h1\n"
@@ -232,6 +232,7 @@ mod tests {
         );
         let bad = b"{\"errorDetail\":{\"message\":\"no tar\"},\"error\":\"no tar\"}";
         assert_eq!(loaded(bad).unwrap_err().message, "no tar");
-        assert!(loaded(b"<html>").is_err());
+        let error = loaded(b"<html>").unwrap_err().message;
+        assert!(error.contains("cannot decode"), "{error}");
     }
 }

@@ -7,10 +7,10 @@ use serde::de::DeserializeOwned;
 
 use crate::output::data::Data;
 use crate::output::failure::{Exit, Failure};
-use crate::output::format::Wanted;
-use crate::output::harmless;
+use crate::output::format::ListOptions;
+use crate::output::escape_controls;
 use swarmr_api_types::SwarmInfo;
-use swarmr_client::deploy::Audience;
+use swarmr_client::deploy::Reporter;
 pub(crate) use swarmr_client::filters;
 use swarmr_client::{Client, target};
 use swarmr_spec::Timestamp;
@@ -38,12 +38,12 @@ impl Context {
 
     /// Writes data to standard output.
     pub(crate) fn print(&self, text: &str) -> Result<(), Failure> {
-        write(text).map_err(|error| Failure::unheard(&error))
+        write(text).map_err(|error| Failure::from_stdout_error(&error))
     }
 
     /// Writes a message to standard error, ignoring write errors.
     pub(crate) fn say(&self, text: &str) {
-        drop(writeln!(io::stderr(), "{}", harmless(text)));
+        drop(writeln!(io::stderr(), "{}", escape_controls(text)));
     }
 
     /// Sends `GET /path…?query` and decodes the response.
@@ -132,8 +132,8 @@ fn write(text: &str) -> io::Result<()> {
     out.flush()
 }
 
-impl Audience for Context {
-    fn hear(&self, line: &str) -> io::Result<()> {
+impl Reporter for Context {
+    fn report_change(&self, line: &str) -> io::Result<()> {
         write(line)
     }
 
@@ -157,8 +157,8 @@ pub(crate) struct ListArgs {
 }
 
 impl ListArgs {
-    pub(crate) fn wanted(&self) -> Wanted<'_> {
-        Wanted {
+    pub(crate) fn wanted(&self) -> ListOptions<'_> {
+        ListOptions {
             format: self.format.as_deref(),
             quiet: self.quiet,
         }
@@ -183,7 +183,9 @@ mod tests {
     fn a_filter_has_a_key() {
         let read = filter("Label=a=b").unwrap();
         assert_eq!(read, ("label".to_owned(), "a=b".to_owned()));
-        assert!(filter("web").is_err());
-        assert!(filter("=web").is_err());
+        let error = filter("web").unwrap_err();
+        assert!(error.contains("expected KEY=VALUE"), "{error}");
+        let error = filter("=web").unwrap_err();
+        assert!(error.contains("expected KEY=VALUE"), "{error}");
     }
 }

@@ -146,7 +146,8 @@ mod tests {
             "ssh://a",
             "tcp://a:b",
         ] {
-            assert!(wrong.parse::<Host>().is_err(), "{wrong}");
+            let error = wrong.parse::<Host>().unwrap_err();
+            assert!(error.contains("expected unix://PATH or tcp://"), "{wrong}: {error}");
         }
     }
 }

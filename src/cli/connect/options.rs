@@ -199,7 +199,9 @@ mod tests {
     fn sockets_are_paths_with_or_without_a_scheme() {
         assert_eq!(socket_path("/run/s"), Ok("/run/s".into()));
         assert_eq!(socket_path("unix:///run/s"), Ok("/run/s".into()));
-        assert!(socket_path("tcp://127.0.0.1:1").is_err());
-        assert!(socket_path("").is_err());
+        let error = socket_path("tcp://127.0.0.1:1").unwrap_err();
+        assert!(error.contains("path of a unix socket"), "{error}");
+        let error = socket_path("").unwrap_err();
+        assert!(error.contains("path of a unix socket"), "{error}");
     }
 }

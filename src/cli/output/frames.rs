@@ -61,6 +61,7 @@ mod tests {
         let (kind, payload) = next_frame(&mut buffer).unwrap().unwrap();
         assert_eq!((kind, &payload[..]), (2, &b"de"[..]));
         assert!(next_frame(&mut buffer).unwrap().is_none());
-        assert!(next_frame(&mut BytesMut::from(&b"plain text"[..])).is_err());
+        let error = next_frame(&mut BytesMut::from(&b"plain text"[..])).unwrap_err();
+        assert!(matches!(error, ClientError::Broken { .. }), "{error}");
     }
 }

@@ -255,8 +255,10 @@ mod tests {
         let listen_on = listen("", &machine()).unwrap();
         let error = advertise("wlan7", listen_on, &machine()).unwrap_err();
         assert!(error.to_string().contains("10.0.0.5 on eth0"), "{error}");
-        assert!(advertise("0.0.0.0", listen_on, &machine()).is_err());
-        assert!(advertise("eth0:port", listen_on, &machine()).is_err());
+        let error = advertise("0.0.0.0", listen_on, &machine()).unwrap_err();
+        assert!(matches!(error, AddressError::Unspecified { .. }), "{error}");
+        let error = advertise("eth0:port", listen_on, &machine()).unwrap_err();
+        assert!(matches!(error, AddressError::Port { .. }), "{error}");
         let mut two = machine();
         two.push(Interface {
             name: "eth1".to_owned(),

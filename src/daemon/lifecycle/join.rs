@@ -373,7 +373,9 @@ mod tests {
         ] {
             assert_eq!(remote(&[text.to_owned()]).unwrap(), wanted);
         }
-        assert!(remote(&["h1:0".to_owned()]).is_err());
-        assert!(remote(&[String::new()]).is_err());
+        let error = remote(&["h1:0".to_owned()]).unwrap_err().to_string();
+        assert!(error.contains("invalid port"), "{error}");
+        let error = remote(&[String::new()]).unwrap_err().to_string();
+        assert!(error.contains("address of a manager is missing"), "{error}");
     }
 }

@@ -108,7 +108,8 @@ mod tests {
             assert_eq!(registry_name(text).as_deref(), Ok(name), "{text}");
         }
         for wrong in ["", "alpine", "a b.c", "/", "host:99999", "a.b:x"] {
-            assert!(registry_name(wrong).is_err(), "{wrong}");
+            let error = registry_name(wrong).unwrap_err().allowed;
+            assert!(error.contains("expected a registry host"), "{wrong}: {error}");
         }
     }
 

@@ -156,8 +156,10 @@ mod tests {
         assert_eq!(split("/volumes/v1.20"), Ok((53, "/volumes/v1.20")));
         assert_eq!(split("/v1.41"), Ok((41, "/")));
         assert_eq!(ApiVersion::OURS.to_string(), ApiVersion::OURS_TEXT);
-        assert!(split("/v1.23/info").is_err());
-        assert!(split("/v0.9/info").is_err());
+        let error = split("/v1.23/info").unwrap_err().body.message;
+        assert!(error.contains("1.23 is too old"), "{error}");
+        let error = split("/v0.9/info").unwrap_err().body.message;
+        assert!(error.contains("0.9 is too old"), "{error}");
     }
 
     #[test]
@@ -178,7 +180,8 @@ mod tests {
         assert_eq!(query.strict_flag("force"), Ok(true));
         assert_eq!(query.strict_flag("f"), Ok(false));
         assert_eq!(query.strict_flag("absent"), Ok(false));
-        assert!(query.strict_flag("e").is_err());
+        let error = query.strict_flag("e").unwrap_err().body.message;
+        assert!(error.contains("expected true or false"), "{error}");
     }
 
     #[test]

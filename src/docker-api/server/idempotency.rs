@@ -119,7 +119,8 @@ mod tests {
         assert_eq!(read("\"a-1\""), Ok(Some("a-1".to_owned())));
         let long = "x".repeat(129);
         for wrong in ["", "a b", "\"\"", "ä", &long] {
-            assert!(read(wrong).is_err(), "{wrong:?}");
+            let error = read(wrong).unwrap_err().body.message;
+            assert!(error.contains("invalid Idempotency-Key"), "{wrong:?}: {error}");
         }
     }
 }

@@ -101,7 +101,7 @@ mod tests {
         );
         assert_eq!(read("db,update"), wanted("db", Condition::Started, true));
         for wrong in ["", ":healthy", "db:well", "db,always", "db:"] {
-            assert!(read(wrong).is_err(), "{wrong}");
+            assert_eq!(read(wrong).unwrap_err().what, "dependency", "{wrong}");
         }
     }
 }

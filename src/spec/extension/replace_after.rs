@@ -80,7 +80,7 @@ mod tests {
                 value
             );
         }
-        assert!("-1s".parse::<ReplaceAfter>().is_err());
-        assert!("soon".parse::<ReplaceAfter>().is_err());
+        assert_eq!("-1s".parse::<ReplaceAfter>().unwrap_err().what, "replace-after");
+        assert_eq!("soon".parse::<ReplaceAfter>().unwrap_err().what, "replace-after");
     }
 }

@@ -103,7 +103,7 @@ mod tests {
             assert_eq!(step.to_string(), text);
         }
         for text in ["", "0", "0%", "101%", "-1", "10%:", "x", "10 %", "5:x"] {
-            assert!(text.parse::<Step>().is_err(), "{text}");
+            assert_eq!(text.parse::<Step>().unwrap_err().what, "step", "{text}");
         }
     }
 

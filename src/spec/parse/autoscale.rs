@@ -258,6 +258,7 @@ mod tests {
         spec.heed_autoscale_labels(&same).unwrap();
         assert_eq!(spec.autoscale(), None);
         spec.labels = labels("max=");
-        assert!(spec.heed_autoscale_labels(&same).is_err());
+        let error = spec.heed_autoscale_labels(&same).unwrap_err().allowed;
+        assert!(error.contains("a whole number"), "{error}");
     }
 }

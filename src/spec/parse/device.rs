@@ -139,7 +139,7 @@ mod tests {
             "/dev/a::",
             "a.com/b=c",
         ] {
-            assert!(device(wrong).is_err(), "{wrong}");
+            assert_eq!(device(wrong).unwrap_err().what, "device", "{wrong}");
         }
     }
 
@@ -161,7 +161,7 @@ mod tests {
         assert_eq!(able.count, -1);
         assert_eq!(able.capabilities, [["gpu", "utility"]]);
         for wrong in ["", "0", "-1", "few", "device=", "count=1,device=0", "x=y"] {
-            assert!(gpus(wrong).is_err(), "{wrong}");
+            assert_eq!(gpus(wrong).unwrap_err().what, "GPU request", "{wrong}");
         }
     }
 
@@ -182,7 +182,7 @@ mod tests {
             "gpu=/dev/a*b*",
             "gpu=/dev/a,x",
         ] {
-            assert!(device_kind(wrong).is_err(), "{wrong}");
+            assert_eq!(device_kind(wrong).unwrap_err().what, "device kind", "{wrong}");
         }
     }
 }

@@ -43,7 +43,7 @@ mod tests {
     fn lengths_of_time_are_microseconds_unless_they_have_a_unit() {
         assert_eq!(microseconds("50000"), Ok(50_000));
         assert_eq!(microseconds("50ms"), Ok(50_000));
-        assert!(microseconds("soon").is_err());
+        assert_eq!(microseconds("soon").unwrap_err().what, "duration");
     }
 
     #[test]
@@ -64,7 +64,7 @@ mod tests {
     fn block_devices_have_a_path_and_a_number() {
         let read = |text| of_block_device(text, bytes);
         assert_eq!(read("/dev/sda:1kb"), Ok(("/dev/sda".to_owned(), 1024)));
-        assert!(read("sda:1").is_err());
-        assert!(read("/dev/sda").is_err());
+        assert_eq!(read("sda:1").unwrap_err().what, "block device");
+        assert_eq!(read("/dev/sda").unwrap_err().what, "block device");
     }
 }

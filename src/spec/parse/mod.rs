@@ -22,7 +22,7 @@ pub use pairs::{
     FileReference, capability, driver_opt, file_reference, host, key_value, network,
     placement_preference, scale, sysctl, ulimit,
 };
-pub use port::{PortAsked, PortToRemove, Ports, PortsToRemove, port, ports_to_remove};
+pub use port::{PortRequest, PortToRemove, Ports, PortsToRemove, port, ports_to_remove};
 pub use quantity::{bytes, count, cpus, duration, ratio};
 
 /// An error from parsing a command-line value.
@@ -133,6 +133,10 @@ pub fn truth(what: &'static str, text: &str) -> Result<bool, ParseError> {
     }
 }
 
+
+#[deprecated(note = "use `PortRequest`")]
+pub type PortAsked = PortRequest;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -145,8 +149,9 @@ mod tests {
             ["type=volume", "volume-opt=o=addr=1,2", "x="]
         );
         assert_eq!(fields(r#""a ""b""",c"#).unwrap(), [r#"a "b""#, "c"]);
-        assert!(fields(r#""open"#).is_err());
-        assert!(fields(r#""a"b"#).is_err());
+        assert_eq!(fields(r#""open"#).unwrap_err().allowed, "a closing double quote");
+        let error = fields(r#""a"b"#).unwrap_err().allowed;
+        assert!(error.contains("a comma after"), "{error}");
     }
 
     #[test]
@@ -165,8 +170,8 @@ mod tests {
         for (text, want) in table {
             assert_eq!(&words(text).unwrap(), want, "{text}");
         }
-        assert!(words("'open").is_err());
-        assert!(words("\"open").is_err());
+        assert_eq!(words("'open").unwrap_err().allowed, "a closing quote");
+        assert_eq!(words("\"open").unwrap_err().allowed, "a closing quote");
     }
 
     #[test]

@@ -268,21 +268,22 @@ mod tests {
 
     #[test]
     fn mounts_that_make_no_sense_are_refused() {
-        for text in [
-            "",
-            "type=bind,target=/b",
-            "type=bind,source=a,target=/b",
-            "type=floppy,target=/b",
-            "source=a",
-            "type=tmpfs,source=/a,target=/b",
-            "type=bind,source=/a,target=/b,volume-nocopy",
-            "type=bind,source=/a,target=/b,bind-propagation=loud",
-            "target=/a,tmpfs-mode=9",
-            "target=/a,sauce=x",
-            "target=/a,readonly=maybe",
-            "target",
+        for (text, reason) in [
+            ("", "KEY=VALUE pairs"),
+            ("type=bind,target=/b", "a source for a bind mount"),
+            ("type=bind,source=a,target=/b", "an absolute path"),
+            ("type=floppy,target=/b", "a type of"),
+            ("source=a", "a target"),
+            ("type=tmpfs,source=/a,target=/b", "no source"),
+            ("type=bind,source=/a,target=/b,volume-nocopy", "no VolumeOptions"),
+            ("type=bind,source=/a,target=/b,bind-propagation=loud", "a bind-propagation of"),
+            ("target=/a,tmpfs-mode=9", "octal digits"),
+            ("target=/a,sauce=x", "got sauce"),
+            ("target=/a,readonly=maybe", "true or false"),
+            ("target", "KEY=VALUE pairs"),
         ] {
-            assert!(mount(text).is_err(), "{text}");
+            let error = mount(text).unwrap_err().allowed;
+            assert!(error.contains(reason), "{text}: {error}");
         }
     }
 }

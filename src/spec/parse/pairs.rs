@@ -216,11 +216,11 @@ mod tests {
     fn pairs_are_split_at_the_first_equals_sign() {
         assert_eq!(key_value("a=b=c").unwrap(), ("a".into(), "b=c".into()));
         assert_eq!(key_value("a").unwrap(), ("a".into(), String::new()));
-        assert!(key_value("=b").is_err());
-        assert!(sysctl("net.core.somaxconn").is_err());
+        assert_eq!(key_value("=b").unwrap_err().allowed, "KEY or KEY=VALUE");
+        assert_eq!(sysctl("net.core.somaxconn").unwrap_err().allowed, "NAME=VALUE");
         assert_eq!(scale("web=3"), Ok(("web".into(), 3)));
         for text in ["web", "web=", "web=-1", "web=x", "=3"] {
-            assert!(scale(text).is_err(), "{text}");
+            assert_eq!(scale(text).unwrap_err().what, "scale", "{text}");
         }
     }
 
@@ -230,7 +230,7 @@ mod tests {
         assert_eq!(host("db:::1").unwrap(), "::1 db");
         assert_eq!(host("db:[::1]").unwrap(), "::1 db");
         for text in ["db", ":10.0.0.5", "db:five"] {
-            assert!(host(text).is_err(), "{text}");
+            assert_eq!(host(text).unwrap_err().what, "host", "{text}");
         }
     }
 
@@ -243,8 +243,14 @@ mod tests {
             ("app", vec!["a".into(), "b".into()])
         );
         assert_eq!(long.driver_opts["x"], "y");
-        for text in ["", "alias=a", "name=app,color=red", "name=app,driver-opt=x"] {
-            assert!(network(text).is_err(), "{text}");
+        for (text, reason) in [
+            ("", "a network name"),
+            ("alias=a", "name=NAME"),
+            ("name=app,color=red", "the keys"),
+            ("name=app,driver-opt=x", "KEY=VALUE"),
+        ] {
+            let error = network(text).unwrap_err().allowed;
+            assert!(error.contains(reason), "{text}: {error}");
         }
     }
 
@@ -253,16 +259,23 @@ mod tests {
         let limit = ulimit("nofile=1024:2048").unwrap();
         assert_eq!((limit.soft, limit.hard), (1024, 2048));
         assert_eq!(ulimit("core=-1").unwrap().hard, -1);
-        for text in ["nofile", "nofile=2:1", "nofile=x", "=1", "nofile=-1:5"] {
-            assert!(ulimit(text).is_err(), "{text}");
+        for (text, reason) in [
+            ("nofile", "such as nofile="),
+            ("nofile=2:1", "SOFT not above HARD"),
+            ("nofile=x", "such as nofile="),
+            ("=1", "SOFT not above HARD"),
+            ("nofile=-1:5", "SOFT not above HARD"),
+        ] {
+            let error = ulimit(text).unwrap_err().allowed;
+            assert!(error.contains(reason), "{text}: {error}");
         }
         assert_eq!(capability("net_admin").unwrap(), "CAP_NET_ADMIN");
         assert_eq!(capability("CAP_CHOWN").unwrap(), "CAP_CHOWN");
         assert_eq!(capability("all").unwrap(), "ALL");
-        assert!(capability("net admin").is_err());
+        assert_eq!(capability("net admin").unwrap_err().what, "capability");
         assert!(placement_preference("spread=node.labels.zone").is_ok());
         for text in ["binpack=node.labels.zone", "spread=", "spread"] {
-            assert!(placement_preference(text).is_err(), "{text}");
+            assert_eq!(placement_preference(text).unwrap_err().what, "placement preference", "{text}");
         }
     }
 
@@ -275,8 +288,14 @@ mod tests {
             (long.uid.as_str(), long.gid.as_str(), long.mode),
             ("5", "6", 0o440)
         );
-        for text in ["", "target=/x", "source=a,mode=9", "source=a,owner=b"] {
-            assert!(file_reference(text).is_err(), "{text}");
+        for (text, reason) in [
+            ("", "a source"),
+            ("target=/x", "a source"),
+            ("source=a,mode=9", "octal digits"),
+            ("source=a,owner=b", "the keys"),
+        ] {
+            let error = file_reference(text).unwrap_err().allowed;
+            assert!(error.contains(reason), "{text}: {error}");
         }
     }
 }

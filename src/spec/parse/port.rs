@@ -8,11 +8,11 @@ use crate::service::{PortConfig, Protocol, PublishMode};
 
 /// The port or range of ports that one `--publish` requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Ports(pub Vec<PortAsked>);
+pub struct Ports(pub Vec<PortRequest>);
 
 /// One requested port: Docker's settings and swarmr's extension.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PortAsked {
+pub struct PortRequest {
     pub port: PortConfig,
     pub extension: PortExtension,
 }
@@ -46,7 +46,7 @@ pub fn ports_to_remove(text: &str) -> Result<PortsToRemove, ParseError> {
     let ParsedPorts { ports, mode } = parsed(text)?;
     let ports = ports
         .into_iter()
-        .map(|PortAsked { port, .. }| PortToRemove {
+        .map(|PortRequest { port, .. }| PortToRemove {
             target_port: port.target_port,
             publish_mode: mode,
             protocol: port.protocol,
@@ -56,7 +56,7 @@ pub fn ports_to_remove(text: &str) -> Result<PortsToRemove, ParseError> {
 
 /// The result of parsing one value.
 struct ParsedPorts {
-    ports: Vec<PortAsked>,
+    ports: Vec<PortRequest>,
     /// The mode, if it was given explicitly.
     mode: Option<PublishMode>,
 }
@@ -161,7 +161,7 @@ fn pairs(
     published: Option<Vec<u16>>,
     targets: &[u16],
     extension: &PortExtension,
-) -> Result<Vec<PortAsked>, ParseError> {
+) -> Result<Vec<PortRequest>, ParseError> {
     let wrong = |allowed: &str| ParseError::new("port", text, allowed);
     if targets.is_empty() || targets.contains(&0) {
         return Err(wrong("a target port from 1 to 65535"));
@@ -185,7 +185,7 @@ fn pairs(
             proxy_protocol: extension.proxy_protocol,
             ..PortExtension::about(&port)
         };
-        PortAsked { port, extension }
+        PortRequest { port, extension }
     });
     Ok(parsed.collect())
 }
@@ -214,7 +214,7 @@ mod tests {
             .unwrap()
             .0
             .iter()
-            .map(|PortAsked { port, extension }| {
+            .map(|PortRequest { port, extension }| {
                 let ips = extension.host_ips.iter().map(|ip| format!("{ip} "));
                 format!(
                     "{}{}:{}/{:?}/{:?}",
@@ -272,26 +272,27 @@ mod tests {
 
     #[test]
     fn what_is_no_port_is_refused() {
-        for text in [
-            "",
-            "http",
-            "80:",
-            "8080:0",
-            "1:65536",
-            "localhost:80:80",
-            "::1:80:80",
-            "published=80,target=80,host-ip=h1",
-            "8000-8002:80-81",
-            "8000:80-81",
-            "82-80",
-            "80/icmp",
-            "published=80",
-            "published=8000-8002,target=80-81",
-            "target=80,mode=both",
-            "target=80,color=red",
-            "target=80,udp",
+        for (text, reason) in [
+            ("", ALLOWED),
+            ("http", ALLOWED),
+            ("80:", ALLOWED),
+            ("8080:0", "a target port"),
+            ("1:65536", ALLOWED),
+            ("localhost:80:80", "a node IP address"),
+            ("::1:80:80", "in brackets"),
+            ("published=80,target=80,host-ip=h1", "a node IP address"),
+            ("8000-8002:80-81", "as many published ports"),
+            ("8000:80-81", "as many published ports"),
+            ("82-80", ALLOWED),
+            ("80/icmp", ALLOWED),
+            ("published=80", "a target port"),
+            ("published=8000-8002,target=80-81", "as many published ports"),
+            ("target=80,mode=both", "mode=ingress or mode=host"),
+            ("target=80,color=red", "the keys"),
+            ("target=80,udp", ALLOWED),
         ] {
-            assert!(port(text).is_err(), "{text}");
+            let error = port(text).unwrap_err().allowed;
+            assert!(error.contains(reason), "{text}: {error}");
         }
     }
 

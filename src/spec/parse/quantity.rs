@@ -157,18 +157,19 @@ mod tests {
         for (text, want) in table {
             assert_eq!(duration(text), Ok(Nanos(want)), "{text}");
         }
-        for text in [
-            "",
-            "5",
-            "s",
-            "5d",
-            "-5s",
-            "5s5",
-            "1..5s",
-            "five",
-            "9999999999h",
+        for (text, reason) in [
+            ("", "numbers with a unit"),
+            ("5", "numbers with a unit"),
+            ("s", "numbers with a unit"),
+            ("5d", "numbers with a unit"),
+            ("-5s", "numbers with a unit"),
+            ("5s5", "numbers with a unit"),
+            ("1..5s", "numbers with a unit"),
+            ("five", "numbers with a unit"),
+            ("9999999999h", "at most 2562047h"),
         ] {
-            assert!(duration(text).is_err(), "{text}");
+            let error = duration(text).unwrap_err().allowed;
+            assert!(error.contains(reason), "{text}: {error}");
         }
         assert_eq!(
             duration("5d").unwrap_err().to_string(),
@@ -195,8 +196,17 @@ mod tests {
         for (text, want) in table {
             assert_eq!(bytes(text), Ok(want), "{text}");
         }
-        for text in ["", "m", "-1", "1x", "1mm", "1 000", "99999999p"] {
-            assert!(bytes(text).is_err(), "{text}");
+        for (text, reason) in [
+            ("", "an optional unit"),
+            ("m", "an optional unit"),
+            ("-1", "an optional unit"),
+            ("1x", "an optional unit"),
+            ("1mm", "an optional unit"),
+            ("1 000", "an optional unit"),
+            ("99999999p", "at most 8191p"),
+        ] {
+            let error = bytes(text).unwrap_err().allowed;
+            assert!(error.contains(reason), "{text}: {error}");
         }
     }
 
@@ -207,7 +217,7 @@ mod tests {
         assert_eq!(cpus(".001"), Ok(1_000_000));
         assert_eq!(cpus("0.000000001"), Ok(1));
         for text in ["", "-1", "1e3", "0.0000000001", "two"] {
-            assert!(cpus(text).is_err(), "{text}");
+            assert_eq!(cpus(text).unwrap_err().what, "number of CPUs", "{text}");
         }
     }
 
@@ -215,7 +225,7 @@ mod tests {
     fn ratios_lie_between_0_and_1() {
         assert_eq!(ratio("0.25"), Ok(0.25));
         for text in ["-0.1", "1.1", "NaN", "", "x"] {
-            assert!(ratio(text).is_err(), "{text}");
+            assert_eq!(ratio(text).unwrap_err().what, "ratio", "{text}");
         }
     }
 }

@@ -120,15 +120,27 @@ mod tests {
     fn nothing_can_be_changed_cut_off_or_moved() {
         let plain = [vec![1; PIECE_BYTES], vec![2; PIECE_BYTES], vec![3; 9]].concat();
         let sealed = seal(&plain, &KEY, [9; SALT_BYTES]).unwrap();
+        let second = HEAD_BYTES + PIECE_BYTES + TAG_BYTES;
+        let third = second + PIECE_BYTES + TAG_BYTES;
         for byte in (0..sealed.len()).step_by(65_521) {
             let mut bad = sealed.clone();
             bad[byte] ^= 1;
-            assert!(open(&bad, &KEY).is_err(), "byte {byte}");
+            let error = match byte {
+                _ if byte < MAGIC.len() => SealedError::NotABackup,
+                _ if byte < second => SealedError::WrongKey,
+                _ if byte < third => SealedError::Damaged(second),
+                _ => SealedError::Damaged(third),
+            };
+            assert_eq!(open(&bad, &KEY), Err(error), "byte {byte}");
         }
-        let second = HEAD_BYTES + PIECE_BYTES + TAG_BYTES;
-        let third = second + PIECE_BYTES + TAG_BYTES;
-        for end in [0, HEAD_BYTES, second, third, sealed.len() - 1] {
-            assert!(open(&sealed[..end], &KEY).is_err(), "cut at {end}");
+        for (end, error) in [
+            (0, SealedError::NotABackup),
+            (HEAD_BYTES, SealedError::WrongKey),
+            (second, SealedError::WrongKey),
+            (third, SealedError::Damaged(second)),
+            (sealed.len() - 1, SealedError::Damaged(third)),
+        ] {
+            assert_eq!(open(&sealed[..end], &KEY), Err(error), "cut at {end}");
         }
         let mut moved = sealed.clone();
         moved[HEAD_BYTES..third].rotate_left(PIECE_BYTES + TAG_BYTES);

@@ -135,6 +135,7 @@ mod tests {
         let mut short = members.to_bytes();
         short.pop();
         assert_eq!(ClusterMembers::from_bytes(&short), None);
-        assert!(codec::decode::<ClusterMembers>(&cut[..cut.len() - 1]).is_err());
+        let error = codec::decode::<ClusterMembers>(&cut[..cut.len() - 1]).unwrap_err();
+        assert!(matches!(error, codec::DecodeError::Malformed(_)), "{error:?}");
     }
 }

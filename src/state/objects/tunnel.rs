@@ -121,7 +121,7 @@ mod tests {
     #[test]
     fn what_is_no_key_is_refused() {
         for text in ["", "0", &"g".repeat(64), &"0".repeat(63), &"é".repeat(32)] {
-            assert!(TunnelKey::try_from(text.to_owned()).is_err(), "{text:?}");
+            assert_eq!(TunnelKey::try_from(text.to_owned()).unwrap_err().0, text);
         }
         assert!(TunnelKey::try_from("Ab".repeat(32)).is_ok());
     }

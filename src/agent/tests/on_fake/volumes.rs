@@ -96,7 +96,11 @@ async fn a_transfer_on_disk_is_ignored_until_a_leader_confirms_it() {
         pass: None,
     });
     // A volume cannot be removed while its transfer is active.
-    let is_active = async |agent: &Agent| agent.remove_volume("data").await.is_err();
+    let is_active = async |agent: &Agent| match agent.remove_volume("data").await {
+        Ok(()) => false,
+        Err(swarmr_runtime::RuntimeError::Refused(why)) if why.contains("is being moved") => true,
+        Err(error) => panic!("unexpected error: {error:?}"),
+    };
     let agent = node.start();
     agent.assign(assignment.clone());
     assert!(is_active(&agent).await);

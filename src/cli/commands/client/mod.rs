@@ -202,8 +202,16 @@ mod tests {
     fn lifetimes_may_be_days() {
         assert_eq!(lifetime("2d"), Ok(Nanos::from_secs(48 * 3600)));
         assert_eq!(lifetime("1h30m"), Ok(Nanos::from_secs(5400)));
-        for wrong in ["", "0", "0d", "-1d", "d", "soon"] {
-            assert!(lifetime(wrong).is_err(), "{wrong}");
+        for (wrong, reason) in [
+            ("", "invalid duration"),
+            ("0", "a positive duration"),
+            ("0d", "a positive duration"),
+            ("-1d", "a positive duration"),
+            ("d", "invalid duration"),
+            ("soon", "invalid duration"),
+        ] {
+            let error = lifetime(wrong).unwrap_err();
+            assert!(error.contains(reason), "{wrong}: {error}");
         }
     }
 

@@ -397,21 +397,23 @@ mod tests {
 
     #[test]
     fn what_init_cannot_take_is_refused_before_anything_happens() {
-        for words in [
-            "--data-path-port 80",
-            "--cert-expiry 5m",
-            "--external-ca protocol=cfssl",
-            "--replace-manager-after 5m",
+        for (words, reason) in [
+            ("--data-path-port 80", "expected 1024 to 49151"),
+            ("--cert-expiry 5m", "at least 1h"),
+            ("--external-ca protocol=cfssl", "external certificate authorities"),
+            ("--replace-manager-after 5m", "requires autopilot"),
         ] {
-            assert!(request(&parsed(words)).is_err(), "{words}");
+            let error = request(&parsed(words)).unwrap_err().message;
+            assert!(error.contains(reason), "{words}: {error}");
         }
-        for words in [
-            "--default-addr-pool 10.0.0.0",
-            "--availability sleepy",
-            "--managers 4",
+        for (words, reason) in [
+            ("--default-addr-pool 10.0.0.0", "invalid value '10.0.0.0'"),
+            ("--availability sleepy", "invalid value 'sleepy'"),
+            ("--managers 4", "invalid value '4'"),
         ] {
             let words = std::iter::once("init").chain(words.split_whitespace());
-            assert!(Only::try_parse_from(words).is_err());
+            let error = Only::try_parse_from(words).map(drop).unwrap_err().to_string();
+            assert!(error.contains(reason), "{error}");
         }
     }
 }

@@ -18,7 +18,7 @@ use self::table::{SortMetric, Kind, Row, aligned, rows};
 use crate::connect::context::Context;
 use crate::output::data::Data;
 use crate::output::failure::Failure;
-use crate::output::{harmless, terminal};
+use crate::output::{escape_controls, terminal};
 
 const PATH: [&str; 3] = ["swarmr", "v1", "load"];
 /// Refresh interval. Nodes take a sample every 5 s, and are not synchronized with each other.
@@ -126,7 +126,7 @@ fn render(
     };
     let mut text = String::new();
     for line in trouble.into_iter().chain(missing(report)) {
-        text.push_str(&harmless(&line));
+        text.push_str(&escape_controls(&line));
         text.push('\n');
     }
     text + &aligned(args.kind(), &rows, &bars)
@@ -211,8 +211,10 @@ mod tests {
             kind(&["top", "--services", "--sort", "memory"]).unwrap(),
             Kind::Services
         );
-        assert!(kind(&["top", "--services", "--nodes"]).is_err());
-        assert!(kind(&["top", "--sort", "colour"]).is_err());
+        let error = kind(&["top", "--services", "--nodes"]).unwrap_err();
+        assert_eq!(error.kind(), clap::error::ErrorKind::ArgumentConflict);
+        let error = kind(&["top", "--sort", "colour"]).unwrap_err();
+        assert_eq!(error.kind(), clap::error::ErrorKind::InvalidValue);
     }
 
     #[test]

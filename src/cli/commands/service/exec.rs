@@ -244,8 +244,11 @@ mod tests {
 
     #[test]
     fn a_command_is_required_and_is_detached_or_interactive() {
-        assert!(args("web").is_err());
-        assert!(args("-d -i web ls").is_err());
-        assert!(request_body(&args("-e =x web ls").unwrap()).is_err());
+        let error = args("web").unwrap_err();
+        assert_eq!(error.kind(), clap::error::ErrorKind::MissingRequiredArgument);
+        let error = args("-d -i web ls").unwrap_err();
+        assert_eq!(error.kind(), clap::error::ErrorKind::ArgumentConflict);
+        let error = request_body(&args("-e =x web ls").unwrap()).unwrap_err().message;
+        assert!(error.contains("invalid environment variable"), "{error}");
     }
 }

@@ -175,7 +175,8 @@ mod tests {
             assert_eq!(text.parse::<Ports>(), wanted, "{text}");
         }
         for text in ["", "0", "80:", "80:0", "web", "1:2:3", "70000"] {
-            assert!(text.parse::<Ports>().is_err(), "{text}");
+            let error = text.parse::<Ports>().unwrap_err();
+            assert!(error.contains("expected [LOCAL:]PORT"), "{text}: {error}");
         }
     }
 }

@@ -119,6 +119,7 @@ mod tests {
             health_retries: Some(2),
             ..HealthFlags::default()
         };
-        assert!(both.apply(&mut check).is_err());
+        let error = both.apply(&mut check).unwrap_err().message;
+        assert!(error.contains("--no-healthcheck cannot be used"), "{error}");
     }
 }

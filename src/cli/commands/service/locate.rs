@@ -186,7 +186,7 @@ mod tests {
             refused.ends_with("web.3 is starting (so it is)"),
             "{refused}"
         );
-        assert!(container(&Selector::Healthy, &[]).is_err());
+        assert_eq!(container(&Selector::Healthy, &[]).unwrap_err(), "service web has no tasks");
     }
 
     #[test]

@@ -307,7 +307,9 @@ mod tests {
         assert_eq!(instant("10s", now).unwrap(), "90.500000000");
         assert_eq!(instant("1970-01-01T00:00:05Z", now).unwrap(), "5.000000000");
         assert_eq!(instant("7", now).unwrap(), "7.000000000");
-        assert!(instant("yesterday", now).is_err());
-        assert!(query(&args("--tail some web"), now).is_err());
+        let error = instant("yesterday", now).unwrap_err().message;
+        assert!(error.contains("invalid --since"), "{error}");
+        let error = query(&args("--tail some web"), now).unwrap_err().message;
+        assert!(error.contains("invalid --tail"), "{error}");
     }
 }

@@ -67,6 +67,7 @@ mod tests {
         scale("web", 7, &mut spec).unwrap();
         assert_eq!(spec.replicas(), Some(7));
         spec.mode = Mode::Global(GlobalMode {});
-        assert!(scale("web", 7, &mut spec).is_err());
+        let error = scale("web", 7, &mut spec).unwrap_err().message;
+        assert!(error.contains("scale can only be used"), "{error}");
     }
 }

@@ -230,7 +230,8 @@ mod tests {
     fn a_directory_that_is_not_ours_is_left_alone() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("letters"), "dear").unwrap();
-        assert!(remove_state(dir.path()).is_err());
+        let error = remove_state(dir.path()).unwrap_err().message;
+        assert!(error.contains("does not look like a state directory"), "{error}");
         assert!(dir.path().join("letters").exists());
         std::fs::create_dir(dir.path().join("raft")).unwrap();
         assert!(remove_state(dir.path()).is_ok());

@@ -125,7 +125,8 @@ mod tests {
         let error = read("f", b"a: 1\nb: \xff\n").unwrap_err();
         assert_eq!(error.place.line, 2);
         assert!(error.message.contains("the byte 0xff"), "{error:?}");
-        assert!(read("f", &vec![b' '; MAX_BYTES + 1]).is_err());
+        let error = read("f", &vec![b' '; MAX_BYTES + 1]).unwrap_err().message;
+        assert!(error.contains("the file has more than"), "{error}");
         assert_eq!(
             tree("\u{feff}a: 1\n").unwrap().get("a").unwrap().as_text(),
             Some("1")
@@ -155,7 +156,10 @@ mod tests {
             .collect::<String>();
         let text = format!("{within}{}{}", "x,".repeat(5_000), "]".repeat(90));
         assert!(tree(&text).unwrap_err().contains("more than 200000 values"));
-        assert!(tree(&"[".repeat(10_000)).is_err());
-        assert!(tree(&"a: ".repeat(10_000)).is_err());
+        // The scanner reads ahead, so its own depth limit may be reached first.
+        let error = tree(&"[".repeat(10_000)).unwrap_err();
+        assert!(error.contains("recursion limit") || error.contains("levels deep"), "{error}");
+        let error = tree(&"a: ".repeat(10_000)).unwrap_err();
+        assert!(error.contains("mapping values are not allowed"), "{error}");
     }
 }

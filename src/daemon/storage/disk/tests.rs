@@ -42,7 +42,8 @@ fn the_former_key_stays_until_every_file_is_sealed_anew() {
     disk.raise_level(ClusterVersion::SECOND).unwrap();
     let obstacle = folder.path().join("agent").join(swarmr_agent::SEALED[0]);
     fs::create_dir(&obstacle).unwrap();
-    assert!(disk.reencrypt().is_err());
+    let error = disk.reencrypt().unwrap_err().to_string();
+    assert!(error.contains("cannot encrypt"), "{error}");
     disk.settle().unwrap();
     assert!(!disk.keyring().is_settled());
     fs::remove_dir(obstacle).unwrap();

@@ -48,7 +48,9 @@ fn keys_are_locked_rotated_and_opened_with_what_the_node_knew() {
     // A restarting manager replays older states.
     keyring.follow(None, 4).unwrap();
     let restarted = disk.start();
-    assert!(restarted.is_locked() && restarted.sealing().is_err());
+    assert!(restarted.is_locked());
+    let error = restarted.sealing().map(drop).unwrap_err();
+    assert_eq!(error.to_string(), "this node's keys are locked");
     assert_eq!(restarted.unlock(&key(2)), Err(WrongKey));
     restarted.unlock(&key(1)).unwrap();
     assert!(restarted.renew().unwrap());
@@ -91,7 +93,8 @@ fn a_worker_has_no_lock() {
         "-----BEGIN"
     );
     restarted.forget();
-    assert!(restarted.open_private_key(&written).is_err());
+    let error = restarted.open_private_key(&written).unwrap_err();
+    assert!(error.contains("is missing"), "{error}");
 }
 
 #[test]

@@ -297,5 +297,6 @@ fn disk_usage_gets_the_summaries_of_newer_versions() {
     for absent in ["Images", "ImageUsage", "Volumes"] {
         assert_eq!(selected[absent], Value::Null, "{absent}");
     }
-    assert!(translated("type=pod").is_err());
+    let error = translated("type=pod").unwrap_err().body.message;
+    assert!(error.contains("unknown object type: pod"), "{error}");
 }

@@ -228,7 +228,8 @@ mod tests {
             (&["tcp", "h2c"], BodyCheck::Container),
         ] {
             let refused = refuse_upgrade(&asking(protocols), look);
-            assert!(refused.is_err(), "{protocols:?} {look:?}");
+            let error = refused.unwrap_err().body.message;
+            assert!(error.contains("only be upgraded to tcp"), "{protocols:?} {look:?}: {error}");
         }
     }
 

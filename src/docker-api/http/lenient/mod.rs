@@ -230,8 +230,11 @@ mod tests {
                 .message;
             assert!(message.contains(wanted), "{body}: {message}");
         }
-        assert!(read::<ServiceSpec>(b"").is_err());
-        assert!(read::<ServiceSpec>(b"[]").is_err());
-        assert!(read::<ServiceSpec>(b"{").is_err());
+        let error = read::<ServiceSpec>(b"").unwrap_err().body.message;
+        assert!(error.contains("has no body"), "{error}");
+        let error = read::<ServiceSpec>(b"[]").unwrap_err().body.message;
+        assert!(error.contains("expected an object"), "{error}");
+        let error = read::<ServiceSpec>(b"{").unwrap_err().body.message;
+        assert!(error.contains("EOF while parsing"), "{error}");
     }
 }

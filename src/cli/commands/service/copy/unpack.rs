@@ -187,32 +187,33 @@ mod tests {
         let up = outside.to_str().unwrap();
         let secret = format!("{up}/secret");
         let root = ("src", EntryType::Directory, "");
-        for entries in [
-            vec![root, ("src/../x", EntryType::Regular, "bad")],
-            vec![root, ("other/x", EntryType::Regular, "bad")],
-            vec![
+        for (entries, reason) in [
+            (vec![root, ("src/../x", EntryType::Regular, "bad")], "outside the copied path"),
+            (vec![root, ("other/x", EntryType::Regular, "bad")], "outside the copied path"),
+            (vec![
                 root,
                 ("src/a", EntryType::Symlink, up),
                 ("src/a/x", EntryType::Regular, "bad"),
-            ],
-            vec![
+            ], "through a symbolic link"),
+            (vec![
                 root,
                 ("src/a", EntryType::Symlink, up),
                 ("src/b", EntryType::Link, "src/a/secret"),
-            ],
-            vec![root, ("src/b", EntryType::Link, &secret)],
-            vec![
+            ], "through a symbolic link"),
+            (vec![root, ("src/b", EntryType::Link, &secret)], "outside the copied path"),
+            (vec![
                 ("src", EntryType::Symlink, up),
                 ("src/x", EntryType::Regular, "bad"),
-            ],
-            vec![
+            ], "symbolic link at its root"),
+            (vec![
                 ("src", EntryType::Symlink, &secret),
                 ("src", EntryType::Regular, "bad"),
-            ],
+            ], "symbolic link at its root"),
         ] {
             let to = tempfile::tempdir().unwrap();
             let unpacked = unpack(&tar(&entries)[..], "src", &to.path().join("to"), false);
-            assert!(unpacked.is_err(), "{entries:?}");
+            let error = unpacked.unwrap_err().to_string();
+            assert!(error.contains(reason), "{entries:?}: {error}");
         }
         let left: Vec<_> = fs::read_dir(&outside).unwrap().collect();
         assert_eq!(left.len(), 1);

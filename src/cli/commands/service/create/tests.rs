@@ -300,33 +300,34 @@ fn arguments_after_the_image_are_its_command() {
 
 #[test]
 fn invalid_flags_are_rejected() {
-    for words in [
-        "nginx-is-missing --name",
-        "--no-such-flag x nginx",
-        "--mode global --replicas 2 nginx",
-        "--mode global --replicas-max-per-node 2 nginx",
-        "--max-concurrent 2 nginx",
-        "--mode replicated-job --update-delay 1s nginx",
-        "--mode cron-job nginx",
-        "--timezone Europe/Rome nginx",
-        "--mode cron-job --schedule @daily --concurrency sometimes nginx",
-        "--mode cron-job --schedule @daily --suspend --resume nginx",
-        "--mode sometimes nginx",
-        "--no-healthcheck --health-retries 3 nginx",
-        "--replicas -1 nginx",
-        "--replicas many nginx",
-        "--update-delay 5 nginx",
-        "--update-order backwards nginx",
-        "--rollback-failure-action rollback nginx",
-        "--update-max-failure-ratio 2 nginx",
-        "--limit-memory lots nginx",
-        "--publish 1:2:3 nginx",
-        "--env =x nginx",
+    for (words, reason) in [
+        ("nginx-is-missing --name", "--name"),
+        ("--no-such-flag x nginx", "--no-such-flag"),
+        ("--mode global --replicas 2 nginx", "--replicas can only"),
+        ("--mode global --replicas-max-per-node 2 nginx", "--replicas-max-per-node can only"),
+        ("--max-concurrent 2 nginx", "--max-concurrent can only"),
+        ("--mode replicated-job --update-delay 1s nginx", "cannot be used with jobs"),
+        ("--mode cron-job nginx", "needs --schedule"),
+        ("--timezone Europe/Rome nginx", "only to scheduled jobs"),
+        ("--mode cron-job --schedule @daily --concurrency sometimes nginx", "invalid value 'sometimes'"),
+        ("--mode cron-job --schedule @daily --suspend --resume nginx", "'--suspend' cannot be used with '--resume'"),
+        ("--mode sometimes nginx", "invalid value 'sometimes'"),
+        ("--no-healthcheck --health-retries 3 nginx", "--no-healthcheck cannot be used"),
+        ("--replicas -1 nginx", "'-1'"),
+        ("--replicas many nginx", "invalid value 'many'"),
+        ("--update-delay 5 nginx", "invalid duration"),
+        ("--update-order backwards nginx", "invalid value 'backwards'"),
+        ("--rollback-failure-action rollback nginx", "invalid value 'rollback'"),
+        ("--update-max-failure-ratio 2 nginx", "invalid ratio"),
+        ("--limit-memory lots nginx", "invalid size"),
+        ("--publish 1:2:3 nginx", "a node IP address"),
+        ("--env =x nginx", "invalid environment variable"),
     ] {
         let words: Vec<&str> = words.split_whitespace().collect();
         if words.last() == Some(&"--name") {
             continue;
         }
-        assert!(made(&words).is_err(), "{words:?}");
+        let error = made(&words).unwrap_err().message;
+        assert!(error.contains(reason), "{words:?}: {error}");
     }
 }

@@ -274,13 +274,14 @@ fn autoscale_settings_are_set_and_reset_independently() {
 
 #[test]
 fn invalid_flags_are_rejected() {
-    for words in [
-        "--max-concurrent 3",
-        "--publish-rm web",
-        "--env-add =x",
-        "--image",
-        "--no-healthcheck --health-cmd true",
+    for (words, reason) in [
+        ("--max-concurrent 3", "--max-concurrent can only"),
+        ("--publish-rm web", "invalid port"),
+        ("--env-add =x", "invalid environment variable"),
+        ("--image", "required arguments were not provided"),
+        ("--no-healthcheck --health-cmd true", "--no-healthcheck cannot be used"),
     ] {
-        assert!(updated(words).is_err(), "{words}");
+        let error = updated(words).unwrap_err().message;
+        assert!(error.contains(reason), "{words}: {error}");
     }
 }
