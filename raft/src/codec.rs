@@ -192,7 +192,8 @@ mod tests {
         // A refusal whose message claims to be 2^40 bytes long.
         let mut bytes = vec![VERSION, 6, 7, 253];
         bytes.extend_from_slice(&(1u64 << 40).to_le_bytes());
-        assert!(decode::<Response>(&bytes).is_err());
+        let error = decode::<Response>(&bytes).err().unwrap();
+        assert!(matches!(error, CodecError::Malformed(_)), "{error:?}");
     }
 
     proptest! {

@@ -269,7 +269,8 @@ mod tests {
         for bad in [moved, mixed] {
             fs::write(&one, bad).unwrap();
             let file = open(&one).unwrap();
-            assert!(file.read(0, usize::MAX).is_err());
+            let error = file.read(0, usize::MAX).unwrap_err();
+            assert_eq!(error.kind(), io::ErrorKind::InvalidData);
             assert_eq!(file.read(0, BLOCK_BYTES).unwrap(), &bytes[..BLOCK_BYTES]);
         }
     }

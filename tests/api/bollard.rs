@@ -84,7 +84,8 @@ async fn it_runs_a_swarm() {
     assert_eq!(mode.replicated.unwrap().replicas, Some(5));
 
     docker.delete_service("web").await.unwrap();
-    assert!(docker.inspect_service("web", None).await.is_err());
+    let error = docker.inspect_service("web", None).await.unwrap_err();
+    assert!(matches!(error, bollard::errors::Error::DockerResponseServerError { status_code: 404, .. }), "{error:?}");
     docker.remove_network("app").await.unwrap();
     docker.delete_secret("password").await.unwrap();
     docker.delete_config("greeting").await.unwrap();

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use swarmr::api::client::{Client, ClientError};
 use swarmr::api::{Control, TaskConnection, serve_with_tasks};
-use swarmr::page::Page;
+use swarmr::page::WebUi;
 use tokio::net::UnixListener;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{sleep, timeout};
@@ -34,7 +34,7 @@ fn task_client(cluster: &Cluster) -> Client {
         connections,
         swarmr_control::start(control, &TaskTracker::new(), CancellationToken::new()),
         cluster.here.address(),
-        Arc::new(Page::default()),
+        Arc::new(WebUi::default()),
     ));
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
@@ -66,7 +66,10 @@ async fn a_task_sees_the_cluster_but_only_its_own_nodes_containers() {
         format!("/containers/{remote}/exec"),
     );
     let inspected: Result<Value, ClientError> = task.get(&inspect).await;
-    assert!(inspected.is_err(), "{inspected:?}");
+    assert!(
+        matches!(&inspected, Err(ClientError::Refused { status, .. }) if *status == 404),
+        "{inspected:?}"
+    );
     // The fake engine creates commands for any container, so the evidence is which engine is asked.
     drop(task.post_bytes(&exec, &json!({})).await);
     assert!(cluster.here.asked().join("\n").contains(&exec));

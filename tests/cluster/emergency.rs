@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::ensure;
 use serde_json::Value;
+use swarmr_net::quic::DialError;
 use testhosts::eventually;
 
 use super::leaving::is_down;
@@ -29,7 +30,7 @@ fn a_stolen_root_goes_at_once_and_who_was_off_comes_back_by_one_command() {
     let connection = stolen.connect(node).unwrap();
     let (root, token) = (run(node, "ca"), run(node, "join-token -q worker"));
 
-    let says = ["come back by hand", "join tokens", "unlock key", "--yes"];
+    let says = ["must rejoin manually", "join tokens", "unlock key", "--yes"];
     let unconfirmed = command("ca --rotate --emergency", 4, &says);
     unconfirmed.judge(node).unwrap();
     assert_eq!(run(node, "ca"), root);
@@ -40,7 +41,10 @@ fn a_stolen_root_goes_at_once_and_who_was_off_comes_back_by_one_command() {
     let now = run(node, "join-token -q worker");
     assert_ne!(secret(&now), secret(&token), "a thief may know it");
     stolen.ended(&connection).unwrap();
-    assert!(stolen.connect(node).is_err());
+    let error = stolen.connect(node).unwrap_err();
+    // Neither side trusts the other's root, and either may notice first.
+    let error: DialError = error.downcast().unwrap();
+    assert!(matches!(error, DialError::NotTrusted { .. } | DialError::NotTrustedThere { .. }), "{error:?}");
     let status = node.swarmr(&["status"]).unwrap().stdout;
     let cut_off = status.matches("trusts no manager").count();
     assert!(cut_off >= 2, "{status}");

@@ -78,7 +78,7 @@ fn every_manager_lets_a_client_in_and_locks_it_out() {
         .unwrap();
     for address in &managers {
         let denied = from_elsewhere(folder, address, &["node", "ls"]);
-        assert!(format!("{:#}", denied.unwrap_err()).contains("not valid any more"));
+        assert!(format!("{:#}", denied.unwrap_err()).contains("no longer valid"));
     }
     first
         .swarmr(&["swarm", "update", "--api-port", "0"])
@@ -87,7 +87,8 @@ fn every_manager_lets_a_client_in_and_locks_it_out() {
         .unwrap();
     eventually("nobody listens", SOON, || {
         let open = std::net::TcpStream::connect(managers[0].as_str());
-        ensure!(open.is_err(), "{} is open", managers[0]);
+        let is_refused = matches!(&open, Err(error) if error.kind() == std::io::ErrorKind::ConnectionRefused);
+        ensure!(is_refused, "{}: {open:?}", managers[0]);
         Ok(())
     })
     .unwrap();

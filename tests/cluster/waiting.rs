@@ -91,7 +91,7 @@ fn a_command_ends_when_no_further_task_will_run() {
         let (code, error) = client.call(&format!(
             "{job} --name job --restart-condition none broken:1"
         ));
-        assert_ne!(code, 0, "{error}");
+        assert_eq!(code, if client.0.is_some() { 1 } else { 10 }, "{error}");
         run(node, "service rm done idle failed job");
     }
 }

@@ -82,7 +82,7 @@ async fn nobody_lets_others_do_what_he_may_not() {
     // The client's certificate also authenticates it, with its own role.
     let page = operator.get_bytes("/page").await.unwrap();
     let page = String::from_utf8_lossy(&page);
-    assert!(page.contains("Here as operator"), "{page}");
+    assert!(page.contains("Signed in as operator"), "{page}");
 }
 
 #[tokio::test]
@@ -93,30 +93,33 @@ async fn every_role_sees_everything_and_does_what_it_is_for() {
     let (operator, admin) = (1, 2);
     let node_change = |word: &str| format!("/page/nodes/{node}/{word}");
     let service_change = |word: &str| format!("/page/services/web/{word}");
+    // The statuses of the confirmation page and of the change itself, for each of `ROLES`. Changes
+    // accumulate, and the update that the operator's restart begins never finishes.
     let changes = [
-        (service_change("scale"), "replicas=3", operator),
-        (service_change("restart"), "", operator),
-        (service_change("pause"), "", operator),
-        (service_change("resume"), "", operator),
-        (service_change("promote"), "", operator),
-        (service_change("rollback"), "revision=1", operator),
-        (service_change("stop"), "", operator),
-        (service_change("start"), "", operator),
-        (service_change("run"), "", operator),
-        (node_change("drain"), "", operator),
-        (node_change("pause"), "", operator),
-        (node_change("activate"), "", operator),
-        (node_change("promote"), "", admin),
+        (service_change("scale"), "replicas=3", [200, 200, 200], [403, 303, 303]),
+        (service_change("restart"), "", [200, 200, 409], [403, 303, 409]),
+        (service_change("pause"), "", [409, 200, 200], [403, 303, 303]),
+        (service_change("resume"), "", [409, 200, 200], [403, 303, 303]),
+        (service_change("promote"), "", [409, 409, 409], [403, 409, 409]),
+        (service_change("rollback"), "revision=1", [409, 409, 409], [403, 409, 409]),
+        (service_change("stop"), "", [200, 200, 200], [403, 303, 303]),
+        (service_change("start"), "", [200, 200, 200], [403, 303, 303]),
+        (service_change("run"), "", [200, 200, 200], [403, 400, 400]),
+        (node_change("drain"), "", [200, 200, 200], [403, 303, 303]),
+        (node_change("pause"), "", [200, 200, 200], [403, 303, 303]),
+        (node_change("activate"), "", [200, 200, 200], [403, 303, 303]),
+        (node_change("promote"), "", [200, 200, 200], [403, 403, 303]),
     ];
+    let mut mismatches = Vec::new();
     for (rank, role) in ROLES.into_iter().enumerate() {
         let visitor = Visitor::with_role(&server, role).await;
         let token = visitor.token().await;
         for view in views(&server, task) {
             let page = text(&visitor.get(&view).await.expect(200));
-            for (change, _, needs) in &changes {
+            for (change, _, _, results) in &changes {
                 let is_offered = page.contains(&format!("href=\"{change}"));
                 assert!(
-                    !is_offered || rank >= *needs,
+                    !is_offered || results[rank] != 403,
                     "{role}: {view} offers {change}"
                 );
             }
@@ -125,24 +128,27 @@ async fn every_role_sees_everything_and_does_what_it_is_for() {
         assert_eq!(page.contains("/web/scale\""), rank >= operator, "{role}");
         let page = text(&visitor.get(&format!("/page/nodes/{node}")).await);
         assert_eq!(page.contains("/promote\""), rank >= admin, "{role}");
-        for (change, said, needs) in &changes {
-            let question = visitor.get(&format!("{change}?{said}")).await;
-            let status = question.status.as_u16();
-            assert!(
-                matches!(status, 200 | 400 | 409),
-                "{role}: {change}: {status}"
-            );
-            let form = format!("token={token}&{said}");
-            let answer = visitor.post(change, &form).await;
-            let is_denied = answer.status == 403;
-            assert_eq!(
-                is_denied,
-                rank < *needs,
-                "{role}: {change}: {}",
-                text(&answer)
-            );
+        for (change, params, previews, results) in &changes {
+            let preview = visitor.get(&format!("{change}?{params}")).await;
+            let form = format!("token={token}&{params}");
+            let result = visitor.post(change, &form).await;
+            for (method, response, expected) in [
+                ("GET", preview, previews[rank]),
+                ("POST", result, results[rank]),
+            ] {
+                let status = response.status.as_u16();
+                if status != expected {
+                    let page = text(&response);
+                    let alert = page.split("role=\"alert\">").nth(1);
+                    let alert = alert.and_then(|it| it.split('<').next());
+                    mismatches.push(format!(
+                        "{role}: {method} {change}: expected {expected}, got {status} {alert:?}"
+                    ));
+                }
+            }
         }
     }
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
     let stranger = Visitor {
         cookie: None,
         ..Visitor::with_role(&server, "viewer").await

@@ -18,7 +18,7 @@ use net::dns::Table;
 use net::overlay::{DesiredNetwork, DesiredOverlay, Subnet};
 use socket2::SockRef;
 
-use lab::{Lab, can_build, enter, inside, ip};
+use lab::{Lab, enter, inside, ip};
 
 const SERVICES: u32 = 10_000;
 const BACKENDS: u32 = 10;
@@ -32,9 +32,6 @@ const VIPS: u32 = 0x0a10_0000;
 
 fn main() -> ExitCode {
     let json = std::env::args().any(|it| it == "--json");
-    if !can_build() {
-        return ExitCode::FAILURE;
-    }
     let mut lab = Lab::new(1);
     let space = lab.hosts[0].space.clone();
     ip(&space, &format!("link add {BRIDGE} type bridge"));

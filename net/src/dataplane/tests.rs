@@ -136,7 +136,8 @@ async fn what_was_told_stays_when_the_daemon_goes() {
     assert!(daemon.name(&table).await.unwrap().is_empty());
     drop(daemon);
     assert_eq!(resolve(gateway).await, Ipv4Addr::new(10, 0, 0, 1));
-    assert!(TcpListener::bind(("0.0.0.0", port)).is_err());
+    let error = TcpListener::bind(("0.0.0.0", port)).unwrap_err();
+    assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
 
     // Whatever the next daemon sends first, the parts that it has not configured yet keep running.
     let mut daemon = remote(folder.path());

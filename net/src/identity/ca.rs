@@ -358,7 +358,8 @@ mod tests {
             let got = ca.issue(&csr, bad, Role::Worker, "c1", DAY, SystemTime::now());
             assert!(matches!(got, Err(IssueError::Name(_))), "{bad:?}");
         }
-        assert!(Ca::create("a/b", SystemTime::now()).is_err());
+        let error = Ca::create("a/b", SystemTime::now()).err().unwrap();
+        assert!(matches!(error, CaError::Name(_)), "{error:?}");
     }
 
     #[test]

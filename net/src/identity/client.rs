@@ -119,7 +119,8 @@ mod tests {
         let names = ["10.0.0.1", "::1", "n1.swarmr"].map(str::to_owned).into();
         let server = ca.issue_server(&key, "c1", &names, now, end).unwrap();
         for certificate in [client_der, server] {
-            assert!(PeerIdentity::from_chain(&[certificate]).is_err());
+            let error = PeerIdentity::from_chain(&[certificate]).unwrap_err();
+            assert!(error.to_string().contains("no valid role"), "{error}");
         }
     }
 }

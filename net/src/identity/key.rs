@@ -111,10 +111,9 @@ mod tests {
 
     #[test]
     fn text_that_is_no_key_is_refused() {
-        assert!(NodeKey::from_pem("").is_err());
-        assert!(
-            NodeKey::from_pem("-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n")
-                .is_err()
-        );
+        let error = NodeKey::from_pem("").err().unwrap();
+        assert!(error.reason.starts_with("PEM error"), "{error}");
+        let error = NodeKey::from_pem("-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n").err().unwrap();
+        assert_eq!(error.reason, rcgen::Error::CouldNotParseKeyPair.to_string());
     }
 }

@@ -50,7 +50,8 @@ mod tests {
         }
         let long = "a".repeat(64);
         for bad in ["", "A", "a.b", "a/b", "-a", "a-", "ä", "a b", "*", &long] {
-            assert!(check("node id", bad).is_err(), "{bad:?}");
+            let error = check("node id", bad).unwrap_err();
+            assert_eq!((error.what, error.got.as_str()), ("node id", bad));
         }
     }
 }

@@ -166,11 +166,10 @@ mod tests {
             let identity = NodeIdentity::from_pem(&whole, key.clone(), root.root_pem()).unwrap();
             assert_eq!(identity.node_id(), "n1");
         }
-        assert!(
-            NodeIdentity::from_pem(&chain, key.clone(), former.root_pem()).is_err(),
-            "without the signature"
-        );
-        assert!(NodeIdentity::from_pem(&whole, key, authority().root_pem()).is_err());
+        let error = NodeIdentity::from_pem(&chain, key.clone(), former.root_pem()).err().unwrap();
+        assert!(matches!(error, IdentityError::Untrusted { .. }), "without the signature: {error:?}");
+        let error = NodeIdentity::from_pem(&whole, key, authority().root_pem()).err().unwrap();
+        assert!(matches!(error, IdentityError::Untrusted { .. }), "{error:?}");
     }
 
     #[test]

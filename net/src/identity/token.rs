@@ -192,8 +192,14 @@ mod tests {
         #[test]
         fn every_truncation_is_refused(digest: [u8; 32], secret: [u8; 16], cut in 0_usize..85) {
             let text = Token { digest, secret }.to_string();
-            prop_assert!(Token::parse(&text[..cut]).is_err());
-            prop_assert!(Token::parse(&text[cut + 1..]).is_err());
+            let head = Token::parse(&text[..cut]);
+            let is_expected = match cut < PREFIX.len() {
+                true => matches!(head, Err(TokenError::Prefix { .. })),
+                false => matches!(head, Err(TokenError::Length { .. })),
+            };
+            prop_assert!(is_expected, "{:?}", head);
+            let tail = Token::parse(&text[cut + 1..]);
+            prop_assert!(matches!(tail, Err(TokenError::Prefix { .. })), "{:?}", tail);
         }
 
         #[test]

@@ -6,8 +6,8 @@ use std::time::Instant;
 
 use net::balance::{DesiredPort, DesiredVip};
 
-use crate::containers::{call, hear};
-use crate::lab::{PATIENCE, can_build, exec, inside, ip};
+use crate::containers::{assert_unreachable, hear};
+use crate::lab::{PATIENCE, exec, inside, ip};
 use crate::site::{CLIENT, Site};
 
 const CLIENT6: &str = "fd77::63";
@@ -33,9 +33,6 @@ fn apply_again(site: &mut Site, vips: &[DesiredVip], port: &DesiredPort) {
 
 #[test]
 fn two_services_share_a_port_at_different_addresses() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::dual();
     let _servers = site.serve();
     let [one, two, three] = [0, 1, 2].map(|host| {
@@ -62,20 +59,17 @@ fn two_services_share_a_port_at_different_addresses() {
         (&one.2, Ipv4Addr::LOCALHOST.into()),
         (&one.2, Ipv6Addr::LOCALHOST.into()),
     ] {
-        assert!(call(space, to, 80).is_err(), "{to} answers");
+        assert_unreachable(space, to, 80);
     }
     // Bound to all addresses of one family.
     assert_eq!(hear(&outside, three.1, 81), format!("b {CLIENT6}"));
-    assert!(call(&outside, three.0, 81).is_err());
+    assert_unreachable(&outside, three.0, 81);
     // On other addresses, the port is free for the host.
     let _own = inside(&one.2, || TcpListener::bind((Ipv4Addr::LOCALHOST, 80))).unwrap();
 }
 
 #[test]
 fn an_address_that_moves_to_another_host_takes_its_port_along() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::new();
     let _servers = site.serve();
     let floating = Ipv4Addr::new(192, 168, 77, 50);
@@ -92,9 +86,6 @@ fn an_address_that_moves_to_another_host_takes_its_port_along() {
 
 #[test]
 fn a_port_at_the_loopback_address_is_every_hosts_own() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::new();
     let _servers = site.serve();
     let ports = [
@@ -106,11 +97,11 @@ fn a_port_at_the_loopback_address_is_every_hosts_own() {
         let seen = format!("b 10.0.1.{number}");
         assert_eq!(hear(&host.space, Ipv4Addr::LOCALHOST, 80), seen);
         assert_eq!(hear(&host.space, Ipv6Addr::LOCALHOST, 80), seen);
-        assert!(call(&host.space, host.address, 80).is_err());
+        assert_unreachable(&host.space, host.address, 80);
     }
     // A neighbour that sends loopback addresses out on purpose.
     let outside = site.lab.outside();
-    assert!(call(&outside, site.lab.hosts[0].address, 80).is_err());
+    assert_unreachable(&outside, site.lab.hosts[0].address, 80);
     ip(&outside, "addr flush dev lo");
     exec(
         &outside,
@@ -118,14 +109,11 @@ fn a_port_at_the_loopback_address_is_every_hosts_own() {
         "-qw net.ipv4.conf.eth0.route_localnet=1",
     );
     ip(&outside, "route add 127.0.0.0/8 via 192.168.77.1");
-    assert!(call(&outside, Ipv4Addr::LOCALHOST, 80).is_err());
+    assert_unreachable(&outside, Ipv4Addr::LOCALHOST, 80);
 }
 
 #[test]
 fn a_port_that_moves_to_an_address_leaves_the_others() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::new();
     let _servers = site.serve();
     let outside = site.lab.outside();
@@ -137,7 +125,7 @@ fn a_port_that_moves_to_an_address_leaves_the_others() {
     let port = at(host, site.port(80, &[12]));
     apply_again(&mut site, &vip, &port);
     assert_eq!(hear(&outside, host, 80), format!("b {CLIENT}"));
-    assert!(call(&outside, other, 80).is_err());
+    assert_unreachable(&outside, other, 80);
     let port = site.port(80, &[12]);
     apply_again(&mut site, &vip, &port);
     assert_eq!(hear(&outside, other, 80), format!("b {CLIENT}"));

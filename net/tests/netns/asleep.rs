@@ -5,8 +5,8 @@ use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::thread;
 
-use crate::containers::{Datagrams, Server, call, hear};
-use crate::lab::{Lab, can_build, eventually};
+use crate::containers::{Datagrams, Server, assert_unreachable, call, hear};
+use crate::lab::{Lab, eventually};
 use crate::site::Site;
 use crate::wants::{self, Overlay};
 
@@ -27,9 +27,6 @@ fn put(site: &mut Site, backends: &[u8]) {
 
 #[test]
 fn callers_wait_for_a_task_and_are_heard_of() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::dual();
     put(&mut site, &[]);
     let service = site.overlay.ip(100);
@@ -50,7 +47,10 @@ fn callers_wait_for_a_task_and_are_heard_of() {
         eventually("a caller is heard of", || host.called() == [service].into());
     }
     assert_eq!(site.lab.hosts[1].called(), BTreeSet::new());
-    assert!(Datagrams::new(&container, service, 8080).ask().is_err());
+    let error = Datagrams::new(&container, service, 8080).ask().unwrap_err();
+    // The datagram is dropped or rejected.
+    let expected = [ErrorKind::WouldBlock, ErrorKind::ConnectionRefused];
+    assert!(expected.contains(&error.kind()), "{error}");
     let _server = Server::start(&site.containers[2], 8080, "c");
     put(&mut site, &[21]);
     for caller in callers {
@@ -70,23 +70,17 @@ fn callers_wait_for_a_task_and_are_heard_of() {
 
 #[test]
 fn only_services_that_somebody_may_wake_let_callers_wait() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::new();
     site.apply(&[site.vip(&[])], &[]);
-    assert!(call(&site.containers[0], site.overlay.ip(100), 8080).is_err());
+    assert_unreachable(&site.containers[0], site.overlay.ip(100), 8080);
     // The scale-to-zero listener is reachable only through the service's own port.
     put(&mut site, &[]);
-    assert!(call(&site.lab.outside(), site.lab.hosts[0].address, 1).is_err());
+    assert_unreachable(&site.lab.outside(), site.lab.hosts[0].address, 1);
 }
 
 /// The host relays waiting connections, which bypasses the isolation rules.
 #[test]
 fn a_service_that_sleeps_is_no_way_into_another_network() {
-    if !can_build() {
-        return;
-    }
     let (one, two) = (Overlay::new(1, &[(11, 0)]), Overlay::new(2, &[]));
     let mut lab = Lab::new(1);
     for overlay in [&one, &two] {

@@ -6,15 +6,12 @@ use std::net::Ipv4Addr;
 use net::balance::Protocol;
 
 use crate::containers::{Datagrams, Knock, Load, Server, call, hear, start_udp};
-use crate::lab::{can_build, ip};
+use crate::lab::ip;
 use crate::site::{CLIENT, DRAWS, Site, said, set};
 use crate::wants::published;
 
 #[test]
 fn without_backends_connections_are_refused_at_once() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::new();
     let udp = published(Protocol::Udp, 5353, &[]);
     site.apply(&[site.vip(&[])], &[site.port(80, &[]), udp]);
@@ -41,9 +38,6 @@ fn without_backends_connections_are_refused_at_once() {
 
 #[test]
 fn taking_a_backend_out_fails_no_connection() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::new();
     let mut servers = site.serve();
     site.held = vec![12, 21];
@@ -74,9 +68,6 @@ fn taking_a_backend_out_fails_no_connection() {
 
 #[test]
 fn a_removed_backend_gets_no_new_connection() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::new();
     let _servers = site.serve();
     site.apply(&[site.vip(&[12, 21])], &[]);
@@ -88,9 +79,6 @@ fn a_removed_backend_gets_no_new_connection() {
 
 #[test]
 fn a_client_that_waits_for_a_silent_backend_is_answered_by_another() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::new();
     let _servers = site.serve();
     let silent = [site.vip(&[21])];
@@ -107,9 +95,6 @@ fn a_client_that_waits_for_a_silent_backend_is_answered_by_another() {
 
 #[test]
 fn a_udp_flow_moves_on_when_nobody_holds_its_backend() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::new();
     start_udp(&site.containers[1], 8080, "b");
     start_udp(&site.containers[2], 8080, "c");

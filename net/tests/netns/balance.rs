@@ -6,8 +6,8 @@ use std::time::Instant;
 
 use net::balance::Protocol;
 
-use crate::containers::{Datagrams, Server, call, call_from, hear, start_udp};
-use crate::lab::{Lab, PATIENCE, can_build, eventually, exec, inside, ip};
+use crate::containers::{Datagrams, Server, assert_unreachable, call, call_from, hear, start_udp};
+use crate::lab::{Lab, PATIENCE, eventually, exec, inside, ip};
 use crate::site::{CLIENT, DRAWS, Site, said, set};
 use crate::wants::{Overlay, published, want};
 
@@ -24,9 +24,6 @@ fn free(space: &str, port: u16) {
 
 #[test]
 fn a_service_address_reaches_every_backend_with_the_callers_address() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::new();
     let _servers = site.serve();
     site.apply(&[site.vip(&[12, 21])], &[]);
@@ -42,9 +39,6 @@ fn a_service_address_reaches_every_backend_with_the_callers_address() {
 
 #[test]
 fn a_task_that_calls_its_own_service_reaches_itself() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::new();
     let _servers = site.serve();
     site.apply(&[site.vip(&[11])], &[site.port(80, &[11])]);
@@ -56,9 +50,6 @@ fn a_task_that_calls_its_own_service_reaches_itself() {
 
 #[test]
 fn a_published_port_answers_on_every_host_and_sees_the_client() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::new();
     let _servers = site.serve();
     site.apply(&[], &[site.port(80, &[11, 21])]);
@@ -73,9 +64,6 @@ fn a_published_port_answers_on_every_host_and_sees_the_client() {
 
 #[test]
 fn a_client_may_use_one_of_its_ports_for_several_hosts_at_once() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::new();
     let listener = inside(&site.containers[2], || {
         TcpListener::bind(("0.0.0.0", 8080)).unwrap()
@@ -96,9 +84,6 @@ fn a_client_may_use_one_of_its_ports_for_several_hosts_at_once() {
 
 #[test]
 fn what_is_balanced_passes_an_engines_filter_and_nothing_else_does() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::new();
     let _servers = site.serve();
     for host in &site.lab.hosts {
@@ -119,7 +104,7 @@ fn what_is_balanced_passes_an_engines_filter_and_nothing_else_does() {
     };
     check(&site);
     ip(&outside, "route add 10.0.1.0/24 via 192.168.77.1");
-    assert!(call(&outside, site.overlay.ip(11), 8080).is_err());
+    assert_unreachable(&outside, site.overlay.ip(11), 8080);
     // A starting engine rewrites its chains.
     for host in 0..3 {
         exec(&site.lab.hosts[host].space, "iptables", "-F DOCKER-USER");
@@ -135,9 +120,6 @@ fn what_is_balanced_passes_an_engines_filter_and_nothing_else_does() {
 
 #[test]
 fn replies_to_outside_clients_are_bridged_and_not_routed() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::new();
     let _servers = site.serve();
     site.apply(&[], &[site.port(80, &[21])]);
@@ -153,9 +135,6 @@ fn replies_to_outside_clients_are_bridged_and_not_routed() {
 
 #[test]
 fn a_published_port_answers_on_the_host_itself() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::new();
     let _servers = site.serve();
     site.apply(&[site.vip(&[11, 21])], &[site.port(80, &[11, 21])]);
@@ -177,9 +156,6 @@ fn a_published_port_answers_on_the_host_itself() {
 
 #[test]
 fn a_container_reaches_a_published_port_by_any_host() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::new();
     let _servers = site.serve();
     site.apply(&[], &[site.port(80, &[12, 21])]);
@@ -191,9 +167,6 @@ fn a_container_reaches_a_published_port_by_any_host() {
 
 #[test]
 fn datagrams_larger_than_the_tunnel_arrive_in_pieces() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::new();
     start_udp(&site.containers[2], 8080, "c");
     let backends = [site.overlay.ip(21)];
@@ -210,9 +183,6 @@ fn datagrams_larger_than_the_tunnel_arrive_in_pieces() {
 
 #[test]
 fn a_udp_sender_from_before_publishing_is_balanced_too() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::new();
     start_udp(&site.containers[1], 8080, "b");
     let host = site.lab.hosts[0].address;
@@ -239,9 +209,6 @@ fn a_udp_sender_from_before_publishing_is_balanced_too() {
 
 #[test]
 fn a_port_that_another_process_has_stays_its_own_and_is_named() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::new();
     let _servers = site.serve();
     let space = site.lab.hosts[0].space.clone();
@@ -267,9 +234,6 @@ fn a_port_that_another_process_has_stays_its_own_and_is_named() {
 
 #[test]
 fn the_tunnels_own_port_cannot_be_published() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::new();
     let port = published(Protocol::Udp, 4789, &[site.overlay.ip(11)]);
     let want = site.want(0, &[], &[port]);
@@ -279,16 +243,13 @@ fn the_tunnels_own_port_cannot_be_published() {
 
 #[test]
 fn containers_reach_nothing_of_their_host_but_the_resolver() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::new();
     site.apply(&[], &[]);
     let host = &site.lab.hosts[0];
     let _outer = Server::start(&host.space, 9100, "host");
     let caller = &site.containers[0];
-    assert!(call(caller, host.address, 9100).is_err());
-    assert!(call(caller, site.overlay.ip(1), 9100).is_err());
+    assert_unreachable(caller, host.address, 9100);
+    assert_unreachable(caller, site.overlay.ip(1), 9100);
     assert_eq!(
         hear(&site.lab.outside(), host.address, 9100),
         format!("host {CLIENT}")
@@ -301,19 +262,16 @@ fn containers_reach_nothing_of_their_host_but_the_resolver() {
     site.lab.hosts[0].apply(want);
     let caller = &site.containers[0];
     assert_eq!(hear(caller, address, 9100), "host 10.0.1.11");
-    assert!(call(caller, site.overlay.ip(1), 9100).is_err());
+    assert_unreachable(caller, site.overlay.ip(1), 9100);
     // A container that deliberately routes loopback addresses to its gateway.
     ip(caller, "addr flush dev lo");
     exec(caller, "sysctl", "-qw net.ipv4.conf.eth0.route_localnet=1");
     ip(caller, "route add 127.0.0.0/8 via 10.0.1.1");
-    assert!(call(caller, Ipv4Addr::new(127, 0, 0, 2), 9100).is_err());
+    assert_unreachable(caller, Ipv4Addr::new(127, 0, 0, 2), 9100);
 }
 
 #[test]
 fn a_task_on_several_networks_answers_outside_clients_over_any_of_them() {
-    if !can_build() {
-        return;
-    }
     let default = Overlay::new(1, &[(11, 0)]);
     let other = Overlay::new(2, &[(11, 0)]);
     let mut lab = Lab::new(2);

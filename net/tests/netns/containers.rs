@@ -67,6 +67,23 @@ pub(crate) fn call(space: &str, address: impl Into<IpAddr>, port: u16) -> io::Re
     inside(space, || call_here(address))
 }
 
+/// Asserts that no connection can be opened. The error depends on whether the packet is dropped,
+/// rejected or has no route. A connection that opens and then fails does not count.
+#[track_caller]
+pub(crate) fn assert_unreachable(space: &str, address: impl Into<IpAddr>, port: u16) {
+    let address = SocketAddr::from((address.into(), port));
+    let result = call(space, address.ip(), port);
+    let is_unreachable = matches!(
+        result.as_ref().map_err(io::Error::kind),
+        Err(io::ErrorKind::TimedOut
+            | io::ErrorKind::ConnectionRefused
+            | io::ErrorKind::HostUnreachable
+            | io::ErrorKind::NetworkUnreachable
+            | io::ErrorKind::PermissionDenied)
+    );
+    assert!(is_unreachable, "from {space} to {address}: {result:?}");
+}
+
 /// Like [`call`], for a thread that is already in its namespace.
 pub(crate) fn call_here(address: SocketAddr) -> io::Result<String> {
     let mut stream = TcpStream::connect_timeout(&address, DEADLINE)?;

@@ -6,8 +6,8 @@ use std::slice::from_ref;
 
 use net::balance::Protocol;
 
-use crate::containers::{Server, call, hear};
-use crate::lab::{Lab, can_build, exec, ip};
+use crate::containers::{Server, assert_unreachable, hear};
+use crate::lab::{Lab, exec, ip};
 use crate::wants::{Overlay, published, vip, want};
 
 const CALLS: usize = 1000;
@@ -46,9 +46,6 @@ fn answers(heard: impl Iterator<Item = String>) -> BTreeMap<char, usize> {
 
 #[test]
 fn a_service_that_calls_itself_never_fails() {
-    if !can_build() {
-        return;
-    }
     let (mut lab, overlay, containers) = site();
     let _servers = serve(&containers);
     for backends in [&[11][..], &[11, 12, 21]] {
@@ -66,9 +63,6 @@ fn a_service_that_calls_itself_never_fails() {
 
 #[test]
 fn who_stands_there_three_times_gets_three_times_as_many() {
-    if !can_build() {
-        return;
-    }
     let (mut lab, overlay, containers) = site();
     let _servers = serve(&containers);
     let mut want = want(from_ref(&overlay), 0, 2);
@@ -82,9 +76,6 @@ fn who_stands_there_three_times_gets_three_times_as_many() {
 
 #[test]
 fn a_sticky_client_comes_to_one_backend_by_whichever_host() {
-    if !can_build() {
-        return;
-    }
     let (mut lab, overlay, containers) = site();
     let _servers = serve(&containers);
     let backends = [11, 12, 21].map(|last| overlay.ip(last));
@@ -112,9 +103,6 @@ fn a_sticky_client_comes_to_one_backend_by_whichever_host() {
 
 #[test]
 fn an_element_that_somebody_changed_is_put_back() {
-    if !can_build() {
-        return;
-    }
     let (mut lab, overlay, containers) = site();
     let _servers = serve(&containers);
     let want = |backends: &[u8]| {
@@ -129,7 +117,7 @@ fn an_element_that_somebody_changed_is_put_back() {
     let elsewhere = "delete element ip swarmr backends { 10.0.1.100 . 0 } ; \
                      add element ip swarmr backends { 10.0.1.100 . 0 : 10.0.1.77 }";
     exec(&space, "nft", elsewhere);
-    assert!(call(&space, overlay.ip(100), 8080).is_err());
+    assert_unreachable(&space, overlay.ip(100), 8080);
     lab.hosts[0].reconcile();
     assert_eq!(hear(&space, overlay.ip(100), 8080), "a 10.0.1.1");
     // Later changes use element edits again.

@@ -5,8 +5,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 
 use net::balance::ProxyProtocol;
 
-use crate::containers::{Server, call, hear};
-use crate::lab::{PATIENCE, can_build, exec, inside, ip};
+use crate::containers::{Server, assert_unreachable, hear};
+use crate::lab::{PATIENCE, exec, inside, ip};
 use crate::reach::{self, Kind, Probe};
 use crate::site::{DRAWS, Site, said, set};
 
@@ -35,8 +35,8 @@ fn check(site: &Site) {
         let both = ["b", "c"].map(|name| format!("{name} {client}"));
         assert_eq!(outer, both.into(), "{to}");
     }
-    assert!(call(&outside, site.overlay.ip(12), 8080).is_err());
-    assert!(call(&outside, site.overlay.ip6(12), 8080).is_err());
+    assert_unreachable(&outside, site.overlay.ip(12), 8080);
+    assert_unreachable(&outside, site.overlay.ip6(12), 8080);
 }
 
 fn site() -> (Site, Vec<Server>) {
@@ -66,9 +66,6 @@ fn asks(space: &str, gateway: Ipv4Addr) -> bool {
 /// rules must protect it.
 #[test]
 fn an_engine_with_tables_of_its_own_lets_through_what_is_balanced() {
-    if !can_build() {
-        return;
-    }
     let (mut site, _servers) = site();
     let bridge = site.overlay.bridge();
     for family in ["ip", "ip6"] {
@@ -95,9 +92,6 @@ fn an_engine_with_tables_of_its_own_lets_through_what_is_balanced() {
 /// The state that ufw leaves: iptables has a drop policy, and there is no `DOCKER-USER` chain.
 #[test]
 fn a_host_that_drops_by_iptables_is_opened_for_our_bridges_alone() {
-    if !can_build() {
-        return;
-    }
     let (mut site, _servers) = site();
     for host in &site.lab.hosts {
         for program in ["iptables", "ip6tables"] {
@@ -132,7 +126,7 @@ fn a_host_that_drops_by_iptables_is_opened_for_our_bridges_alone() {
     let container = &site.containers[0];
     assert!(asks(container, site.overlay.ip(1)));
     let _own = Server::start(&site.lab.hosts[0].space, 9100, "host");
-    assert!(call(container, site.lab.hosts[0].address, 9100).is_err());
+    assert_unreachable(container, site.lab.hosts[0].address, 9100);
     // Host access does not open the host's firewall. The operator has to.
     let mut relayed = site.port(81, &[12]);
     relayed.proxy = Some(ProxyProtocol::V1);
@@ -157,9 +151,6 @@ fn a_host_that_drops_by_iptables_is_opened_for_our_bridges_alone() {
 /// swarmr cannot override a drop in the host's own table, so it reports the commands that open it.
 #[test]
 fn a_table_that_drops_is_told_with_what_opens_it() {
-    if !can_build() {
-        return;
-    }
     let (mut site, _servers) = site();
     filter(
         &site,

@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 
 use net::balance::ProxyProtocol;
 
-use crate::lab::{can_build, eventually, exec, inside};
+use crate::lab::{eventually, exec, inside};
 use crate::site::Site;
 
 const DAY_S: u64 = 24 * 3600;
@@ -23,9 +23,6 @@ fn remembered(space: &str, port: u16) -> Vec<u64> {
 
 #[test]
 fn an_idle_connection_is_known_for_days_on_every_host_that_it_passes() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::new();
     let server = inside(&site.containers[2], || {
         TcpListener::bind("0.0.0.0:8080").unwrap()

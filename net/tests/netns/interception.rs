@@ -9,7 +9,7 @@ use hickory_proto::rr::RecordType;
 use net::datapath::DesiredState;
 use net::dns::LISTEN_PORT;
 
-use crate::lab::{Lab, PATIENCE, can_build, eventually, exec, inside, ip};
+use crate::lab::{Lab, PATIENCE, eventually, exec, inside, ip};
 use crate::names::{addresses, ask, ask_tcp, code, mock_resolver, outside_address, question, site};
 use crate::wants::{Overlay, want};
 
@@ -93,9 +93,6 @@ fn intercepting(overlays: [&Overlay; 2], targets: &[(Ipv4Addr, &Container)]) -> 
 
 #[test]
 fn overlay_names_come_first_and_the_engine_answers_the_rest() {
-    if !can_build() {
-        return;
-    }
     let (mut lab, open, closed) = site(&[]);
     let container = Container::start(
         &mut lab,
@@ -132,9 +129,6 @@ fn overlay_names_come_first_and_the_engine_answers_the_rest() {
 
 #[test]
 fn rules_outlive_the_resolver_and_follow_the_pid() {
-    if !can_build() {
-        return;
-    }
     let (mut lab, open, closed) = site(&[]);
     let first = Container::start(&mut lab, &[("dpbr1", open.ip(11))]);
     let want = intercepting([&open, &closed], &[(open.ip(11), &first)]);
@@ -157,9 +151,6 @@ fn rules_outlive_the_resolver_and_follow_the_pid() {
 
 #[test]
 fn wrong_namespaces_are_left_alone_and_failures_are_retried() {
-    if !can_build() {
-        return;
-    }
     let (mut lab, open, closed) = site(&[]);
     let on_host = Container::in_namespace(lab.hosts[0].space.clone());
     let unrelated = Container::start(&mut lab, &[("dpbr1", open.ip(11))]);
@@ -186,9 +177,6 @@ fn wrong_namespaces_are_left_alone_and_failures_are_retried() {
 
 #[test]
 fn a_client_that_reuses_its_source_port_follows_the_rules() {
-    if !can_build() {
-        return;
-    }
     let (mut lab, open, closed) = site(&[]);
     let container = Container::start(&mut lab, &[("dpbr1", open.ip(11))]);
     let socket = inside(&container.space, || UdpSocket::bind("127.0.0.1:0").unwrap());

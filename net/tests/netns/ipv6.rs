@@ -5,8 +5,8 @@ use std::thread;
 
 use net::balance::Protocol;
 
-use crate::containers::{Datagrams, Knock, Load, Server, call, hear, start_udp};
-use crate::lab::{can_build, exec, inside, ip};
+use crate::containers::{Datagrams, Knock, Load, Server, assert_unreachable, call, hear, start_udp};
+use crate::lab::{exec, inside, ip};
 use crate::site::{DRAWS, Site, said, set};
 use crate::wants::published;
 
@@ -14,9 +14,6 @@ const CLIENT: &str = "fd77::63";
 
 #[test]
 fn a_service_address_reaches_every_backend_with_the_callers_address() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::dual();
     let _servers = site.serve();
     site.apply(&[site.vip(&[12, 21])], &[]);
@@ -35,9 +32,6 @@ fn a_service_address_reaches_every_backend_with_the_callers_address() {
 
 #[test]
 fn a_published_port_answers_on_every_host_and_sees_the_client() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::dual();
     let _servers = site.serve();
     site.apply(&[], &[site.port(80, &[11, 21])]);
@@ -52,9 +46,6 @@ fn a_published_port_answers_on_every_host_and_sees_the_client() {
 
 #[test]
 fn a_published_port_answers_on_the_host_itself() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::dual();
     let _servers = site.serve();
     site.apply(&[site.vip(&[11, 21])], &[site.port(80, &[11, 21])]);
@@ -76,9 +67,6 @@ fn a_published_port_answers_on_the_host_itself() {
 
 #[test]
 fn a_container_reaches_a_published_port_and_its_own_service() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::dual();
     let _servers = site.serve();
     site.apply(&[site.vip(&[11])], &[site.port(80, &[11])]);
@@ -93,9 +81,6 @@ fn a_container_reaches_a_published_port_and_its_own_service() {
 
 #[test]
 fn who_listens_over_ipv4_only_is_reached_by_way_of_the_host() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::dual();
     let old = inside(&site.containers[0], || {
         TcpListener::bind("0.0.0.0:8080").unwrap()
@@ -116,9 +101,6 @@ fn who_listens_over_ipv4_only_is_reached_by_way_of_the_host() {
 
 #[test]
 fn taking_a_backend_out_fails_no_connection() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::dual();
     let mut servers = site.serve();
     site.held = vec![12, 21];
@@ -143,9 +125,6 @@ fn taking_a_backend_out_fails_no_connection() {
 
 #[test]
 fn a_client_that_waits_for_a_silent_backend_is_answered_by_another() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::dual();
     let _servers = site.serve();
     site.held = vec![12, 21];
@@ -160,9 +139,6 @@ fn a_client_that_waits_for_a_silent_backend_is_answered_by_another() {
 
 #[test]
 fn a_udp_flow_moves_on_when_nobody_holds_its_backend() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::dual();
     start_udp(&site.containers[1], 8080, "b");
     start_udp(&site.containers[2], 8080, "c");
@@ -182,9 +158,6 @@ fn a_udp_flow_moves_on_when_nobody_holds_its_backend() {
 
 #[test]
 fn what_is_balanced_passes_an_engines_filter_and_nothing_else_does() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::dual();
     let _servers = site.serve();
     for host in &site.lab.hosts {
@@ -201,7 +174,7 @@ fn what_is_balanced_passes_an_engines_filter_and_nothing_else_does() {
     assert_eq!(outer, set(&["b fd77::63", "c fd77::63"]));
     let route = "-6 route add fd00:0:0:1::/64 via fd77::1";
     ip(&outside, route);
-    assert!(call(&outside, site.overlay.ip6(11), 8080).is_err());
+    assert_unreachable(&outside, site.overlay.ip6(11), 8080);
     for host in 0..3 {
         site.lab.hosts[host].remove();
         let rules = exec(&site.lab.hosts[host].space, "ip6tables", "-S DOCKER-USER");
@@ -212,16 +185,13 @@ fn what_is_balanced_passes_an_engines_filter_and_nothing_else_does() {
 /// Engines before 27 do not filter IPv6.
 #[test]
 fn strangers_reach_no_container_past_the_balancer() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::dual();
     let _servers = site.serve();
     site.apply(&[], &[site.port(80, &[11, 21])]);
     let outside = site.lab.outside();
     ip(&outside, "-6 route add fd00:0:0:1::/64 via fd77::1");
     for last in [11, 21] {
-        assert!(call(&outside, site.overlay.ip6(last), 8080).is_err());
+        assert_unreachable(&outside, site.overlay.ip6(last), 8080);
     }
     let heard = said(DRAWS, || hear(&outside, site.lab.hosts[0].address6, 80));
     assert_eq!(heard.len(), 2);
@@ -229,16 +199,13 @@ fn strangers_reach_no_container_past_the_balancer() {
 
 #[test]
 fn containers_reach_nothing_of_their_host_and_the_outside_by_its_address() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::dual();
     site.apply(&[], &[]);
     let host = &site.lab.hosts[0];
     let _host = Server::start(&host.space, 9100, "host");
     let caller = &site.containers[0];
-    assert!(call(caller, host.address6, 9100).is_err());
-    assert!(call(caller, site.overlay.ip6(1), 9100).is_err());
+    assert_unreachable(caller, host.address6, 9100);
+    assert_unreachable(caller, site.overlay.ip6(1), 9100);
     let outside = site.lab.outside();
     let _outside = Server::start(&outside, 9100, "outside");
     let client: Ipv6Addr = CLIENT.parse().unwrap();
@@ -247,9 +214,6 @@ fn containers_reach_nothing_of_their_host_and_the_outside_by_its_address() {
 
 #[test]
 fn nothing_is_left_when_all_is_removed() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::dual();
     let before: Vec<String> = site.lab.hosts.iter().map(|host| host.state()).collect();
     let _servers = site.serve();

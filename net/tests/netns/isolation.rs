@@ -7,7 +7,7 @@ use net::balance::Protocol;
 use net::dns::LISTEN_PORT;
 
 use crate::containers::Server;
-use crate::lab::{can_build, exec, inside, ip, outer6};
+use crate::lab::{exec, inside, ip, outer6};
 use crate::nodes::{APP, DOCKER0, DOCKER0_V6, INTERNAL, Nodes, OTHER};
 use crate::reach::{Kind, Probe, check, start_sink};
 use crate::wants::{TUNNEL_PORT, published, vip};
@@ -171,24 +171,17 @@ fn check_matrix(host_access: bool) {
 
 #[test]
 fn the_matrix_holds_with_host_access() {
-    if can_build() {
-        check_matrix(true);
-    }
+    check_matrix(true);
 }
 
 #[test]
 fn the_matrix_holds_without_host_access() {
-    if can_build() {
-        check_matrix(false);
-    }
+    check_matrix(false);
 }
 
 /// Without an underlay device, only the source address identifies a peer.
 #[test]
 fn containers_cannot_inject_by_a_forged_source_or_an_unknown_node_address() {
-    if !can_build() {
-        return;
-    }
     let mut nodes = Nodes::new();
     let task = nodes.add_task(0, &[APP], 11);
     start_sink(&task, "::", 8080);

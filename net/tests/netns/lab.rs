@@ -36,22 +36,23 @@ pub(crate) struct Host {
     path: Option<DataPath>,
 }
 
-/// Returns whether this process can build labs, and prints the reason if not.
-pub(crate) fn can_build() -> bool {
-    let root = fs::metadata("/proc/self").is_ok_and(|it| it.uid() == 0);
-    let tools = ["ip", "nft", "iptables"].iter().all(|tool| {
-        let found = Command::new(tool).arg("-V").output();
-        found.is_ok_and(|output| output.status.success())
-    });
-    if !root || !tools {
-        eprintln!("skipped: needs root, ip, nft and iptables");
+/// Panics unless this process can build labs.
+fn assert_prerequisites() {
+    let is_root = fs::metadata("/proc/self").is_ok_and(|it| it.uid() == 0);
+    assert!(is_root, "cannot create network namespaces: run this as root");
+    for tool in ["ip", "nft", "iptables"] {
+        let output = Command::new(tool).arg("-V").output();
+        assert!(
+            output.as_ref().is_ok_and(|it| it.status.success()),
+            "cannot build the test network: install {tool} (`{tool} -V` failed: {output:?})"
+        );
     }
-    root && tools
 }
 
 impl Lab {
     /// Creates `hosts` hosts at 192.168.77.1 and up, and an external client.
     pub(crate) fn new(hosts: u8) -> Self {
+        assert_prerequisites();
         let number = LABS.fetch_add(1, Ordering::Relaxed);
         let mut lab = Self {
             prefix: format!("dp{}-{number}", std::process::id()),

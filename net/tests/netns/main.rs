@@ -1,6 +1,6 @@
 //! Tests of the data path on hosts made of network namespaces. They need root, `ip`, `nft` and
 //! `iptables`. Each test builds its own lab, so they run in parallel. A test that cannot build one
-//! prints the reason and is skipped.
+//! fails.
 
 #[cfg(test)]
 mod addresses;

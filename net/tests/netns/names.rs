@@ -11,7 +11,7 @@ use net::balance::Protocol;
 use net::dns::StackNames;
 
 use crate::containers::{Server, hear};
-use crate::lab::{Lab, PATIENCE, can_build, eventually, inside};
+use crate::lab::{Lab, PATIENCE, eventually, inside};
 use crate::wants::{Overlay, published, vip, want};
 
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -78,9 +78,6 @@ pub(crate) fn code(message: &Message) -> ResponseCode {
 
 #[test]
 fn a_container_resolves_and_calls_a_service() {
-    if !can_build() {
-        return;
-    }
     let (mut lab, open, closed) = site(&[]);
     let caller = lab.add_container(0, &[("dpbr1", open.ip(11))]);
     let server = lab.add_container(0, &[("dpbr1", open.ip(12))]);
@@ -110,9 +107,6 @@ fn a_container_resolves_and_calls_a_service() {
 
 #[test]
 fn all_addresses_of_a_name_come_first_in_turn() {
-    if !can_build() {
-        return;
-    }
     let (mut lab, open, _) = site(&[]);
     let caller = lab.add_container(0, &[("dpbr1", open.ip(11))]);
     let mut first: Vec<Ipv4Addr> = (0..3)
@@ -128,9 +122,6 @@ fn all_addresses_of_a_name_come_first_in_turn() {
 
 #[test]
 fn a_known_name_has_no_ipv6_address_and_that_is_no_error() {
-    if !can_build() {
-        return;
-    }
     let (mut lab, open, _) = site(&[]);
     let caller = lab.add_container(0, &[("dpbr1", open.ip(11))]);
     let answer = ask(&caller, open.ip(1), "web.", RecordType::AAAA);
@@ -140,9 +131,6 @@ fn a_known_name_has_no_ipv6_address_and_that_is_no_error() {
 
 #[test]
 fn a_caller_on_two_networks_sees_both_and_others_see_their_own() {
-    if !can_build() {
-        return;
-    }
     let (mut lab, open, closed) = site(&[]);
     let both = lab.add_container(0, &[("dpbr1", open.ip(11)), ("dpbr2", closed.ip(11))]);
     let one = lab.add_container(0, &[("dpbr1", open.ip(12))]);
@@ -160,9 +148,6 @@ fn a_caller_on_two_networks_sees_both_and_others_see_their_own() {
 
 #[test]
 fn outside_names_are_passed_on_but_not_for_internal_networks() {
-    if !can_build() {
-        return;
-    }
     let upstream = SocketAddr::from((Ipv4Addr::new(192, 168, 77, 99), 5300));
     let (mut lab, open, closed) = site(&[upstream]);
     mock_resolver(&lab.outside(), upstream, 1);
@@ -242,9 +227,6 @@ fn write_framed(stream: &mut TcpStream, message: &[u8]) {
 
 #[test]
 fn upstream_servers_follow_the_table() {
-    if !can_build() {
-        return;
-    }
     let server = |mark: u8| SocketAddr::from(([192, 168, 77, 99], 5300 + u16::from(mark)));
     let (mut lab, open, closed) = site(&[server(1)]);
     for mark in 1..=3 {
@@ -268,9 +250,6 @@ fn upstream_servers_follow_the_table() {
 
 #[test]
 fn names_resolve_with_a_network_suffix_and_prefer_the_own_stack() {
-    if !can_build() {
-        return;
-    }
     let (mut lab, open, closed) = site(&[]);
     let member = lab.add_container(0, &[("dpbr1", open.ip(11))]);
     let other = lab.add_container(0, &[("dpbr1", open.ip(12))]);
@@ -295,9 +274,6 @@ fn names_resolve_with_a_network_suffix_and_prefer_the_own_stack() {
 
 #[test]
 fn port_53_of_the_host_is_free_for_another_server() {
-    if !can_build() {
-        return;
-    }
     let (mut lab, open, _) = site(&[]);
     let caller = lab.add_container(0, &[("dpbr1", open.ip(11))]);
     let host = &lab.hosts[0];
@@ -320,9 +296,6 @@ fn port_53_of_the_host_is_free_for_another_server() {
 
 #[test]
 fn strangers_get_no_answer_from_a_gateway() {
-    if !can_build() {
-        return;
-    }
     let (lab, open, _) = site(&[]);
     let outside = lab.outside();
     crate::lab::ip(&outside, "route add 10.0.1.0/24 via 192.168.77.1");
@@ -333,9 +306,6 @@ fn strangers_get_no_answer_from_a_gateway() {
 
 #[test]
 fn the_resolver_is_where_a_bridge_will_be() {
-    if !can_build() {
-        return;
-    }
     let (mut lab, open, closed) = site(&[]);
     let mut late = Overlay::new(3, &[]);
     late.names = vec![("web", vec![100])];

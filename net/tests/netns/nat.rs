@@ -6,7 +6,7 @@ use std::slice::from_ref;
 use net::datapath::DesiredState;
 
 use crate::containers::Server;
-use crate::lab::{Lab, can_build, exec, ip};
+use crate::lab::{Lab, exec, ip};
 use crate::overlay::pair_with;
 use crate::reach::{Kind, Probe, check};
 use crate::wants::{Overlay, want};
@@ -56,9 +56,6 @@ fn assert_connected(overlay: &Overlay, first: &str, second: &str, is_open: bool)
 
 #[test]
 fn nodes_that_know_only_public_addresses_carry_every_kind_of_overlay() {
-    if !can_build() {
-        return;
-    }
     for (encrypted, in_user_space) in CARRIERS {
         let (mut lab, overlay, first, second) = pair_with(encrypted, in_user_space);
         add_nat(&lab);
@@ -84,9 +81,6 @@ fn nodes_that_know_only_public_addresses_carry_every_kind_of_overlay() {
 
 #[test]
 fn packets_from_a_peers_private_address_are_accepted_once_it_is_known() {
-    if !can_build() {
-        return;
-    }
     let (mut lab, overlay, first, second) = pair_with(false, &[]);
     add_nat(&lab);
     let (own, private) = (lab.hosts[0].address, lab.hosts[1].address);
@@ -107,9 +101,6 @@ fn packets_from_a_peers_private_address_are_accepted_once_it_is_known() {
 
 #[test]
 fn a_changed_node_address_is_followed() {
-    if !can_build() {
-        return;
-    }
     for (encrypted, in_user_space) in CARRIERS {
         let (mut lab, overlay, first, second) = pair_with(encrypted, in_user_space);
         assert_connected(&overlay, &first, &second, true);

@@ -4,8 +4,8 @@ use std::slice::from_ref;
 
 use net::datapath::DesiredState;
 
-use crate::containers::{Server, call, hear};
-use crate::lab::{Lab, can_build, eventually, exec, ip};
+use crate::containers::{Server, assert_unreachable, call, hear};
+use crate::lab::{Lab, eventually, exec, ip};
 use crate::wants::{Overlay, want};
 
 /// Creates two hosts with one container each on one overlay, and applies the data path.
@@ -42,9 +42,6 @@ pub(crate) fn pair_with(
 
 #[test]
 fn containers_on_two_hosts_see_each_others_addresses() {
-    if !can_build() {
-        return;
-    }
     let (_lab, overlay, first, second) = pair(false);
     let _a = Server::start(&first, 8080, "a");
     let _b = Server::start(&second, 8080, "b");
@@ -54,9 +51,6 @@ fn containers_on_two_hosts_see_each_others_addresses() {
 
 #[test]
 fn a_container_that_no_want_names_is_found_by_flooding() {
-    if !can_build() {
-        return;
-    }
     let (mut lab, overlay, first, _) = pair(false);
     let bridge = overlay.bridge();
     let late = lab.add_container(1, &[(&bridge, overlay.ip(77))]);
@@ -66,9 +60,6 @@ fn a_container_that_no_want_names_is_found_by_flooding() {
 
 #[test]
 fn applying_twice_changes_nothing() {
-    if !can_build() {
-        return;
-    }
     let (mut lab, overlay, ..) = pair(false);
     let before = lab.hosts[0].state();
     lab.hosts[0].apply(want(from_ref(&overlay), 0, 2));
@@ -78,9 +69,6 @@ fn applying_twice_changes_nothing() {
 
 #[test]
 fn a_replaced_daemon_finds_everything_in_place() {
-    if !can_build() {
-        return;
-    }
     let (mut lab, overlay, first, second) = pair(false);
     let _server = Server::start(&second, 8080, "b");
     let before = lab.hosts[0].state();
@@ -92,9 +80,6 @@ fn a_replaced_daemon_finds_everything_in_place() {
 
 #[test]
 fn damage_is_repaired() {
-    if !can_build() {
-        return;
-    }
     let (mut lab, overlay, first, second) = pair(false);
     let _server = Server::start(&second, 8080, "b");
     let whole = lab.hosts[0].state();
@@ -112,9 +97,6 @@ fn damage_is_repaired() {
 
 #[test]
 fn who_only_looks_changes_nothing() {
-    if !can_build() {
-        return;
-    }
     let (mut lab, ..) = pair(false);
     let host = &mut lab.hosts[0];
     assert_eq!(host.compare(), [""; 0]);
@@ -145,9 +127,6 @@ fn without_indexes(state: &str) -> Vec<String> {
 
 #[test]
 fn a_bridge_that_is_made_anew_is_joined_again_without_being_asked() {
-    if !can_build() {
-        return;
-    }
     let (mut lab, overlay, first, second) = pair(false);
     let bridge = overlay.bridge();
     let _server = Server::start(&first, 8080, "a");
@@ -162,9 +141,6 @@ fn a_bridge_that_is_made_anew_is_joined_again_without_being_asked() {
 
 #[test]
 fn a_network_waits_for_its_bridge_and_the_others_do_not() {
-    if !can_build() {
-        return;
-    }
     let (mut lab, overlay, first, second) = pair(false);
     let _server = Server::start(&second, 8080, "b");
     let waiting = Overlay::new(2, &[]);
@@ -177,9 +153,6 @@ fn a_network_waits_for_its_bridge_and_the_others_do_not() {
 
 #[test]
 fn a_new_containers_port_can_hairpin_without_being_asked() {
-    if !can_build() {
-        return;
-    }
     let (mut lab, overlay, ..) = pair(false);
     let bridge = overlay.bridge();
     lab.add_container(0, &[(&bridge, overlay.ip(12))]);
@@ -191,9 +164,6 @@ fn a_new_containers_port_can_hairpin_without_being_asked() {
 
 #[test]
 fn tunnel_packets_from_a_stranger_are_dropped() {
-    if !can_build() {
-        return;
-    }
     let (lab, overlay, first, _) = pair(false);
     let _server = Server::start(&first, 8080, "a");
     let stranger = lab.outside();
@@ -207,16 +177,13 @@ fn tunnel_packets_from_a_stranger_are_dropped() {
         &stranger,
         "neigh add 10.0.1.11 lladdr 02:42:0a:00:01:0b dev vx",
     );
-    assert!(call(&stranger, overlay.ip(11), 8080).is_err());
+    assert_unreachable(&stranger, overlay.ip(11), 8080);
     let reached = exec(&first, "ip", "neigh show 10.0.1.200");
     assert_eq!(reached, "", "a stranger's frame came in");
 }
 
 #[test]
 fn removing_everything_leaves_nothing() {
-    if !can_build() {
-        return;
-    }
     let overlay = Overlay::new(1, &[(11, 0), (21, 1)]);
     let mut lab = Lab::new(2);
     lab.add_bridge(0, &overlay.bridge(), overlay.ip(1));
@@ -242,9 +209,6 @@ fn removing_everything_leaves_nothing() {
 
 #[test]
 fn a_daemon_that_died_before_a_network_went_away_cleans_up_after() {
-    if !can_build() {
-        return;
-    }
     let (mut lab, ..) = pair(false);
     lab.hosts[0].stop();
     lab.hosts[0].apply(DesiredState::default());

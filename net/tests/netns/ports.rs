@@ -7,7 +7,7 @@ use net::balance::{DesiredPort, Protocol};
 use net::dns::LISTEN_PORT;
 
 use crate::containers::{Datagrams, Server, hear, start_udp};
-use crate::lab::{PATIENCE, can_build, exec, inside, ip};
+use crate::lab::{PATIENCE, exec, inside, ip};
 use crate::nodes::{APP, DOCKER0, ENGINES, INTERNAL, Nodes, OTHER};
 use crate::reach::{Kind, Probe, check, start_sink};
 use crate::site::CLIENT;
@@ -15,9 +15,6 @@ use crate::wants::{published, vip};
 
 #[test]
 fn an_internal_network_is_reached_by_its_published_ports_alone() {
-    if !can_build() {
-        return;
-    }
     let mut nodes = Nodes::new();
     nodes.overlays[OTHER].internal = true;
     let only = nodes.add_task(0, &[INTERNAL], 11);
@@ -93,9 +90,6 @@ fn an_internal_network_is_reached_by_its_published_ports_alone() {
 
 #[test]
 fn a_masqueraded_port_shows_the_entry_node_and_the_vip_shows_the_caller() {
-    if !can_build() {
-        return;
-    }
     let mut nodes = Nodes::new();
     let (task, caller) = (nodes.add_task(0, &[APP], 11), nodes.add_task(1, &[APP], 21));
     // Like a task whose default route is on a macvlan network, it has no way back
@@ -156,9 +150,6 @@ fn assert_resolves(space: &str, socket: Option<&UdpSocket>) {
 
 #[test]
 fn port_53_of_the_host_is_free_for_a_container() {
-    if !can_build() {
-        return;
-    }
     let mut nodes = Nodes::new();
     let (member, stranger) = (
         nodes.add_task(0, &[APP], 12),
@@ -193,9 +184,6 @@ fn port_53_of_the_host_is_free_for_a_container() {
 
 #[test]
 fn the_resolvers_ports_can_be_published() {
-    if !can_build() {
-        return;
-    }
     let mut nodes = Nodes::new();
     let task = nodes.add_task(0, &[APP], 11);
     let _server = Server::start(&task, 8080, "a");
@@ -218,9 +206,6 @@ fn the_resolvers_ports_can_be_published() {
 
 #[test]
 fn a_lookup_from_a_source_port_used_before_the_redirect_is_answered() {
-    if !can_build() {
-        return;
-    }
     let mut nodes = Nodes::new();
     let task = nodes.add_task(0, &[APP], 11);
     // Any NAT rule makes the kernel track the flow as untranslated.
@@ -239,9 +224,6 @@ fn a_lookup_from_a_source_port_used_before_the_redirect_is_answered() {
 
 #[test]
 fn ports_that_the_engine_publishes_are_reached_through_its_own_rules() {
-    if !can_build() {
-        return;
-    }
     for engine in ENGINES {
         let mut nodes = Nodes::new();
         let (app, internal) = (

@@ -7,8 +7,8 @@ use std::thread::{self, JoinHandle};
 use net::balance::{DesiredPort, ProxyProtocol};
 use socket2::SockRef;
 
-use crate::containers::{Load, call, hear};
-use crate::lab::{can_build, inside};
+use crate::containers::{Load, assert_unreachable, hear};
+use crate::lab::inside;
 use crate::site::{DRAWS, Site, said, set};
 
 /// A server that responds with its name and the client and server addresses from the PROXY header.
@@ -85,9 +85,6 @@ fn telling(proxy: ProxyProtocol, port: DesiredPort) -> DesiredPort {
 
 #[test]
 fn servers_are_told_of_clients_from_everywhere() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::dual();
     let _servers = [
         Told::start(&site.containers[1], "b"),
@@ -127,15 +124,12 @@ fn servers_are_told_of_clients_from_everywhere() {
     }
     // Nothing else on the host is open to containers.
     let _other = inside(&site.lab.hosts[0].space, || TcpListener::bind("0.0.0.0:83"));
-    assert!(call(container, site.lab.hosts[0].address, 83).is_err());
-    assert!(call(container, site.overlay.ip(1), 81).is_err());
+    assert_unreachable(container, site.lab.hosts[0].address, 83);
+    assert_unreachable(container, site.overlay.ip(1), 81);
 }
 
 #[test]
 fn taking_a_backend_out_fails_no_connection() {
-    if !can_build() {
-        return;
-    }
     let mut site = Site::new();
     let mut servers = vec![
         Told::start(&site.containers[1], "b"),

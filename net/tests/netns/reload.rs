@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 
 use crate::containers::{Server, hear};
-use crate::lab::{can_build, eventually, exec, ip};
+use crate::lab::{eventually, exec, ip};
 use crate::nodes::{APP, ENGINES, Nodes};
 use crate::reach::{Kind, Probe, check};
 
@@ -21,9 +21,6 @@ fn iptables_rules(space: &str) -> Vec<String> {
 
 #[test]
 fn outbound_traffic_needs_no_engine_rule_and_an_operators_snat_wins() {
-    if !can_build() {
-        return;
-    }
     let mut nodes = Nodes::new();
     let task = nodes.add_task(0, &[APP], 11);
     let _server = Server::start(&nodes.lab.outside(), 9100, "outside");
@@ -42,9 +39,6 @@ fn outbound_traffic_needs_no_engine_rule_and_an_operators_snat_wins() {
 
 #[test]
 fn the_engines_rules_are_restored_after_every_kind_of_flush() {
-    if !can_build() {
-        return;
-    }
     for engine in ENGINES {
         let mut nodes = Nodes::new();
         let (task, plain) = (nodes.add_task(0, &[APP], 11), nodes.add_plain());
@@ -82,9 +76,6 @@ fn the_engines_rules_are_restored_after_every_kind_of_flush() {
 /// `eventually` gives up before the comparison that runs every 30 s.
 #[test]
 fn a_flush_is_noticed_without_a_request() {
-    if !can_build() {
-        return;
-    }
     let mut nodes = Nodes::new();
     nodes.load_engine_rules(ENGINES[1]);
     nodes.apply(|want| want.restore_engine_rules = true);

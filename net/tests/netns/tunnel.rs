@@ -13,7 +13,7 @@ use net::tunnel::{DEVICE, KernelTunnel, PrivateKey};
 use socket2::{Domain, Protocol, Socket, Type};
 
 use crate::containers::{Datagrams, Load, Server, hear, start_udp};
-use crate::lab::{Lab, can_build, eventually, exec, inside, ip};
+use crate::lab::{Lab, eventually, exec, inside, ip};
 use crate::overlay::{pair, pair_with};
 use crate::wants::{Overlay, key, want};
 
@@ -107,9 +107,6 @@ fn to_port(packets: &[Vec<u8>], port: u16) -> usize {
 
 #[test]
 fn nothing_of_an_encrypted_network_is_readable_between_hosts() {
-    if !can_build() {
-        return;
-    }
     // The unencrypted run shows that the capture would see the canary.
     capture_between(false, &[]);
     for in_user_space in ways() {
@@ -170,9 +167,6 @@ fn vxlan(overlay: &Overlay, from: Ipv4Addr, to: Ipv4Addr, port: u16) -> Vec<u8> 
 
 #[test]
 fn plain_packets_are_not_let_into_an_encrypted_network() {
-    if !can_build() {
-        return;
-    }
     for encrypted in [false, true] {
         let (lab, overlay, first, second) = pair(encrypted);
         let socket = inside(&second, || UdpSocket::bind("0.0.0.0:9").unwrap());
@@ -204,9 +198,6 @@ fn plain_packets_are_not_let_into_an_encrypted_network() {
 
 #[test]
 fn a_container_cannot_forge_its_hosts_tunnel_packets() {
-    if !can_build() {
-        return;
-    }
     for encrypted in [false, true] {
         let (lab, overlay, first, second) = pair(encrypted);
         // The rule that an engine has for traffic that leaves its networks.
@@ -225,15 +216,13 @@ fn a_container_cannot_forge_its_hosts_tunnel_packets() {
             }
         }
         let got = socket.recv(&mut [0; 64]);
-        assert!(got.is_err(), "encrypted={encrypted}: it got in");
+        let got = got.map_err(|error| error.kind());
+        assert_eq!(got, Err(std::io::ErrorKind::WouldBlock), "encrypted={encrypted}");
     }
 }
 
 #[test]
 fn without_its_device_nothing_leaves_and_it_is_made_again() {
-    if !can_build() {
-        return;
-    }
     // Use the user-space tunnel, because the kernel's device would stay.
     let (mut lab, overlay, first, second) = pair_with(true, &[0]);
     // Without the device, packets would take this default route.
@@ -266,7 +255,7 @@ fn without_its_device_nothing_leaves_and_it_is_made_again() {
 
 #[test]
 fn the_kernels_tunnel_needs_nobody_and_leaves_nothing_behind() {
-    if !can_build() || !kernel_can() {
+    if !kernel_can() {
         return;
     }
     let (mut lab, overlay, first, second) = pair(true);
@@ -300,9 +289,6 @@ fn the_kernels_tunnel_needs_nobody_and_leaves_nothing_behind() {
 
 #[test]
 fn keys_change_under_load_and_nothing_is_lost() {
-    if !can_build() {
-        return;
-    }
     for in_user_space in ways() {
         change_keys(in_user_space);
     }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use rustix::io::Errno;
+
 use super::*;
 
 fn write(file: &DiskPath, bytes: &[u8]) {
@@ -27,7 +29,8 @@ fn both_disks_answer_alike() {
     let dir = tempfile::tempdir().unwrap();
     for root in [SimDisk::default().path("/root"), dir.path().into()] {
         let below = root.join("a").join("b");
-        assert!(!below.exists().unwrap() && below.list().is_err());
+        assert!(!below.exists().unwrap());
+        assert_eq!(below.list().unwrap_err().kind(), io::ErrorKind::NotFound);
         below.make_dirs().unwrap();
         let file = below.join("file");
         for how in [Open::Read, Open::Write] {
@@ -40,8 +43,10 @@ fn both_disks_answer_alike() {
         let error = file.open(Open::New).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::AlreadyExists);
         let held = file.open(Open::Read).unwrap();
-        assert!(held.write_all_at(b"x", 0).is_err());
-        assert!(held.read_exact_at(&mut [0; 7], 0).is_err());
+        let error = held.write_all_at(b"x", 0).unwrap_err();
+        assert_eq!(Errno::from_io_error(&error), Some(Errno::BADF));
+        let error = held.read_exact_at(&mut [0; 7], 0).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::UnexpectedEof);
         file.replace(b"three").unwrap();
         assert_eq!(file.read().unwrap(), b"three");
         file.open(Open::Write).unwrap().set_length(7).unwrap();
@@ -122,10 +127,15 @@ fn each_fault_fires_once_and_does_what_it_says() {
         let file = disk.path("/file").open(Open::New).unwrap();
         disk.fail(disk.operations() + 1, fault);
         file.write_all_at(&[1; 10], 0).unwrap();
-        assert!(file.write_all_at(&[1; 10], 10).is_err());
+        let error = file.write_all_at(&[1; 10], 10).unwrap_err();
+        let is_full = fault == Fault::Full;
+        let errno = if is_full { Errno::NOSPC } else { Errno::IO };
+        assert_eq!(Errno::from_io_error(&error), Some(errno));
         assert_eq!(file.length().unwrap(), 10 + arrives);
         assert_eq!(disk.fired(fault), 1);
-        assert_eq!(file.write_all_at(&[1; 1], 0).is_err(), fault == Fault::Full);
+        let again = file.write_all_at(&[1; 1], 0).err();
+        let again = again.map(|error| error.kind());
+        assert_eq!(again, is_full.then_some(io::ErrorKind::StorageFull));
         disk.make_room();
         file.write_all_at(&[1; 1], 0).unwrap();
     }
@@ -137,7 +147,8 @@ fn what_a_failed_sync_was_for_is_read_until_the_cache_is_dropped() {
     let file = disk.path("/file").open(Open::New).unwrap();
     disk.fail(0, Fault::Sync);
     file.write_all_at(&[1; 10], 0).unwrap();
-    assert!(file.sync_data().is_err());
+    let error = file.sync_data().unwrap_err();
+    assert_eq!(Errno::from_io_error(&error), Some(Errno::IO));
     file.sync_data().unwrap();
     let read = || {
         let mut bytes = [7; 10];
@@ -157,7 +168,9 @@ fn who_had_the_disk_before_the_power_was_cut_cannot_use_it_any_more() {
     let held = file.open(Open::Write).unwrap();
     assert!(held.try_lock().unwrap());
     let next = disk.cut_power(|_| 1);
-    assert!(held.write_all_at(b"y", 0).is_err() && disk.has_ended());
+    let error = held.write_all_at(b"y", 0).unwrap_err();
+    assert!(error.to_string().contains("process has exited"), "{error}");
+    assert!(disk.has_ended());
     let file = next.path("/file");
     assert_eq!(file.read().unwrap(), b"x");
     assert!(file.open(Open::Write).unwrap().try_lock().unwrap());
@@ -170,7 +183,9 @@ fn a_process_ends_before_the_operation_that_it_is_not_to_see() {
     disk.end_before(disk.operations() + 1);
     file.write_all_at(b"x", 0).unwrap();
     assert!(!disk.has_ended());
-    assert!(file.write_all_at(b"y", 1).is_err() && disk.has_ended());
+    let error = file.write_all_at(b"y", 1).unwrap_err();
+    assert!(error.to_string().contains("process has exited"), "{error}");
+    assert!(disk.has_ended());
     let left = disk.end_process();
     assert_eq!(left.path("/file").read().unwrap(), b"x");
 }

@@ -308,8 +308,10 @@ mod tests {
     #[test]
     fn an_entry_with_a_gap_before_it_is_refused() {
         let mut index = filled(3);
-        assert!(index.push(entry(1, 4), None).is_err());
-        assert!(index.push(entry(1, 2), None).is_err());
+        let error = index.push(entry(1, 4), None).unwrap_err();
+        assert_eq!(error.to_string(), "entry 4 cannot follow entry 2");
+        let error = index.push(entry(1, 2), None).unwrap_err();
+        assert_eq!(error.to_string(), "entry 2 cannot follow entry 2");
         index.push(entry(1, 3), None).unwrap();
     }
 

@@ -232,7 +232,8 @@ mod tests {
             encode_meta(&meta, &mut bytes);
             assert_eq!(decode_meta(&bytes).unwrap(), meta);
             bytes[17..25].fill(0xff);
-            assert!(decode_meta(&bytes).is_err(), "nothing follows that index");
+            let error = decode_meta(&bytes).unwrap_err();
+            assert_eq!(error, Malformed("position"), "nothing follows that index");
         }
     }
 }

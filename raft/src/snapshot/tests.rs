@@ -82,7 +82,8 @@ fn snapshots_from_before_are_sealed_when_they_are_found() {
         parts.any(|shows| shows)
     };
     assert!(shows());
-    assert!(open(dir.path(), 15).is_err(), "plain ones are not expected");
+    let error = open(dir.path(), 15).err().unwrap();
+    assert!(matches!(error, StartError::Damaged { .. }), "plain ones are not expected: {error}");
     let keys = [[1; 32], [2; 32]].map(|key| Seal::new(&key));
     for (seal, former) in [
         (&keys[0], Former::Plain),
@@ -126,7 +127,8 @@ fn what_is_received_is_adopted_or_leaves_nothing_behind() {
         assert_eq!(described, meta(20));
         let mut damaged = store.receive().unwrap();
         damaged.append(&bytes[1..]).unwrap();
-        assert!(store.received(damaged).is_err());
+        let error = store.received(damaged).err().unwrap();
+        assert!(error.to_string().contains("not a snapshot file"), "{error}");
         if adopted {
             store.adopt(&described, &file, b"twenty").unwrap();
         }

@@ -134,7 +134,9 @@ async fn an_isolated_leader_refuses_reads_and_writes_while_a_new_one_takes_them(
     assert_eq!(raft.status().role, Role::Leader, "it cannot know better");
     let applied = cluster.set(1, 2).await;
     assert_ne!(cluster.leader().await, old);
-    assert!(raft.read_barrier().await.is_err(), "still cut off");
+    let error = raft.read_barrier().await.unwrap_err();
+    // A leader that is cut off may have stepped down by now.
+    assert!(matches!(error, ReadError::NoQuorum | ReadError::NotLeader { .. }), "{error:?}");
     cluster.net.heal();
     cluster
         .until(old, |status| status.role == Role::Follower)

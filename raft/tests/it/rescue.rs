@@ -1,7 +1,7 @@
 //! Tests recovery from a permanent loss of quorum: one member continues alone, and the others
 //! cannot disrupt it when they return.
 
-use raft::{ERA, Machine as _, plant, salvage};
+use raft::{ERA, Machine as _, create_from_snapshot, salvage};
 
 use crate::support::{CALM, Cluster, PATIENCE, Store, encode, member};
 
@@ -28,9 +28,10 @@ async fn one_member_goes_on_with_all_that_was_acknowledged() {
         let state = machine.snapshot()().unwrap();
         let sealing = new.sealing.as_ref();
         let position = found.in_next_era();
-        let begin = || plant(&new.dir, member(ANEW), sealing, position, &state);
+        let begin = || create_from_snapshot(&new.dir, member(ANEW), sealing, position, &state);
         begin().unwrap();
-        assert!(begin().is_err(), "nothing is written over");
+        let error = begin().unwrap_err();
+        assert!(error.to_string().contains("already exists"), "{error}");
         found
     });
     let position = rescued.await.unwrap();

@@ -20,6 +20,9 @@ use crate::api::harness::PATIENCE;
 
 const THERE: NodeId = NodeId::from_bits(77);
 
+/// The status that `refused` returns for a success, because the client does not expose 2xx codes.
+const OK: u16 = 0;
+
 async fn ask(client: &Client, method: &str, path: &str, body: &Value) -> (u16, String) {
     match method {
         "GET" => refused(client.get_bytes(path).await),
@@ -44,141 +47,139 @@ async fn each_role_may_do_what_it_is_for() {
     let exec = json!({"Cmd": ["sh"]});
     let node = format!("/nodes/{}/update?version=0", elsewhere.recorded.node);
     let demoted = json!({"Role": "worker", "Availability": "active"});
-    let (nothing, viewer, operator) = (Value::Null, 1, 2);
-    let admin = 3;
+    let nothing = Value::Null;
+    // The statuses for a viewer, an operator and an admin, in that order and on one cluster. The fake
+    // engine responds with 404 to requests that it does not implement.
     let requests = [
-        ("GET", "/services".to_owned(), nothing.clone(), viewer),
+        ("GET", "/services".to_owned(), nothing.clone(), [OK, OK, OK]),
         (
             "GET",
             "/containers/json".to_owned(),
             nothing.clone(),
-            viewer,
+            [OK, OK, OK],
         ),
-        ("GET", "/secrets".to_owned(), nothing.clone(), viewer),
-        ("GET", "/swarm/unlockkey".to_owned(), nothing.clone(), admin),
+        ("GET", "/secrets".to_owned(), nothing.clone(), [OK, OK, OK]),
+        ("GET", "/swarm/unlockkey".to_owned(), nothing.clone(), [403, 403, OK]),
         (
             "GET",
             "/swarmr/v1/clients".to_owned(),
             nothing.clone(),
-            admin,
+            [403, 403, OK],
         ),
         (
             "GET",
             format!("/containers/{plain}/archive?path=/"),
             nothing.clone(),
-            operator,
+            [403, 404, 404],
         ),
         (
             "POST",
             "/services/create".to_owned(),
             service("made", json!({})),
-            operator,
+            [403, OK, OK],
         ),
         (
             "POST",
             "/services/create".to_owned(),
             service("rooted", root.clone()),
-            admin,
+            [403, 403, OK],
         ),
         (
             "POST",
             format!("/services/plain/update?version={}", version("plain")),
             service("plain", root),
-            admin,
+            [403, 403, OK],
         ),
         // Fields that the client omits are kept, so the service would still be privileged.
         (
             "POST",
             format!("/services/root/update?version={}", version("root")),
             json!({"Name": "root", "TaskTemplate": {"ContainerSpec": {"Image": "mine"}}}),
-            admin,
+            [403, 403, OK],
         ),
         (
             "POST",
             "/configs/create".to_owned(),
-            json!({"Name": "made", "Data": ""}),
-            operator,
+            json!({"Name": "made", "Data": "YQ=="}),
+            [403, OK, 409],
         ),
         (
             "POST",
             "/networks/create".to_owned(),
             json!({"Name": "made", "Driver": "overlay"}),
-            operator,
+            [403, OK, 409],
         ),
         (
             "POST",
             "/networks/create".to_owned(),
             json!({"Name": "own", "Driver": "macvlan"}),
-            admin,
+            [403, 403, OK],
         ),
-        ("POST", node, demoted, admin),
+        ("POST", node, demoted, [403, 403, 409]),
         (
             "POST",
             format!("/containers/{plain}/exec"),
             exec.clone(),
-            operator,
+            [403, OK, OK],
         ),
         (
             "POST",
             format!("/containers/{plain}/exec"),
             json!({"Cmd": ["sh"], "Privileged": true}),
-            admin,
+            [403, 403, OK],
         ),
         (
             "POST",
             format!("/containers/{privileged}/exec"),
             exec.clone(),
-            admin,
+            [403, 403, OK],
         ),
-        ("POST", "/containers/abcd/exec".to_owned(), exec, admin),
+        ("POST", "/containers/abcd/exec".to_owned(), exec, [403, 403, OK]),
         (
             "POST",
             "/containers/create".to_owned(),
             json!({"Image": "a"}),
-            operator,
+            [403, 404, 404],
         ),
         (
             "POST",
             "/containers/create".to_owned(),
             json!({"Image": "a", "HostConfig": {"Binds": ["/:/host"]}}),
-            admin,
+            [403, 403, 404],
         ),
         (
             "POST",
             "/containers/create".to_owned(),
             json!({"Image": "a", "hostconfig": {"privileged": true}}),
-            admin,
+            [403, 403, 404],
         ),
         (
             "POST",
             "/volumes/create".to_owned(),
             json!({"DriverOpts": {"device": "/"}}),
-            admin,
+            [403, 403, 404],
         ),
-        ("POST", "/build".to_owned(), nothing.clone(), admin),
-        ("POST", "/plugins/pull".to_owned(), nothing.clone(), admin),
-        ("POST", "/session".to_owned(), nothing.clone(), admin),
-        ("DELETE", "/services/made".to_owned(), nothing, operator),
+        ("POST", "/build".to_owned(), nothing.clone(), [403, 403, OK]),
+        ("POST", "/plugins/pull".to_owned(), nothing.clone(), [403, 403, 404]),
+        ("POST", "/session".to_owned(), nothing.clone(), [403, 403, 404]),
+        ("DELETE", "/services/made".to_owned(), nothing, [403, OK, OK]),
     ];
-    for (rank, role) in [(viewer, "viewer"), (operator, "operator"), (admin, "admin")] {
+    let mut mismatches = Vec::new();
+    for (rank, role) in ["viewer", "operator", "admin"].into_iter().enumerate() {
         let client = elsewhere.client(role).await;
-        for (method, path, body, needs) in &requests {
+        for (method, path, body, statuses) in &requests {
             let (status, message) = ask(&client, method, path, body).await;
-            let is_denied = status == 403;
-            assert_eq!(
-                is_denied,
-                rank < *needs,
-                "{role}: {method} {path} {body}: {status} {message}"
-            );
-            if is_denied {
-                assert!(
-                    message.contains(&format!("the-{role} has the role {role}")),
-                    "{message}"
-                );
-                assert!(message.contains("needs the role"), "{message}");
+            let expected = statuses[rank];
+            let names_roles = message.contains(&format!("the-{role} has the role {role}"))
+                && message.contains("needs the role");
+            if status != expected || (status == 403 && !names_roles) {
+                mismatches.push(format!(
+                    "{role}: {method} {path} {body}: expected {expected}, got {status} {message}"
+                ));
             }
         }
     }
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
 }
 
 #[tokio::test]
@@ -273,7 +274,7 @@ async fn nobody_gets_into_privileged_containers_by_way_of_other_nodes_or_files()
     let (server, cluster) = (&elsewhere.server, elsewhere.recorded.cluster);
     let operator = elsewhere.client("operator").await;
     server.control.add_worker(THERE, "eco2");
-    for (name, privileged, status) in [("plain", false, 0), ("root", true, 403)] {
+    for (name, privileged, status) in [("plain", false, OK), ("root", true, 403)] {
         let config = json!({"Name": format!("{name}-script"), "Data": "YQ=="});
         let config = server.post("/configs/create", &config).await.expect(201);
         let config = config.json()["ID"].clone();
@@ -302,7 +303,9 @@ async fn nobody_gets_into_privileged_containers_by_way_of_other_nodes_or_files()
         // Another user's exec, whose ID a client can read.
         let resize = format!("/exec/e.{THERE}/resize?h=1&w=1");
         let (resized, said) = refused(operator.post_empty(&resize).await);
-        assert_eq!(resized == 403, privileged, "{name}: {said}");
+        // The fake engine does not implement resizing.
+        let expected = if privileged { 403 } else { 404 };
+        assert_eq!(resized, expected, "{name}: {said}");
 
         let version = server
             .control

@@ -324,8 +324,10 @@ mod tests {
         let both = [Protocol::Tcp, Protocol::Udp];
         let wanted = wants(both.map(|it| PortBinding::everywhere(it, port)));
         assert!(eventually(|| holds.take(&wanted).is_empty()));
-        assert!(std::net::TcpListener::bind(("0.0.0.0", port)).is_err());
-        assert!(std::net::UdpSocket::bind(("0.0.0.0", port)).is_err());
+        let error = std::net::TcpListener::bind(("0.0.0.0", port)).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
+        let error = std::net::UdpSocket::bind(("0.0.0.0", port)).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
         holds.release(&BTreeSet::new());
         assert!(eventually(|| {
             let address = ("0.0.0.0", port);
@@ -349,7 +351,8 @@ mod tests {
             assert!(eventually(|| holds.take(&wanted).is_empty()));
             assert!(holds.held().iter().eq(wanted.keys()));
         }
-        assert!(std::net::TcpListener::bind(("127.0.0.2", port)).is_err());
+        let error = std::net::TcpListener::bind(("127.0.0.2", port)).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
         let free = std::net::TcpListener::bind(("127.0.0.4", port)).unwrap();
         let text = holds.take(&wants([at("127.0.0.4")]))[0].to_string();
         let start = format!("port 127.0.0.4:{port}/tcp is in use by ");

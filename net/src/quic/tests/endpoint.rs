@@ -161,12 +161,14 @@ async fn routes_can_be_replaced_while_connections_stay() {
     let client = cluster.endpoint("m2", Role::Manager);
     let connect = |alpn| client.connect(address(&server), "m1", alpn, PATIENCE);
     let before = connect(ECHO).await.unwrap();
-    assert!(connect(CONTROL).await.is_err());
+    let error = connect(CONTROL).await.unwrap_err();
+    assert!(matches!(error, DialError::Refused { code: RefusalCode::UnknownProtocol, .. }), "{error:?}");
     server
         .serve(Router::new().route(CONTROL, Access::Manager, echo))
         .unwrap();
     assert!(connect(CONTROL).await.is_ok());
-    assert!(connect(ECHO).await.is_err());
+    let error = connect(ECHO).await.unwrap_err();
+    assert!(matches!(error, DialError::Refused { code: RefusalCode::UnknownProtocol, .. }), "{error:?}");
     assert_eq!(ask(&before, "still").await.unwrap(), "still");
 }
 

@@ -32,7 +32,8 @@ async fn a_root_that_is_added_is_trusted_from_the_next_handshake_on() {
         Limits::default(),
     );
     let connect = || client.connect(address(&server), "m1", ECHO, PATIENCE);
-    assert!(connect().await.is_err());
+    let error = connect().await.unwrap_err();
+    assert!(matches!(error, DialError::NotTrustedThere { .. }), "{error:?}");
     server
         .adopt(old.identity_trusting("m1", Role::Manager, &both))
         .unwrap();

@@ -143,7 +143,9 @@ async fn comes_back(start: fn(NodeIdentity, Limits) -> Killable) {
     let old = pool.get("m1", ECHO, PATIENCE).await.unwrap();
     let address = first.address;
     first.kill();
-    assert!(request(&pool, "m1").await.is_err());
+    let error = request(&pool, "m1").await.unwrap_err();
+    // The variant depends on when the client notices that the server is gone.
+    assert!(matches!(error, CallError::Timeout { .. } | CallError::Lost(_) | CallError::NotSent(_) | CallError::NoConnection(_)), "{error:?}");
 
     let _second = rebind(identity, address).await;
     let again = async {

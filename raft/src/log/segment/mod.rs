@@ -216,6 +216,12 @@ mod tests {
         super::scan(number, bytes, last, None)
     }
 
+    /// Returns the offset of the record that contains `byte`, or 0 for the header.
+    fn start_of(starts: &[usize], byte: usize) -> u64 {
+        let start = starts.iter().rfind(|start| **start <= byte);
+        start.map_or(0, |start| *start as u64)
+    }
+
     /// Builds a segment from batches of records with the given payload sizes.
     fn segment(batches: &[&[usize]]) -> (Vec<u8>, Vec<usize>) {
         let mut bytes = encode_header(1, 5).to_vec();
@@ -281,7 +287,8 @@ mod tests {
             assert_eq!(scan.next_batch, 6);
             assert!(scan.torn.is_some());
         }
-        assert!(scan(1, &bytes[..starts[2]], false).is_err());
+        let error = scan(1, &bytes[..starts[2]], false).err().unwrap();
+        assert!(error.what.contains("a write is incomplete"), "{}", error.what);
     }
 
     #[test]
@@ -297,11 +304,10 @@ mod tests {
         for byte in 0..starts[3] {
             let mut bad = bytes.clone();
             bad[byte] ^= 1 << (byte % 8);
-            assert!(scan(1, &bad, true).is_err(), "byte {byte}");
-            assert!(
-                scan(1, &bad, false).is_err(),
-                "byte {byte}, not the last segment"
-            );
+            for last in [true, false] {
+                let damage = scan(1, &bad, last).err().map(|it| it.offset);
+                assert_eq!(damage, Some(start_of(&starts, byte)), "byte {byte}, last={last}");
+            }
         }
     }
 
@@ -311,7 +317,8 @@ mod tests {
         for byte in starts[1]..bytes.len() {
             let mut bad = bytes.clone();
             bad[byte] ^= 0x10;
-            assert!(scan(1, &bad, true).is_err(), "byte {byte}");
+            let damage = scan(1, &bad, true).err().map(|it| it.offset);
+            assert_eq!(damage, Some(start_of(&starts, byte)), "byte {byte}");
         }
     }
 
@@ -345,16 +352,19 @@ mod tests {
         let header = encode_header(1, 5);
         for len in 0..SEGMENT_HEADER_BYTES {
             assert!(scan(1, &header[..len], true).unwrap().is_none());
-            assert!(scan(1, &header[..len], false).is_err());
+            let error = scan(1, &header[..len], false).err().unwrap();
+            assert!(error.what.contains("header is truncated"), "{}", error.what);
         }
         assert!(scan(1, &[0; SEGMENT_HEADER_BYTES], true).unwrap().is_none());
-        assert!(scan(1, &[0; 4096], true).is_err(), "there was more in it");
+        let error = scan(1, &[0; 4096], true).err().unwrap();
+        assert!(error.what.contains("header fails its checksum"), "{}", error.what);
     }
 
     #[test]
     fn a_segment_under_another_name_is_refused() {
         let (bytes, _) = segment(&[&[10]]);
-        assert!(scan(2, &bytes, false).is_err());
+        let error = scan(2, &bytes, false).err().unwrap();
+        assert!(error.what.contains("wrong segment number"), "{}", error.what);
     }
 
     #[test]

@@ -299,9 +299,14 @@ fn a_failed_flush_acknowledges_nothing_any_more_and_ends_the_process() {
     run(async {
         log.blocking_append([entry(1, 0, 10)]).await.unwrap();
         disk.fail(disk.operations(), Fault::Sync);
-        assert!(log.blocking_append([entry(1, 1, 10)]).await.is_err());
+        let appended = log.blocking_append([entry(1, 1, 10)]).await.unwrap_err();
         assert!(disk.has_ended());
-        assert!(log.save_vote(&vote(9)).await.is_err());
+        let error = log.save_vote(&vote(9)).await.unwrap_err();
+        // The writer reports the first failure, unless it has already stopped.
+        let causes = ["os error 5", "process has exited", "log writer has stopped"];
+        let is_expected = |error: &str| causes.iter().any(|it| error.contains(it));
+        assert!(is_expected(&appended.to_string()), "{appended}");
+        assert!(is_expected(&error.to_string()), "{error}");
     });
     thread.thread.join().unwrap();
 }
