@@ -51,9 +51,10 @@ pub mod agent {
     pub use swarmr_agent::network_driver::{self as network, NetworkWants};
     pub use swarmr_agent::task::devices;
     pub use swarmr_agent::{
-        Agent, AgentConfig, EngineState, FakeNetworkDriver, GossipHealth, ImageSharing, Inventory,
-        NetDriver, NetworkDriver, Paths, SEALED, Silence, SocketError, StoreError, Taken,
-        TaskSockets, Underlay, Vault, clear_memory, remove_everything, to_be_told,
+        Agent, AgentConfig, AssignOutcome, EngineState, FakeNetworkDriver, GossipHealth,
+        ImageSharing, Inventory, NetDriver, NetworkDriver, Paths, PeerFailure, SEALED, SocketError,
+        StoreError, TaskSockets, Underlay, Vault, clear_memory, remove_everything,
+        tasks_to_announce,
     };
     pub use swarmr_runtime as runtime;
     pub use swarmr_runtime::confinement::Confinement;
@@ -77,6 +78,18 @@ pub mod agent {
 
     #[deprecated(note = "use `GossipHealth`")]
     pub type Hearsay = GossipHealth;
+
+    /// Deprecated name of [`AssignOutcome`].
+    #[doc(hidden)]
+    pub use self::AssignOutcome as Taken;
+
+    /// Deprecated name of [`PeerFailure`].
+    #[doc(hidden)]
+    pub use self::PeerFailure as Silence;
+
+    /// Deprecated name of [`tasks_to_announce`].
+    #[doc(hidden)]
+    pub use self::tasks_to_announce as to_be_told;
 }
 
 pub mod api {

@@ -81,8 +81,12 @@ struct Package {
 
 /// All packages but our own.
 fn packages() -> Vec<Package> {
-    let text = tree(&["--no-dedupe", "--format={p}|{l}"]);
-    let lines: BTreeSet<_> = text.lines().filter(|line| !line.contains("(/")).collect();
+    let text = tree(&["--format={p}|{l}"]);
+    let lines: BTreeSet<_> = text
+        .lines()
+        .filter(|line| !line.contains("(/"))
+        .map(|line| line.trim_end_matches(" (*)"))
+        .collect();
     lines
         .into_iter()
         .filter_map(|line| {

@@ -1,214 +1,59 @@
-//! Enforces the import rules of ARCHITECTURE.md by scanning the `use` lines and paths in the code.
+//! Checks the rules of ARCHITECTURE.md that the compiler cannot: which dependencies a manifest may
+//! list, the purity of the deciding crates, and the order of the subjects within a crate.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// A module and what its files must not mention. A mention is the text anywhere in a line of code.
-const RULES: &[(&str, &[&str])] = &[
-    ("src/spec", PURE),
-    ("src/stack", PURE),
-    ("src/import", PURE),
-    ("src/state", PURE),
-    ("src/plan", PURE),
-    ("src/message", PURE),
-    ("src/access", PURE),
-    ("src/backup", PURE),
-    ("src/words", PURE),
-    ("src/template", PURE),
-    ("src/metrics", PURE),
-    ("net/src/gossip", PURE),
-    (
-        "src/spec",
-        &[
-            "crate::state",
-            "crate::plan",
-            "crate::api",
-            "crate::message",
-            "crate::agent",
-            "crate::manager",
-        ],
-    ),
-    (
-        "src/stack",
-        &[
-            "crate::state",
-            "crate::plan",
-            "crate::api",
-            "crate::message",
-            "crate::agent",
-            "crate::manager",
-            "crate::daemon",
-            "crate::cli",
-        ],
-    ),
-    (
-        "src/import",
-        &[
-            "crate::state",
-            "crate::plan",
-            "crate::api",
-            "crate::message",
-            "crate::agent",
-            "crate::manager",
-            "crate::daemon",
-            "crate::cli",
-        ],
-    ),
-    (
-        "src/state",
-        &[
-            "crate::plan",
-            "crate::api",
-            "crate::message",
-            "crate::agent",
-            "crate::manager",
-            "crate::daemon",
-        ],
-    ),
-    (
-        "src/plan",
-        &[
-            "crate::api",
-            "crate::message",
-            "crate::agent",
-            "crate::manager",
-            "crate::daemon",
-            "crate::cli",
-        ],
-    ),
-    (
-        "src/message",
-        &[
-            "crate::plan",
-            "crate::api",
-            "crate::agent",
-            "crate::manager",
-            "crate::daemon",
-            "crate::cli",
-        ],
-    ),
-    (
-        "src/access",
-        &[
-            "crate::plan",
-            "crate::api",
-            "crate::agent",
-            "crate::manager",
-            "crate::daemon",
-            "crate::cli",
-        ],
-    ),
-    (
-        "src/backup",
-        &[
-            "crate::plan",
-            "crate::api",
-            "crate::agent",
-            "crate::manager",
-            "crate::daemon",
-            "crate::cli",
-        ],
-    ),
-    (
-        "src/metrics",
-        &[
-            "crate::state",
-            "crate::plan",
-            "crate::api",
-            "crate::message",
-            "crate::agent",
-            "crate::manager",
-            "crate::daemon",
-            "crate::cli",
-        ],
-    ),
-    (
-        "src/words",
-        &[
-            "crate::state",
-            "crate::plan",
-            "crate::page",
-            "crate::agent",
-            "crate::manager",
-            "crate::daemon",
-            "crate::cli",
-        ],
-    ),
-    (
-        "src/api",
-        &[
-            "crate::plan",
-            "swarmr_raft",
-            "crate::deploy",
-            "crate::page",
-            "crate::manager",
-            "crate::agent",
-            "crate::daemon",
-            "crate::cli",
-        ],
-    ),
-    (
-        "src/deploy",
-        &[
-            "crate::state",
-            "crate::plan",
-            "crate::page",
-            "crate::manager",
-            "crate::agent",
-            "crate::daemon",
-            "crate::cli",
-        ],
-    ),
-    (
-        "src/page",
-        &[
-            "crate::plan",
-            "swarmr_raft",
-            "crate::manager",
-            "crate::agent",
-            "crate::daemon",
-            "crate::cli",
-        ],
-    ),
-    (
-        "src/agent",
-        &[
-            "crate::plan",
-            "swarmr_raft",
-            "crate::manager",
-            "crate::daemon",
-            "crate::cli",
-        ],
-    ),
-    (
-        "src/manager",
-        &[
-            "crate::agent",
-            "bollard",
-            "rtnetlink",
-            "crate::daemon",
-            "crate::cli",
-        ],
-    ),
-    (
-        "src/cli",
-        &[
-            "crate::state",
-            "crate::plan",
-            "crate::manager",
-            "crate::agent",
-            "swarmr_raft",
-            "swarmr_net",
-        ],
-    ),
-    ("raft/src", &["swarmr::", "net::quic", "quinn"]),
-    ("net/src", &["swarmr::", "openraft", "raft::"]),
-    ("src/volume/src", &["swarmr::", "tokio"]),
+/// The crates without I/O, clock, randomness or async code.
+const PURE_CRATES: &[&str] = &[
+    "template", "spec", "state", "compose", "plan", "protocol", "access", "metrics",
 ];
 
-/// What pure modules must not use.
-const PURE: &[&str] = &[
+/// The crates that serve or call the HTTP API.
+const HTTP_API: &[&str] = &[
+    "swarmr-api-types",
+    "swarmr-client",
+    "swarmr-control",
+    "swarmr-docker-api",
+    "swarmr-ui",
+];
+
+/// The subjects of each large crate, from the bottom up. A subject may use only those before it.
+const SUBJECTS: &[(&str, &str)] = &[
+    (
+        "state",
+        "encoding objects command audit store allocate assignment apply backup testing",
+    ),
+    (
+        "plan",
+        "nodes reconcile autopilot autoscale convergence explain work_queue",
+    ),
+    (
+        "agent",
+        "backoff network_driver node task store network images usage volumes worker handle session leave fuzzing",
+    ),
+    (
+        "control",
+        "daemon admission events request status metrics webhooks background",
+    ),
+    (
+        "docker-api",
+        "http admit engine context handlers openapi server fuzzing",
+    ),
+    (
+        "cli",
+        "output connect progress host commands args reference fuzzing",
+    ),
+    (
+        "daemon",
+        "process storage host peers node lifecycle control fuzzing",
+    ),
+];
+
+/// Names that pure code must not use.
+const IMPURE: &[&str] = &[
     "tokio",
     "async fn",
     "std::fs",
@@ -237,44 +82,165 @@ fn names(line: &str, begin: &str) -> bool {
     })
 }
 
+fn root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+}
+
+/// Returns `FILE:LINE: NAME` for each use of one of the names under a directory.
+fn uses(directory: &str, banned: &[&str]) -> Vec<String> {
+    let files = rust_files(&root().join(directory));
+    assert!(
+        !files.is_empty(),
+        "{directory} has no code, so its rule checks nothing"
+    );
+    let mut found = Vec::new();
+    for file in files {
+        let text = fs::read_to_string(&file).unwrap();
+        let is_exempt = |name| {
+            EXEMPT
+                .iter()
+                .any(|(path, it)| file.ends_with(path) && *it == name)
+        };
+        for (number, line) in code_lines(&text) {
+            for name in banned
+                .iter()
+                .filter(|name| names(line, name) && !is_exempt(**name))
+            {
+                found.push(format!("{}:{number}: {name}", file.display()));
+            }
+        }
+    }
+    found
+}
+
+/// Returns the dependencies of a crate in `src`, and those of the crates there that it depends on.
+fn dependencies(name: &str) -> BTreeSet<String> {
+    let manifest = fs::read_to_string(root().join("src").join(name).join("Cargo.toml")).unwrap();
+    let table = manifest
+        .lines()
+        .skip_while(|line| *line != "[dependencies]")
+        .skip(1);
+    let mut all = BTreeSet::new();
+    for line in table.take_while(|line| !line.starts_with('[')) {
+        let name = line.split(['.', ' ']).next().unwrap();
+        if let Some(own) = name
+            .strip_prefix("swarmr-")
+            .filter(|own| !["net", "raft"].contains(own))
+        {
+            all.extend(dependencies(own));
+        }
+        all.insert(name.to_owned());
+    }
+    all
+}
+
 #[test]
-fn modules_use_only_what_lies_below_them() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut broken = Vec::new();
-    for (folder, banned) in RULES {
-        let files = rust_files(&root.join(folder));
-        assert!(
-            !files.is_empty(),
-            "{folder} has no code: the rule for it checks nothing"
+fn crates_do_not_depend_on_higher_layers() {
+    assert!(
+        dependencies("plan").contains("swarmr-template"),
+        "the manifests are not read"
+    );
+    let pure = PURE_CRATES
+        .iter()
+        .map(|name| (*name, &["tokio", "rand", "swarmr-net", "swarmr-raft"][..]));
+    let others = [
+        ("manager", HTTP_API),
+        ("agent", HTTP_API),
+        ("runtime-docker", HTTP_API),
+        ("manager", &["swarmr-agent", "swarmr-runtime"]),
+        ("agent", &["swarmr-plan", "swarmr-raft", "bollard"]),
+        ("control", &["swarmr-docker-api", "swarmr-client"]),
+        ("ui", &["swarmr-plan", "swarmr-raft", "swarmr-agent"]),
+        (
+            "cli",
+            &[
+                "swarmr-plan",
+                "swarmr-raft",
+                "swarmr-agent",
+                "swarmr-control",
+            ],
+        ),
+        ("volume", &["tokio"]),
+    ];
+    for (name, banned) in pure.chain(others) {
+        let all = dependencies(name);
+        let found: Vec<_> = banned.iter().filter(|it| all.contains(**it)).collect();
+        assert!(found.is_empty(), "{name} depends on {found:?}");
+    }
+}
+
+#[test]
+fn pure_code_has_no_io_clock_or_random_order() {
+    let crates = PURE_CRATES.iter().map(|name| format!("src/{name}"));
+    let all = crates.chain(["src/api-types/format", "net/src/gossip"].map(String::from));
+    let found: Vec<_> = all.flat_map(|directory| uses(&directory, IMPURE)).collect();
+    assert!(found.is_empty(), "{}", found.join("\n"));
+}
+
+#[test]
+fn front_ends_write_only_through_the_request_context() {
+    let found = ["src/docker-api", "src/ui"]
+        .map(|it| uses(it, &["control.propose("]))
+        .concat();
+    assert!(found.is_empty(), "{}", found.join("\n"));
+}
+
+#[test]
+fn subjects_use_only_those_below_them() {
+    let mut found = Vec::new();
+    for (name, order) in SUBJECTS {
+        let (directory, order) = (
+            root().join("src").join(name),
+            Vec::from_iter(order.split(' ')),
         );
-        for file in files {
-            let text = fs::read_to_string(&file).expect("a source file can be read");
-            for (number, line) in code_lines(&text) {
-                for word in banned.iter().filter(|word| names(line, word)) {
-                    let exempt =
-                        |(path, allowed): &(&str, &str)| file.ends_with(path) && word == allowed;
-                    if EXEMPT.iter().any(exempt) {
-                        continue;
+        for file in rust_files(&directory) {
+            let relative = file.strip_prefix(&directory).unwrap().with_extension("");
+            let subject = relative.iter().next().unwrap();
+            if subject == "lib" {
+                continue;
+            }
+            let rank = order.iter().position(|it| *it == subject);
+            let rank = rank.unwrap_or_else(|| panic!("add {subject:?} of {name} to SUBJECTS"));
+            let depth = relative.iter().filter(|part| *part != "mod").count();
+            let text = fs::read_to_string(&file).unwrap();
+            let code: String = code_lines(&text)
+                .into_iter()
+                .map(|(_, line)| line.trim())
+                .collect();
+            for prefix in ["crate::".to_owned(), "super::".repeat(depth)] {
+                // What follows is one name, or a list of them in braces.
+                let used =
+                    code.split(&prefix)
+                        .skip(1)
+                        .flat_map(|rest| match rest.strip_prefix('{') {
+                            Some(list) => list.split('}').next().unwrap().split(',').collect(),
+                            None => vec![rest],
+                        });
+                for path in used {
+                    let first = path
+                        .trim()
+                        .split(|it: char| !it.is_alphanumeric() && it != '_')
+                        .next()
+                        .unwrap();
+                    if order[rank + 1..].contains(&first) {
+                        found.push(format!("{} uses {first}", file.display()));
                     }
-                    broken.push(format!(
-                        "{}:{number}: {folder} must not use {word}",
-                        file.display()
-                    ));
                 }
             }
         }
     }
-    assert!(broken.is_empty(), "{}", broken.join("\n"));
+    assert!(found.is_empty(), "{}", found.join("\n"));
 }
 
 #[test]
 fn no_type_of_openraft_is_in_a_public_signature_of_the_raft_crate() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("raft/src");
+    let root = root().join("raft/src");
     let broken: Vec<String> = rust_files(&root)
         .iter()
         .flat_map(|file| {
             let text = fs::read_to_string(file).expect("a source file can be read");
             code_lines(&text)
+                .into_iter()
                 .filter(|(_, line)| {
                     line.trim_start().starts_with("pub ") && line.contains("openraft::")
                 })
@@ -286,8 +252,8 @@ fn no_type_of_openraft_is_in_a_public_signature_of_the_raft_crate() {
 }
 
 #[test]
-fn every_module_says_what_it_is() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+fn every_module_has_a_comment() {
+    let root = root();
     let silent: Vec<String> = ["src", "raft/src", "net/src"]
         .iter()
         .flat_map(|folder| rust_files(&root.join(folder)))
@@ -306,22 +272,42 @@ fn every_module_says_what_it_is() {
 }
 
 #[test]
-fn every_mutant_can_still_be_put_in() {
+fn every_mutant_still_applies() {
     let check = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/mutants"))
         .arg("--check")
         .output()
         .expect("the script runs");
-    let said = String::from_utf8_lossy(&check.stderr);
-    assert!(check.status.success(), "say anew where it is:\n{said}");
+    let stderr = String::from_utf8_lossy(&check.stderr);
+    assert!(check.status.success(), "update these mutants:\n{stderr}");
 }
 
-/// Lines outside comments and outside test modules at the end of a file, numbered from 1.
-fn code_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    text.lines()
-        .enumerate()
-        .take_while(|(_, line)| !line.starts_with("#[cfg(test)]"))
-        .filter(|(_, line)| !line.trim_start().starts_with("//"))
-        .map(|(number, line)| (number + 1, line))
+/// Returns the lines outside comments and inline test modules, numbered from 1.
+fn code_lines(text: &str) -> Vec<(usize, &str)> {
+    let (mut previous, mut in_tests) = ("", false);
+    let mut lines = Vec::new();
+    for (index, line) in text.lines().enumerate() {
+        in_tests |= previous == "#[cfg(test)]" && line.starts_with("mod ") && line.ends_with('{');
+        if !in_tests && !line.trim_start().starts_with("//") {
+            lines.push((index + 1, line));
+        }
+        in_tests &= line != "}";
+        previous = line;
+    }
+    lines
+}
+
+#[test]
+fn only_inline_test_modules_are_hidden_from_the_checks() {
+    let text = "#[cfg(test)]
+mod tests;
+fn a() {}
+#[cfg(test)]
+mod more {
+    fn b() {}
+}
+fn c() {}";
+    let numbers: Vec<usize> = code_lines(text).iter().map(|(number, _)| *number).collect();
+    assert_eq!(numbers, [1, 2, 3, 4, 8]);
 }
 
 fn rust_files(folder: &Path) -> Vec<PathBuf> {

@@ -48,7 +48,11 @@ pub(crate) async fn run(
     }
 }
 
-async fn communicate(program: &str, arguments: &[&str], input: &str) -> Result<String, CommandError> {
+async fn communicate(
+    program: &str,
+    arguments: &[&str],
+    input: &str,
+) -> Result<String, CommandError> {
     let start = |source: std::io::Error| match source.kind() {
         std::io::ErrorKind::NotFound => CommandError::Missing {
             program: program.to_owned(),

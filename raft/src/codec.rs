@@ -80,7 +80,9 @@ pub(crate) enum Refusal {
     Version(u8),
     #[error("the request was sent to the wrong member ({0})")]
     WrongMember(MemberId),
-    #[error("temporarily refused: the member may be bound by another leader's lease, or is campaigning")]
+    #[error(
+        "temporarily refused: the member may be bound by another leader's lease, or is campaigning"
+    )]
     NotNow,
     #[error("not the leader")]
     NotLeader { leader: Option<Member> },

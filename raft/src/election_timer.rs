@@ -16,7 +16,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use crate::clock;
-use crate::codec::{Response, RequestBody};
+use crate::codec::{RequestBody, Response};
 use crate::config::Timing;
 use crate::leader_contact::LeaderContact;
 use crate::member::{Member, MemberId};
@@ -117,7 +117,8 @@ impl ElectionTimer {
         self.heard().stands = true;
         let pre_vote_granted = self.pre_vote_granted(status, began).await;
         // The status may lag behind the result of this attempt.
-        self.heard().end_campaign(clock::now() + self.timing.lease / 4);
+        self.heard()
+            .end_campaign(clock::now() + self.timing.lease / 4);
         let now = clock::now();
         if pre_vote_granted? && self.heard().begin_self_vote(began, now, &self.timing) {
             let silence = self.heard().silence(began);
@@ -137,7 +138,11 @@ impl ElectionTimer {
         Some(())
     }
 
-    async fn pre_vote_granted(&mut self, status: &Status, began: std::time::Instant) -> Option<bool> {
+    async fn pre_vote_granted(
+        &mut self,
+        status: &Status,
+        began: std::time::Instant,
+    ) -> Option<bool> {
         let (network, request, timing) = (self.network.clone(), self.request(), self.timing);
         let others = status.members.iter().filter(|member| member.id != self.id);
         let ask = |member: Member, pause: Duration| {

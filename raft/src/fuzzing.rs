@@ -5,7 +5,7 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::codec::{self, Response, Request};
+use crate::codec::{self, Request, Response};
 use crate::log::payload;
 
 pub use crate::log::fuzzing::log_segment;

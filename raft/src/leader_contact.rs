@@ -79,7 +79,12 @@ impl LeaderContact {
     /// Prepares this member to vote for itself. Returns `false` if a leader's message has arrived
     /// after `since`, or a lease may still rely on this member. Until the vote is cast it
     /// acknowledges nothing, because that would start a lease which the vote violates.
-    pub(crate) fn begin_self_vote(&mut self, since: Instant, now: Instant, timing: &Timing) -> bool {
+    pub(crate) fn begin_self_vote(
+        &mut self,
+        since: Instant,
+        now: Instant,
+        timing: &Timing,
+    ) -> bool {
         self.is_deaf =
             self.is_silent_since(since) && self.is_over(now, timing) && self.lost.is_none();
         if self.is_deaf {
@@ -134,7 +139,12 @@ impl LeaderContact {
     /// Returns when this member starts an election if no leader's message arrives first. `turn` is
     /// the number of members that go before it, which staggers the candidates. A sole voter waits
     /// only for the previous leader's lease.
-    pub(crate) fn election_deadline(&self, timing: &Timing, turn: u32, is_alone: bool) -> Option<Instant> {
+    pub(crate) fn election_deadline(
+        &self,
+        timing: &Timing,
+        turn: u32,
+        is_alone: bool,
+    ) -> Option<Instant> {
         if self.lost.is_some() {
             return None;
         }

@@ -67,7 +67,7 @@ pub use machine::Machine;
 pub use member::{Member, MemberId};
 pub use propose::{Applied, MAX_PROPOSAL_BYTES};
 pub use raft::Raft;
-pub use recovery::{ERA, Position, plant, salvage};
+pub use recovery::{ERA, Position, create_from_snapshot, salvage};
 pub use seal::{Former, Seal, Sealing, Unopened};
 pub use status::{Peer, Role, Status};
 pub use store_dir::member_of;
@@ -83,3 +83,7 @@ mod power;
 #[cfg(test)]
 #[path = "../tests/sim/mod.rs"]
 mod sim;
+
+/// Deprecated name of [`create_from_snapshot`].
+#[doc(hidden)]
+pub use self::create_from_snapshot as plant;

@@ -20,7 +20,7 @@ use openraft::raft::{
 use tokio::sync::watch;
 
 use crate::appends;
-use crate::codec::{self, Response, RequestBody, Request, SnapshotChunk};
+use crate::codec::{self, Request, RequestBody, Response, SnapshotChunk};
 use crate::config::Timing;
 use crate::member::{Member, MemberId};
 use crate::snapshot::SnapshotFile;
@@ -146,7 +146,12 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 }
 
 impl Link {
-    async fn ask(&self, kind: CallKind, ask: RequestBody, deadline: Duration) -> Result<Response, CallError> {
+    async fn ask(
+        &self,
+        kind: CallKind,
+        ask: RequestBody,
+        deadline: Duration,
+    ) -> Result<Response, CallError> {
         self.network.ask(&self.to, kind, ask, deadline).await
     }
 
@@ -292,7 +297,11 @@ impl RaftNetworkV2<TypeConfig> for Link {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         let answer = self
-            .ask(CallKind::Other, RequestBody::Transfer(request), option.hard_ttl())
+            .ask(
+                CallKind::Other,
+                RequestBody::Transfer(request),
+                option.hard_ttl(),
+            )
             .await
             .map_err(unreachable)?;
         match answer {

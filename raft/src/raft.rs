@@ -56,8 +56,15 @@ impl Raft {
         let (stopped_now, stopped) = watch::channel(false);
         let (started, outcome) = oneshot::channel();
         let dir = config.dir.clone();
-        runner::start(config, machine, transport, started, stop_requested, stopped_now)
-            .map_err(at(&dir))?;
+        runner::start(
+            config,
+            machine,
+            transport,
+            started,
+            stop_requested,
+            stopped_now,
+        )
+        .map_err(at(&dir))?;
         let parts = outcome
             .await
             .map_err(|_| StartError::Stopped("the consensus thread exited".into()))??;

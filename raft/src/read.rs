@@ -7,7 +7,7 @@ use openraft::LinearizerOption;
 use openraft::errors::{ForwardToLeader, LinearizableReadError, RaftError};
 use tokio::sync::watch;
 
-use crate::codec::{Response, RequestBody, Refusal};
+use crate::codec::{Refusal, RequestBody, Response};
 use crate::config::Timing;
 use crate::error::{ReadError, WaitError};
 use crate::member::{Member, MemberId};

@@ -64,7 +64,7 @@ pub fn salvage(
 
 /// Creates the directory for the first member of a new group, which loads `state` when it starts.
 /// Fails if the directory exists. Blocks on the disk.
-pub fn plant(
+pub fn create_from_snapshot(
     dir: impl Into<DiskPath>,
     first: Member,
     sealing: Option<&Sealing>,

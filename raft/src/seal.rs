@@ -25,7 +25,8 @@ impl Seal {
     pub const EXTRA_BYTES: usize = TAG_BYTES + NONCE_BYTES;
 
     pub fn new(key: &[u8; Self::KEY_BYTES]) -> Self {
-        let key = RandomizedNonceKey::new(&AES_256_GCM_SIV, key).expect("the key has the required length");
+        let key = RandomizedNonceKey::new(&AES_256_GCM_SIV, key)
+            .expect("the key has the required length");
         Self(Arc::new(key))
     }
 

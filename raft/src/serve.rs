@@ -13,7 +13,7 @@ use openraft::{Instant as _, ServerState};
 use tokio::sync::Notify;
 
 use crate::clock;
-use crate::codec::{self, Response, RequestBody, CodecError, Refusal, Request, SnapshotChunk};
+use crate::codec::{self, CodecError, Refusal, Request, RequestBody, Response, SnapshotChunk};
 use crate::config::Timing;
 use crate::error::ReadError;
 use crate::leader_contact::LeaderContact;
@@ -52,7 +52,9 @@ impl Server {
     /// Handles one request. Malformed requests get a refusal.
     pub(crate) async fn serve(&self, request: Bytes) -> Bytes {
         let answer = match codec::decode::<Request>(&request) {
-            Ok(request) if request.to != self.id => Response::Refused(Refusal::WrongMember(self.id)),
+            Ok(request) if request.to != self.id => {
+                Response::Refused(Refusal::WrongMember(self.id))
+            }
             Ok(request) => self.answer(request).await.unwrap_or_else(Response::Refused),
             Err(CodecError::Version(version)) => Response::Refused(Refusal::Version(version)),
             Err(CodecError::Malformed(_)) => Response::Refused(Refusal::Malformed),
@@ -74,7 +76,9 @@ impl Server {
                 Ok(Response::Append(response))
             }
             RequestBody::Vote(vote) => Ok(Response::Vote(self.vote(request.from, vote).await?)),
-            RequestBody::PreVote(vote) => Ok(Response::Vote(self.would_vote(request.from, vote).await?)),
+            RequestBody::PreVote(vote) => {
+                Ok(Response::Vote(self.would_vote(request.from, vote).await?))
+            }
             RequestBody::Transfer(transfer) => {
                 let response = consensus
                     .handle_transfer_leader(transfer)
@@ -201,7 +205,11 @@ impl Server {
     }
 
     /// Stores a snapshot chunk, and installs the snapshot after the last one.
-    async fn receive_chunk(&self, from: MemberId, piece: SnapshotChunk) -> Result<Response, Refusal> {
+    async fn receive_chunk(
+        &self,
+        from: MemberId,
+        piece: SnapshotChunk,
+    ) -> Result<Response, Refusal> {
         let vote = piece.vote;
         let (incoming, snapshots) = (self.incoming.clone(), self.snapshots.clone());
         let complete = blocking(move || {
@@ -254,9 +262,7 @@ fn receive(
         (incoming.from, incoming.transfer, incoming.bytes) == (from, piece.transfer, piece.offset)
     });
     let Some(incoming) = expected else {
-        return Err(io::Error::other(
-            "snapshot chunk is out of order",
-        ));
+        return Err(io::Error::other("snapshot chunk is out of order"));
     };
     incoming.file.append(&piece.bytes)?;
     incoming.bytes += piece.bytes.len() as u64;

@@ -44,7 +44,9 @@ impl Worker {
                 .build();
             match runtime {
                 Ok(runtime) => runtime.block_on(work()),
-                Err(error) => tracing::error!(%error, thread = name, "cannot create the thread's async runtime"),
+                Err(error) => {
+                    tracing::error!(%error, thread = name, "cannot create the thread's async runtime")
+                }
             }
         })?;
         Ok(Self::Thread(thread))

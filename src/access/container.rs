@@ -163,17 +163,38 @@ mod tests {
     fn what_gives_the_node_takes_an_admin() {
         for (dangerous, reason) in [
             (json!({"Privileged": true}), "grants root access"),
-            (json!({"privileged": true}), "privileged is not on the allow list"),
-            (json!({"PRIVILEGED": 1}), "PRIVILEGED is not on the allow list"),
+            (
+                json!({"privileged": true}),
+                "privileged is not on the allow list",
+            ),
+            (
+                json!({"PRIVILEGED": 1}),
+                "PRIVILEGED is not on the allow list",
+            ),
             (json!({"Binds": ["/:/host"]}), "/ is a host path"),
-            (json!({"Binds": ["/mnt/shared/in:/host"]}), "/mnt/shared/in is a host path"),
+            (
+                json!({"Binds": ["/mnt/shared/in:/host"]}),
+                "/mnt/shared/in is a host path",
+            ),
             (json!({"Binds": ["../x:/host"]}), "../x is a host path"),
-            (json!({"Mounts": [{"Type": "bind", "Source": "/", "Target": "/host"}]}), "/ is a host path"),
-            (json!({"Mounts": [{"type": "bind", "source": "/", "target": "/host"}]}), "source is not on the allow list"),
-            (json!({"Mounts": [{"Type": "volume", "Target": "/h", "VolumeOptions":
-                {"DriverConfig": {"Name": "local", "Options": {"device": "/", "o": "bind"}}}}]}), "can mount any host path"),
-            (json!({"Mounts": [{"Type": "volume", "Target": "/h", "VolumeOptions":
-                {"DriverConfig": {"options": {"device": "/", "o": "bind"}}}}]}), "options is not on the allow list"),
+            (
+                json!({"Mounts": [{"Type": "bind", "Source": "/", "Target": "/host"}]}),
+                "/ is a host path",
+            ),
+            (
+                json!({"Mounts": [{"type": "bind", "source": "/", "target": "/host"}]}),
+                "source is not on the allow list",
+            ),
+            (
+                json!({"Mounts": [{"Type": "volume", "Target": "/h", "VolumeOptions":
+                {"DriverConfig": {"Name": "local", "Options": {"device": "/", "o": "bind"}}}}]}),
+                "can mount any host path",
+            ),
+            (
+                json!({"Mounts": [{"Type": "volume", "Target": "/h", "VolumeOptions":
+                {"DriverConfig": {"options": {"device": "/", "o": "bind"}}}}]}),
+                "options is not on the allow list",
+            ),
             (json!({"NetworkMode": "host"}), "shares a namespace"),
             (json!({"NetworkMode": "container:a"}), "shares a namespace"),
             (json!({"NetworkMode": "4af0"}), "could be a network ID"),
@@ -185,29 +206,59 @@ mod tests {
             (json!({"CapAdd": ["SYS_ADMIN"]}), "capability SYS_ADMIN"),
             (json!({"CapAdd": ["ALL"]}), "capability ALL"),
             (json!({"CapAdd": "ALL"}), "capability ALL"),
-            (json!({"SecurityOpt": ["seccomp=unconfined"]}), "security profile"),
-            (json!({"SecurityOpt": ["apparmor=unconfined"]}), "security profile"),
-            (json!({"SecurityOpt": ["no-new-privileges:false"]}), "security profile"),
-            (json!({"Devices": [{"PathOnHost": "/dev/sda"}]}), "access to host devices"),
-            (json!({"DeviceCgroupRules": ["b 8:* rwm"]}), "access to host devices"),
-            (json!({"DeviceRequests": [{"Driver": "cdi", "DeviceIDs": ["v.com/c=all"]}]}), "other than GPUs"),
-            (json!({"DeviceRequests": [{"DeviceIDs": ["v.com/c=all"], "Capabilities": []}]}), "other than GPUs"),
+            (
+                json!({"SecurityOpt": ["seccomp=unconfined"]}),
+                "security profile",
+            ),
+            (
+                json!({"SecurityOpt": ["apparmor=unconfined"]}),
+                "security profile",
+            ),
+            (
+                json!({"SecurityOpt": ["no-new-privileges:false"]}),
+                "security profile",
+            ),
+            (
+                json!({"Devices": [{"PathOnHost": "/dev/sda"}]}),
+                "access to host devices",
+            ),
+            (
+                json!({"DeviceCgroupRules": ["b 8:* rwm"]}),
+                "access to host devices",
+            ),
+            (
+                json!({"DeviceRequests": [{"Driver": "cdi", "DeviceIDs": ["v.com/c=all"]}]}),
+                "other than GPUs",
+            ),
+            (
+                json!({"DeviceRequests": [{"DeviceIDs": ["v.com/c=all"], "Capabilities": []}]}),
+                "other than GPUs",
+            ),
             (json!({"Runtime": "/usr/bin/mine"}), "a custom runtime"),
             (json!({"VolumesFrom": ["other"]}), "may mount host paths"),
             (json!({"VolumeDriver": "mine"}), "a volume driver"),
             (json!({"CgroupParent": "/"}), "resource limits"),
             (json!({"MaskedPaths": []}), "exposes protected paths"),
             (json!({"ReadonlyPaths": []}), "exposes protected paths"),
-            (json!({"LogConfig": {"Type": "syslog", "Config": {"syslog-address": "unix:///run/docker.sock"}}}), "a Unix socket"),
+            (
+                json!({"LogConfig": {"Type": "syslog", "Config": {"syslog-address": "unix:///run/docker.sock"}}}),
+                "a Unix socket",
+            ),
             (json!({"LogConfig": {"Type": "mine"}}), "log driver mine"),
-            (json!({"InventedLater": {"Power": "all"}}), "InventedLater is not on the allow list"),
+            (
+                json!({"InventedLater": {"Power": "all"}}),
+                "InventedLater is not on the allow list",
+            ),
         ] {
             let error = judge(dangerous.clone()).unwrap_err().why;
             assert!(error.contains(reason), "{dangerous}: {error}");
         }
         let elsewhere = json!({"Image": "a", "hostconfig": {"Privileged": true}});
         let error = new_container(&mut elsewhere.clone(), &[]).unwrap_err().why;
-        assert!(error.contains("hostconfig is not on the allow list"), "{error}");
+        assert!(
+            error.contains("hostconfig is not on the allow list"),
+            "{error}"
+        );
         let feigned = json!({"Labels": {"com.docker.swarm.task.id": "a"}});
         let error = new_container(&mut feigned.clone(), &[]).unwrap_err().why;
         assert!(error.contains("is reserved"), "{error}");
@@ -231,21 +282,33 @@ mod tests {
             exec(&mut json!({"Cmd": ["sh"], "Tty": true, "Privileged": false})),
             Ok(())
         );
-        let error = exec(&mut json!({"Cmd": ["sh"], "Privileged": true})).unwrap_err().why;
+        let error = exec(&mut json!({"Cmd": ["sh"], "Privileged": true}))
+            .unwrap_err()
+            .why;
         assert!(error.contains("grants root access"), "{error}");
-        let error = exec(&mut json!({"Cmd": ["sh"], "privileged": true})).unwrap_err().why;
-        assert!(error.contains("privileged is not on the allow list"), "{error}");
+        let error = exec(&mut json!({"Cmd": ["sh"], "privileged": true}))
+            .unwrap_err()
+            .why;
+        assert!(
+            error.contains("privileged is not on the allow list"),
+            "{error}"
+        );
         assert_eq!(
             new_volume(&mut json!({"Name": "a", "Driver": "local"})),
             Ok(())
         );
-        let error = new_volume(&mut json!({"DriverOpts": {"device": "/"}})).unwrap_err().why;
+        let error = new_volume(&mut json!({"DriverOpts": {"device": "/"}}))
+            .unwrap_err()
+            .why;
         assert!(error.contains("can mount any host path"), "{error}");
         let error = new_volume(&mut json!({"Driver": "mine"})).unwrap_err().why;
         assert!(error.contains("a volume driver"), "{error}");
         assert_eq!(query(["t", "signal"]), Ok(()));
         let error = query(["t", "checkpoint-dir"]).unwrap_err().why;
-        assert!(error.contains("checkpoint-dir is not on the allow list"), "{error}");
+        assert!(
+            error.contains("checkpoint-dir is not on the allow list"),
+            "{error}"
+        );
     }
 
     proptest! {

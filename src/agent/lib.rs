@@ -28,9 +28,9 @@ pub mod worker;
 
 pub use node::engine::EngineState;
 
-pub use handle::{Agent, AgentConfig, Taken};
+pub use handle::{Agent, AgentConfig, AssignOutcome};
 pub use images::ImageSharing;
-pub use network::gossip_health::{GossipHealth, Silence, to_be_told};
+pub use network::gossip_health::{GossipHealth, PeerFailure, tasks_to_announce};
 
 pub use leave::remove_everything;
 pub use node::inventory::Inventory;

@@ -123,7 +123,9 @@ pub fn operation(trail: &AuditLog, id: OperationId, now: Timestamp) -> Operation
     let (outcome, message) = match forgotten {
         _ if is_young => (
             Outcome::Pending,
-            format!("not applied yet; it can be in flight for up to {MAX_IN_FLIGHT} after it was sent"),
+            format!(
+                "not applied yet; it can be in flight for up to {MAX_IN_FLIGHT} after it was sent"
+            ),
         ),
         Some(forgotten) if !is_known(forgotten) => (
             Outcome::Unknown,

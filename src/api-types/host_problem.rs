@@ -38,7 +38,9 @@ pub fn others(node: &Node) -> Vec<HostProblem> {
     let keys = condition.exposed_keys.iter();
     let keys = keys.map(|file| HostProblem {
         kind: KEY_EXPOSED,
-        what: format!("{file} contains an encryption key and is stored next to the data that it protects"),
+        what: format!(
+            "{file} contains an encryption key and is stored next to the data that it protects"
+        ),
         next: "move it to another location",
     });
     shortage.into_iter().chain(keys).collect()

@@ -100,5 +100,4 @@ pub fn render(standing: &LocalNodeState, state: &State, consensus: &Consensus) -
 }
 
 const NO_LEADER: &str = "The swarm does not have a leader: too few managers are reachable. Restart managers until more than half of them are online.";
-const TWO_MANAGERS: &str =
-    "WARNING: with two managers, the failure of either one blocks all changes: add a third, or demote one";
+const TWO_MANAGERS: &str = "WARNING: with two managers, the failure of either one blocks all changes: add a third, or demote one";

@@ -114,8 +114,12 @@ pub fn runs(job: &Job) -> Vec<JobRun> {
             Record::Run(run) => run_of(run),
             Record::Omission(omission) => {
                 let (state, message) = match omission.why {
-                    Why::Overlap { run } => (RunState::Skipped, format!("run {run} was still running")),
-                    Why::TooMany { runs } => (RunState::Skipped, format!("{runs} runs were still running")),
+                    Why::Overlap { run } => {
+                        (RunState::Skipped, format!("run {run} was still running"))
+                    }
+                    Why::TooMany { runs } => {
+                        (RunState::Skipped, format!("{runs} runs were still running"))
+                    }
                     Why::Missed => (
                         RunState::Missed,
                         "the cluster had no leader before the start deadline".to_owned(),

@@ -33,13 +33,14 @@ pub struct Node {
     pub manager_status: Option<ManagerStatus>,
     /// swarmr's extensions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub swarmr: Option<Beyond>,
+    pub swarmr: Option<NodeExtension>,
 }
 
 /// Node information that Docker's API does not have.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
-pub struct Beyond {
+#[schemars(rename = "Beyond")]
+pub struct NodeExtension {
     /// Progress of the drain. Absent unless the node's availability is `drain`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub drain: Option<Drain>,
@@ -84,13 +85,14 @@ pub struct Drain {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub deadline: Option<Timestamp>,
     /// The tasks that remain on the node.
-    pub tasks: Vec<Leaving>,
+    pub tasks: Vec<DrainingTask>,
 }
 
 /// A task that remains on a draining node.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
-pub struct Leaving {
+#[schemars(rename = "Leaving")]
+pub struct DrainingTask {
     #[serde(rename = "ID")]
     pub id: String,
     /// `web.3`, or only the service's name for a task of a global service.
@@ -262,8 +264,8 @@ fn message(node: &swarmr_state::Node) -> String {
     all.join("; ")
 }
 
-fn beyond(node: &swarmr_state::Node, state: &State) -> Option<Beyond> {
-    let beyond = Beyond {
+fn beyond(node: &swarmr_state::Node, state: &State) -> Option<NodeExtension> {
+    let beyond = NodeExtension {
         drain: node.is_drained().then(|| drain(node, state)),
         certificate: node
             .description
@@ -280,11 +282,11 @@ fn beyond(node: &swarmr_state::Node, state: &State) -> Option<Beyond> {
         }),
         shutdown: node.goes_down() || node.was_shut_down(),
     };
-    (beyond != Beyond::default()).then_some(beyond)
+    (beyond != NodeExtension::default()).then_some(beyond)
 }
 
 fn drain(node: &swarmr_state::Node, state: &State) -> Drain {
-    let mut tasks: Vec<Leaving> = state
+    let mut tasks: Vec<DrainingTask> = state
         .tasks_on(node.id)
         .filter(|task| !task.has_ended())
         // A node that is down never reports that its tasks have stopped.
@@ -298,7 +300,7 @@ fn drain(node: &swarmr_state::Node, state: &State) -> Drain {
     }
 }
 
-fn leaving(task: &swarmr_state::Task, state: &State) -> Leaving {
+fn leaving(task: &swarmr_state::Task, state: &State) -> DrainingTask {
     let service = state.service(task.service);
     let service = service.map_or_else(|| task.service.to_string(), |it| it.name().to_owned());
     let (reason, blocked) = match task.waiting.as_deref() {
@@ -311,7 +313,7 @@ fn leaving(task: &swarmr_state::Task, state: &State) -> Leaving {
     let bound =
         uses.find(|used| used.bound_node() == task.node && state.volume_move(&used.name).is_none());
     let global = task.slot.node().is_some();
-    Leaving {
+    DrainingTask {
         id: task.id.to_string(),
         volume: bound
             .filter(|_| task.is_wanted() && !global)
@@ -339,3 +341,9 @@ fn manager_status(node: &swarmr_state::Node, consensus: &Consensus) -> ManagerSt
         addr: node.addr.clone(),
     }
 }
+
+#[deprecated(note = "use `NodeExtension`")]
+pub type Beyond = NodeExtension;
+
+#[deprecated(note = "use `DrainingTask`")]
+pub type Leaving = DrainingTask;

@@ -54,7 +54,7 @@ pub struct ServiceCondition {
     pub stopped: bool,
     /// Why the service's update is on hold.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub hold: Option<HoldWord>,
+    pub hold: Option<HoldReason>,
     /// Present only if requested with `settled=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub settled: Option<Settled>,
@@ -75,7 +75,8 @@ pub enum Settled {
 /// The reason why an update is on hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-pub enum HoldWord {
+#[schemars(rename = "HoldWord")]
+pub enum HoldReason {
     /// A step is complete, and the update awaits promotion.
     Promotion,
     /// A user paused the update.
@@ -86,7 +87,7 @@ pub enum HoldWord {
     Deadline,
 }
 
-impl From<Hold> for HoldWord {
+impl From<Hold> for HoldReason {
     fn from(hold: Hold) -> Self {
         match hold {
             Hold::Promotion => Self::Promotion,
@@ -178,7 +179,7 @@ pub fn render(service: &swarmr_state::Service, state: &State) -> Service {
                 .rollout
                 .as_ref()
                 .and_then(|rollout| rollout.hold)
-                .map(HoldWord::from),
+                .map(HoldReason::from),
         },
         job_status: crate::job::render(service),
     }
@@ -314,3 +315,7 @@ fn fill_update_config(config: &mut Option<UpdateConfig>) {
 
 #[deprecated(note = "use `ServiceCondition`")]
 pub type Standing = ServiceCondition;
+
+/// Deprecated name of [`HoldReason`].
+#[doc(hidden)]
+pub use self::HoldReason as HoldWord;

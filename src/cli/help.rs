@@ -11,12 +11,36 @@ use crate::output;
 
 /// The headings of `swarmr --help`, each with its commands in display order.
 pub(crate) const GROUPS: &[(&str, &[&str])] = &[
-    ("Workloads", &["service", "stack", "config", "secret", "network", "volume", "image", "registry"]),
-    ("Cluster", &["init", "join", "leave", "node", "update", "swarm", "import"]),
-    ("Monitoring", &["status", "top", "ui", "events", "audit", "webhook", "op"]),
-    ("Security", &["join-token", "token", "client", "ca", "unlock", "unlock-key"]),
+    (
+        "Workloads",
+        &[
+            "service", "stack", "config", "secret", "network", "volume", "image", "registry",
+        ],
+    ),
+    (
+        "Cluster",
+        &["init", "join", "leave", "node", "update", "swarm", "import"],
+    ),
+    (
+        "Monitoring",
+        &["status", "top", "ui", "events", "audit", "webhook", "op"],
+    ),
+    (
+        "Security",
+        &[
+            "join-token",
+            "token",
+            "client",
+            "ca",
+            "unlock",
+            "unlock-key",
+        ],
+    ),
     ("Backup and recovery", &["backup", "restore", "recover"]),
-    ("This host", &["daemon", "check", "info", "version", "uninstall"]),
+    (
+        "This host",
+        &["daemon", "check", "info", "version", "uninstall"],
+    ),
     ("Tools", &["completion", "openapi"]),
 ];
 
@@ -39,12 +63,21 @@ fn template(root: &Command) -> String {
             writeln!(text, "\n{header}{heading}:{header:#}")?;
             for command in names.iter().filter_map(|name| root.find_subcommand(*name)) {
                 let name = command.get_name();
-                let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+                let about = command
+                    .get_about()
+                    .map(ToString::to_string)
+                    .unwrap_or_default();
                 writeln!(text, "  {literal}{name:width$}{literal:#}  {about}")?;
             }
         }
-        writeln!(text, "\nRun \"swarmr COMMAND --help\" for the options of a command.")?;
-        write!(text, "\n{header}Options:{header:#}\n{{options}}{{after-help}}")
+        writeln!(
+            text,
+            "\nRun \"swarmr COMMAND --help\" for the options of a command."
+        )?;
+        write!(
+            text,
+            "\n{header}Options:{header:#}\n{{options}}{{after-help}}"
+        )
     })
 }
 
@@ -72,7 +105,10 @@ pub(crate) fn suggest_add_flag(mut error: clap::Error, arguments: &[OsString]) -
     };
     error.insert(ContextKind::SuggestedArg, ContextValue::String(flag));
     // clap's usage line and its other tips are based on its own guess.
-    error.insert(ContextKind::Usage, ContextValue::StyledStr(command.clone().render_usage()));
+    error.insert(
+        ContextKind::Usage,
+        ContextValue::StyledStr(command.clone().render_usage()),
+    );
     error.remove(ContextKind::Suggested);
     error
 }
@@ -86,11 +122,15 @@ fn add_flag(parent: &Command, command: &Command, unknown: &str) -> Option<String
         None => {
             let short = unknown.strip_prefix('-')?.chars().next()?;
             let mut flags = parent.find_subcommand("create")?.get_arguments();
-            flags.find(|flag| flag.get_short() == Some(short))?.get_long()?
+            flags
+                .find(|flag| flag.get_short() == Some(short))?
+                .get_long()?
         }
     };
     let add = format!("{name}-add");
-    let exists = command.get_arguments().any(|flag| flag.get_long() == Some(add.as_str()));
+    let exists = command
+        .get_arguments()
+        .any(|flag| flag.get_long() == Some(add.as_str()));
     exists.then(|| format!("--{add}"))
 }
 
@@ -106,15 +146,24 @@ mod tests {
 
     fn service_command(name: &str) -> Command {
         let root = command();
-        root.find_subcommand("service").unwrap().find_subcommand(name).unwrap().clone()
+        root.find_subcommand("service")
+            .unwrap()
+            .find_subcommand(name)
+            .unwrap()
+            .clone()
     }
 
     #[test]
     fn every_visible_command_is_in_exactly_one_group() {
         let root = command();
-        let visible = root.get_subcommands().filter(|command| !command.is_hide_set());
+        let visible = root
+            .get_subcommands()
+            .filter(|command| !command.is_hide_set());
         let mut visible: Vec<&str> = visible.map(Command::get_name).collect();
-        let mut grouped: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
+        let mut grouped: Vec<&str> = GROUPS
+            .iter()
+            .flat_map(|(_, names)| names.iter().copied())
+            .collect();
         visible.sort_unstable();
         grouped.sort_unstable();
         assert_eq!(grouped, visible);
@@ -123,7 +172,12 @@ mod tests {
     #[test]
     fn help_lists_commands_under_headings() {
         let help = command().render_help().to_string();
-        for text in ["\nWorkloads:\n  service     Manage services\n", "\n  ui  ", "--socket", "Exit codes:"] {
+        for text in [
+            "\nWorkloads:\n  service     Manage services\n",
+            "\n  ui  ",
+            "--socket",
+            "Exit codes:",
+        ] {
             assert!(help.contains(text), "{text:?} is missing from {help}");
         }
         for text in ["Commands:", "\n  page ", "\n  man ", "\n  dataplane "] {
@@ -146,7 +200,9 @@ mod tests {
                 ("update-delay".to_owned(), Some("Updates and rollbacks")),
                 ("log-driver".to_owned(), Some("Logging")),
             ] {
-                let flag = command.get_arguments().find(|flag| flag.get_long() == Some(long.as_str()));
+                let flag = command
+                    .get_arguments()
+                    .find(|flag| flag.get_long() == Some(long.as_str()));
                 assert_eq!(flag.unwrap().get_help_heading(), heading, "{name} --{long}");
             }
         }
@@ -156,7 +212,10 @@ mod tests {
     fn service_examples_parse() {
         for name in ["create", "update"] {
             let text = service_command(name).get_after_help().unwrap().to_string();
-            let examples: Vec<&str> = text.lines().filter(|line| line.starts_with("  swarmr ")).collect();
+            let examples: Vec<&str> = text
+                .lines()
+                .filter(|line| line.starts_with("  swarmr "))
+                .collect();
             assert!(examples.len() >= 3, "{text}");
             for example in examples {
                 if let Err(error) = command().try_get_matches_from(example.split_whitespace()) {
@@ -175,7 +234,10 @@ mod tests {
         for stem in stems {
             let text = error(&format!("swarmr service update --{stem} A=1 web"));
             assert!(text.contains(&format!("'--{stem}-add'")), "{text}");
-            assert!(text.contains("Usage: swarmr service update [OPTIONS] <SERVICE>"), "{text}");
+            assert!(
+                text.contains("Usage: swarmr service update [OPTIONS] <SERVICE>"),
+                "{text}"
+            );
             assert!(!text.contains("-rm"), "{text}");
         }
     }
@@ -186,7 +248,10 @@ mod tests {
             ("swarmr service update web --env=A=1", "'--env-add'"),
             ("swarmr service update --env-file vars web", "'--env-add'"),
             ("swarmr service update -e A=1 web", "'--env-add'"),
-            ("swarmr --socket /s service plan -p 80:80 web", "'--publish-add'"),
+            (
+                "swarmr --socket /s service plan -p 80:80 web",
+                "'--publish-add'",
+            ),
             ("swarmr node update --label a=1 n1", "'--label-add'"),
             // Other mistakes keep clap's suggestion.
             ("swarmr service update --replica 3 web", "'--replicas'"),

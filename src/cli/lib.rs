@@ -91,7 +91,13 @@ pub fn run(command: ClientCommand, openapi: fn() -> serde_json::Value) -> ExitCo
         .build()
     {
         Ok(runtime) => runtime,
-        Err(error) => return finish(&Failure::error(format!("cannot start the async runtime: {error}")), "", false),
+        Err(error) => {
+            return finish(
+                &Failure::error(format!("cannot start the async runtime: {error}")),
+                "",
+                false,
+            );
+        }
     };
     let ClientCommand { global, command } = command;
     let debug = global.log_level.contains("debug") || global.log_level.contains("trace");
@@ -145,9 +151,9 @@ async fn dispatch(
     }
     match command {
         // `parse` returns these separately.
-        Command::Daemon(_) | Command::Dataplane(_) => {
-            Err(Failure::usage("the daemon cannot be run as a client command"))
-        }
+        Command::Daemon(_) | Command::Dataplane(_) => Err(Failure::usage(
+            "the daemon cannot be run as a client command",
+        )),
         Command::Init(args) => cluster::init::run(context, global, *args).await,
         Command::Join(args) => cluster::join::run(context, global, args).await,
         Command::Leave(args) => cluster::leave(context, args).await,

@@ -11,7 +11,12 @@ use crate::output::failure::Failure;
 pub(crate) fn write_pages(directory: &Path) -> Result<(), Failure> {
     std::fs::create_dir_all(directory)
         .and_then(|()| clap_mangen::generate_to(Cli::command(), directory))
-        .map_err(|error| Failure::error(format!("cannot write man pages to {}: {error}", directory.display())))
+        .map_err(|error| {
+            Failure::error(format!(
+                "cannot write man pages to {}: {error}",
+                directory.display()
+            ))
+        })
 }
 
 #[cfg(test)]
@@ -24,11 +29,19 @@ mod tests {
         let directory = temporary.path().join("man/man1");
         write_pages(&directory).unwrap();
         let page = std::fs::read_to_string(directory.join("swarmr-service-create.1")).unwrap();
-        assert!(page.contains("Create a service") && page.contains("replicas"), "{page}");
+        assert!(
+            page.contains("Create a service") && page.contains("replicas"),
+            "{page}"
+        );
         for name in ["swarmr.1", "swarmr-ui.1"] {
             assert!(directory.join(name).is_file(), "{name}");
         }
-        for name in ["swarmr-man.1", "swarmr-dataplane.1", "swarmr-page.1", "swarmr-help.1"] {
+        for name in [
+            "swarmr-man.1",
+            "swarmr-dataplane.1",
+            "swarmr-page.1",
+            "swarmr-help.1",
+        ] {
             assert!(!directory.join(name).exists(), "{name}");
         }
     }

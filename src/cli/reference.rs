@@ -26,17 +26,30 @@ fn markdown() -> String {
 
 fn write_reference(text: &mut String, root: &Command) -> Result {
     writeln!(text, "# Command-line reference\n")?;
-    writeln!(text, "This page is generated from the definitions behind `--help`. To update it, run `{BLESS}`.\n")?;
+    writeln!(
+        text,
+        "This page is generated from the definitions behind `--help`. To update it, run `{BLESS}`.\n"
+    )?;
     writeln!(text, "| Group | Commands |\n|---|---|")?;
     for (heading, names) in GROUPS {
-        let links: Vec<String> = names.iter().map(|name| format!("[{name}](#swarmr-{name})")).collect();
+        let links: Vec<String> = names
+            .iter()
+            .map(|name| format!("[{name}](#swarmr-{name})"))
+            .collect();
         writeln!(text, "| {heading} | {} |", links.join(", "))?;
     }
     writeln!(text, "\n## Global options\n")?;
     write_usage(text, root)?;
-    for (is_global, introduction) in [(true, "Anywhere on the command line"), (false, "Before the command")] {
+    for (is_global, introduction) in [
+        (true, "Anywhere on the command line"),
+        (false, "Before the command"),
+    ] {
         let options = documented(root).filter(|option| option.is_global_set() == is_global);
-        write!(text, "\n{introduction}:\n\n{}", options.map(item).collect::<String>())?;
+        write!(
+            text,
+            "\n{introduction}:\n\n{}",
+            options.map(item).collect::<String>()
+        )?;
     }
     write_after_help(text, root)?;
     let mut listed = BTreeMap::new();
@@ -48,12 +61,21 @@ fn write_reference(text: &mut String, root: &Command) -> Result {
 }
 
 /// Writes a command and its subcommands. `listed` maps each list of options to the first command that has it.
-fn write_command(text: &mut String, parent: &str, command: &Command, listed: &mut BTreeMap<String, String>) -> Result {
+fn write_command(
+    text: &mut String,
+    parent: &str,
+    command: &Command,
+    listed: &mut BTreeMap<String, String>,
+) -> Result {
     let path = format!("{parent} {}", command.get_name());
     let level = if parent == "swarmr" { "##" } else { "###" };
     let about = command.get_long_about().or(command.get_about());
     let about = about.map(ToString::to_string).unwrap_or_default();
-    write!(text, "\n{level} {path}\n\n{}.", inline(about.trim_end_matches('.')))?;
+    write!(
+        text,
+        "\n{level} {path}\n\n{}.",
+        inline(about.trim_end_matches('.'))
+    )?;
     for alias in command.get_visible_aliases() {
         write!(text, " Alias: `{alias}`.")?;
     }
@@ -80,7 +102,12 @@ fn write_command(text: &mut String, parent: &str, command: &Command, listed: &mu
 
 fn write_usage(text: &mut String, command: &Command) -> Result {
     let usage = command.clone().render_usage().to_string();
-    let lines: Vec<&str> = usage.trim_start_matches("Usage:").trim().lines().map(str::trim).collect();
+    let lines: Vec<&str> = usage
+        .trim_start_matches("Usage:")
+        .trim()
+        .lines()
+        .map(str::trim)
+        .collect();
     writeln!(text, "```text\n{}\n```", lines.join("\n"))
 }
 
@@ -95,7 +122,9 @@ fn write_after_help(text: &mut String, command: &Command) -> Result {
 
 /// Returns the visible arguments, except `--help`, which every command has.
 fn documented(command: &Command) -> impl Iterator<Item = &Arg> {
-    command.get_arguments().filter(|it| !it.is_hide_set() && !matches!(it.get_action(), ArgAction::Help))
+    command
+        .get_arguments()
+        .filter(|it| !it.is_hide_set() && !matches!(it.get_action(), ArgAction::Help))
 }
 
 /// Groups a command's own arguments by heading, in the order of `--help`.
@@ -114,22 +143,39 @@ fn sections(command: &Command) -> Vec<(Option<&str>, Vec<&Arg>)> {
 
 /// Formats an argument as a list item.
 fn item(argument: &Arg) -> String {
-    let short = argument.get_short().filter(|_| argument.get_long().is_some());
+    let short = argument
+        .get_short()
+        .filter(|_| argument.get_long().is_some());
     let short = short.map(|short| format!("-{short}, ")).unwrap_or_default();
     let help = argument.get_long_help().or(argument.get_help());
     let mut parts: Vec<String> = help.iter().map(|help| inline(&help.to_string())).collect();
     // clap gives plain flags the default "false", which is not worth a mention.
     if argument.get_action().takes_values() {
         let values = argument.get_possible_values();
-        let values: Vec<&str> = values.iter().filter(|it| !it.is_hide_set()).map(|it| it.get_name()).collect();
-        let defaults: Vec<_> = argument.get_default_values().iter().map(|it| it.to_string_lossy()).collect();
-        for (label, value) in [("values", values.join(", ")), ("default", defaults.join(", "))] {
+        let values: Vec<&str> = values
+            .iter()
+            .filter(|it| !it.is_hide_set())
+            .map(|it| it.get_name())
+            .collect();
+        let defaults: Vec<_> = argument
+            .get_default_values()
+            .iter()
+            .map(|it| it.to_string_lossy())
+            .collect();
+        for (label, value) in [
+            ("values", values.join(", ")),
+            ("default", defaults.join(", ")),
+        ] {
             if !value.is_empty() {
                 parts.push(format!("[{label}: {}]", inline(&value)));
             }
         }
     }
-    parts.extend(argument.get_env().map(|name| format!("[env: `{}`]", name.to_string_lossy())));
+    parts.extend(
+        argument
+            .get_env()
+            .map(|name| format!("[env: `{}`]", name.to_string_lossy())),
+    );
     let colon = if parts.is_empty() { "" } else { ": " };
     format!("- `{short}{argument}`{colon}{}\n", parts.join(" "))
 }
@@ -138,7 +184,12 @@ fn item(argument: &Arg) -> String {
 fn inline(help: &str) -> String {
     let mut text = String::new();
     let mut in_code = false;
-    for character in help.split_whitespace().collect::<Vec<_>>().join(" ").chars() {
+    for character in help
+        .split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ")
+        .chars()
+    {
         in_code ^= character == '`';
         if !in_code && matches!(character, '\\' | '*' | '<') {
             text.push('\\');
@@ -156,8 +207,14 @@ fn the_reference_is_current() {
         std::fs::write(&path, &generated).unwrap();
     }
     let stored = std::fs::read_to_string(&path).unwrap_or_default();
-    let difference = stored.lines().zip(generated.lines()).find(|(old, new)| old != new);
-    assert!(stored == generated, "docs/cli.md is out of date; run `{BLESS}`. First changed line: {difference:?}");
+    let difference = stored
+        .lines()
+        .zip(generated.lines())
+        .find(|(old, new)| old != new);
+    assert!(
+        stored == generated,
+        "docs/cli.md is out of date; run `{BLESS}`. First changed line: {difference:?}"
+    );
 }
 
 #[test]
@@ -166,7 +223,12 @@ fn the_reference_omits_hidden_commands_and_lists_global_options_once() {
     assert!(text.contains("\n### swarmr service create\n"));
     assert!(text.contains("\nswarmr service update [OPTIONS] <SERVICE>\n"));
     assert_eq!(text.matches("- `--log-level ").count(), 1);
-    for hidden in ["## swarmr man\n", "## swarmr dataplane\n", "## swarmr help\n", "- `--tlsverify"] {
+    for hidden in [
+        "## swarmr man\n",
+        "## swarmr dataplane\n",
+        "## swarmr help\n",
+        "- `--tlsverify",
+    ] {
         assert!(!text.contains(hidden), "{hidden}");
     }
 }

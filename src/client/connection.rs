@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use swarmr_io::pipe::Pipe;
-use swarmr_net::tls::Visitor;
+use swarmr_net::tls::TlsClient;
 use tokio::net::UnixStream;
 
 use crate::{Client, ClientError};
@@ -40,7 +40,7 @@ pub(crate) enum Transport {
 pub(crate) struct Manager {
     host: String,
     port: u16,
-    visitor: Visitor,
+    visitor: TlsClient,
 }
 
 impl Client {
@@ -52,7 +52,7 @@ impl Client {
         identity: &Identity,
         request_id: &str,
     ) -> Result<Self, String> {
-        let visitor = Visitor::from_pem(&identity.ca, &identity.certificate, &identity.key);
+        let visitor = TlsClient::from_pem(&identity.ca, &identity.certificate, &identity.key);
         let manager = Manager {
             host: host.to_owned(),
             port,

@@ -180,10 +180,7 @@ impl Client {
     }
 
     /// Sends a `DELETE` and decodes the response.
-    pub async fn delete_json<T: DeserializeOwned>(
-        &self,
-        target: &str,
-    ) -> Result<T, ClientError> {
+    pub async fn delete_json<T: DeserializeOwned>(&self, target: &str) -> Result<T, ClientError> {
         let body = self.exchange(Method::DELETE, target, None).await?;
         decode(target, &body)
     }
@@ -240,7 +237,10 @@ impl Client {
             if response.status() != StatusCode::SWITCHING_PROTOCOLS {
                 let status = response.status();
                 self.collect(true, response).await?;
-                return Err(refusal(status, b"the server did not upgrade the connection"));
+                return Err(refusal(
+                    status,
+                    b"the server did not upgrade the connection",
+                ));
             }
             let upgraded = hyper::upgrade::on(&mut response).await;
             upgraded

@@ -87,7 +87,11 @@ mod tests {
             (Method::POST, "/containers/web/exec", false),
             (Method::POST, "/swarm/init", false),
         ] {
-            assert_eq!(supports_idempotency_key(&method, target), named, "{method} {target}");
+            assert_eq!(
+                supports_idempotency_key(&method, target),
+                named,
+                "{method} {target}"
+            );
         }
     }
 }

@@ -82,8 +82,7 @@ pub(crate) fn read(
                 expanded.warn_of_unset(&place, name, findings);
                 total_bytes += expanded.text.len();
                 if total_bytes > MAX_BYTES {
-                    let message =
-                        format!("the values exceed {MAX_BYTES} bytes in total");
+                    let message = format!("the values exceed {MAX_BYTES} bytes in total");
                     findings.error(&place, name, message);
                     break;
                 }

@@ -24,7 +24,11 @@ impl<'a> Fields<'a> {
     pub(crate) fn new(node: Node, at: impl Into<String>, findings: &'a Findings) -> Self {
         let at = at.into();
         if !matches!(node.value, Value::Map(_) | Value::Null) {
-            findings.error(&node.place, &at, format!("expected a map, got {}", node.kind()));
+            findings.error(
+                &node.place,
+                &at,
+                format!("expected a map, got {}", node.kind()),
+            );
         }
         Self {
             node,
@@ -270,7 +274,10 @@ impl<'a> Fields<'a> {
     pub(crate) fn end_with_warnings(self) {
         for entry in self.node.as_map().into_iter().flatten() {
             if !entry.key.starts_with("x-") {
-                let message = format!("unknown key is ignored: expected one of {}", self.known.join(", "));
+                let message = format!(
+                    "unknown key is ignored: expected one of {}",
+                    self.known.join(", ")
+                );
                 self.findings
                     .warn(&entry.place, &path(&self.at, &entry.key), message);
             }

@@ -68,11 +68,7 @@ impl<'a> FileSet<'a> {
             Some(Content::Bytes(bytes)) => Some(bytes),
             Some(Content::Missing) => None,
             Some(Content::Unreadable(reason)) => {
-                findings.error(
-                    place,
-                    key,
-                    format!("cannot read {path}: {reason}"),
-                );
+                findings.error(place, key, format!("cannot read {path}: {reason}"));
                 None
             }
         }

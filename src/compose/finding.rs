@@ -83,7 +83,8 @@ impl Findings {
         let mut all = self.0.borrow_mut();
         // A finding in an anchor that several services use is reported once. The first error is
         // always kept, or many warnings would hide it.
-        let has_capacity = all.len() < MAX_FINDINGS || finding.is_error && !all.iter().any(|it| it.is_error);
+        let has_capacity =
+            all.len() < MAX_FINDINGS || finding.is_error && !all.iter().any(|it| it.is_error);
         if has_capacity && !all.contains(&finding) {
             all.push(finding);
         }

@@ -148,9 +148,7 @@ impl<'a> Lookup<'a> {
                 rest = after;
             } else if let Some(inside) = rest.strip_prefix('{') {
                 let end = closing(inside).ok_or_else(|| {
-                    format!(
-                        "{text:?}: \"${{\" is not closed; write $$ for a literal dollar sign"
-                    )
+                    format!("{text:?}: \"${{\" is not closed; write $$ for a literal dollar sign")
                 })?;
                 output.push_str(&self.braced(&inside[..end], level, unset)?);
                 rest = &inside[end + 1..];

@@ -26,7 +26,7 @@ use swarmr_io::http::Target;
 use swarmr_net::identity::NodeIdentity;
 use swarmr_spec::Nanos;
 use swarmr_state::{ClusterVersion, State};
-use swarmr_ui::Page;
+use swarmr_ui::WebUi;
 use tokio::sync::{RwLock, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
@@ -137,16 +137,13 @@ async fn serve(options: DaemonOptions) -> anyhow::Result<()> {
         locked: AtomicBool::new(false),
         original: watch::Sender::new(None),
     });
-    daemon
-        .resume()
-        .await
-        .context("cannot rejoin the cluster")?;
+    daemon.resume().await.context("cannot rejoin the cluster")?;
     let stop = CancellationToken::new();
     let aside = tokio::spawn(clone_detection::follow(daemon.clone(), stop.clone()));
     let address = daemon.engine.address();
     let api = TaskTracker::new();
     let request = swarmr_control::start(daemon.clone(), &api, stop.clone());
-    let ui = Arc::new(Page::default());
+    let ui = Arc::new(WebUi::default());
     api.spawn(swarmr_docker_api::serve_with_tasks(
         listener, from_tasks, request, address, ui,
     ));

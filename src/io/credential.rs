@@ -125,5 +125,9 @@ pub async fn ask_helper(helper: &str, server: &str) -> io::Result<Option<AuthCon
     // The error must not include the unparsed output, which may contain a secret.
     let response: HelperResponse = serde_json::from_slice(&output.stdout)
         .map_err(|_| io::Error::other("invalid response: expected Username and Secret"))?;
-    Ok(Some(AuthConfig::new(response.username, response.secret, server)))
+    Ok(Some(AuthConfig::new(
+        response.username,
+        response.secret,
+        server,
+    )))
 }

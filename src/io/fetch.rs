@@ -32,7 +32,9 @@ pub async fn fetch(from: Pipe, target: &str, bytes_max: usize) -> Result<Bytes, 
     let exchange = async {
         let response = sender.send_request(request).await.map_err(describe)?;
         let status = response.status();
-        let body = Limited::new(response.into_body(), bytes_max).collect().await;
+        let body = Limited::new(response.into_body(), bytes_max)
+            .collect()
+            .await;
         let body = body.map_err(|error| error.to_string())?;
         Ok::<_, String>((status, body.to_bytes()))
     };

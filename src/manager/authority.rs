@@ -91,7 +91,11 @@ pub const fn role_of(role: CertificateRole) -> Role {
 }
 
 /// Validates a join token. Returns the access that it grants, or the reason for refusing it.
-pub(crate) fn validate_token(cluster: &Cluster, text: &str, now: Timestamp) -> Result<TokenGrant, String> {
+pub(crate) fn validate_token(
+    cluster: &Cluster,
+    text: &str,
+    now: Timestamp,
+) -> Result<TokenGrant, String> {
     let token = Token::parse(text).map_err(|error| error.to_string())?;
     let ours = |text: &str| Token::parse(text).ok();
     let manager = ours(&cluster.join_tokens.manager);
@@ -122,10 +126,10 @@ pub(crate) fn validate_token(cluster: &Cluster, text: &str, now: Timestamp) -> R
                 "the join token is no longer valid: {problem}; create a new one with swarmr token create on a manager"
             )),
         },
-        (true, false, false, None) => Err(
-            "the join token is not valid: it may have been rotated; \
+        (true, false, false, None) => {
+            Err("the join token is not valid: it may have been rotated; \
              get the current one with swarmr join-token worker (or manager) on a manager"
-                .to_owned(),
-        ),
+                .to_owned())
+        }
     }
 }

@@ -62,7 +62,9 @@ pub(crate) async fn reject_if_clone(
                  restored backup, run swarmr leave --force on it; if the root CA key may be compromised, \
                  run swarmr ca --rotate --emergency"
         );
-        caller.connection.close("the key does not match the node's registered key");
+        caller
+            .connection
+            .close("the key does not match the node's registered key");
         return true;
     }
     if !is_twin && !is_clone(store, node, description.start, caller.sender).await {

@@ -64,9 +64,9 @@ pub(crate) async fn answer(
         | ControlRequest::Superseded { .. }
         | ControlRequest::Start
         | ControlRequest::FindMe { .. }
-        | ControlRequest::HasTwin { .. } => {
-            ControlResponse::Refused("this request is handled by the node, not by its manager".to_owned())
-        }
+        | ControlRequest::HasTwin { .. } => ControlResponse::Refused(
+            "this request is handled by the node, not by its manager".to_owned(),
+        ),
     }
 }
 
@@ -78,7 +78,9 @@ async fn propose(store: &Store, proposal: Proposal) -> ControlResponse {
             ControlResponse::Proposed { reply, index }
         }
         Err(LocalProposeError::NotLeader | LocalProposeError::NoQuorum) => not_leader(store),
-        Err(LocalProposeError::Refused(why) | LocalProposeError::TooLarge(why)) => ControlResponse::Refused(why),
+        Err(LocalProposeError::Refused(why) | LocalProposeError::TooLarge(why)) => {
+            ControlResponse::Refused(why)
+        }
         Err(LocalProposeError::Unknown(why)) => ControlResponse::Unknown(why),
     }
 }
@@ -122,7 +124,9 @@ async fn renew(store: &Store, from: NodeId, csr_pem: &str) -> ControlResponse {
     };
     let key = requested_key(csr_pem).map(|key| hexadecimal(&key));
     if !key.is_ok_and(|key| node.is_known_by(&key)) {
-        return ControlResponse::Refused(format!("the key does not match the registered key of node {from}"));
+        return ControlResponse::Refused(format!(
+            "the key does not match the registered key of node {from}"
+        ));
     }
     let role = (node.spec.role, Some(state.index()));
     match authority::issue(cluster, csr_pem, from, role, None) {

@@ -76,6 +76,6 @@ pub fn begin(
         Err(error) => return Err(failed(&error)),
     }
     let state = machine.snapshot()().map_err(|error| failed(&error))?;
-    swarmr_raft::plant(into, member, sealing, at, &state)?;
+    swarmr_raft::create_from_snapshot(into, member, sealing, at, &state)?;
     Ok(raft_id)
 }

@@ -107,7 +107,9 @@ async fn grant(
         Err(error) => return JoinReply::Unavailable(error.to_string()),
     };
     let Some(cluster) = state.cluster() else {
-        return JoinReply::Unavailable("this manager has not loaded the cluster state yet".to_owned());
+        return JoinReply::Unavailable(
+            "this manager has not loaded the cluster state yet".to_owned(),
+        );
     };
     let ticket = match authority::validate_token(cluster, &request.token, store.now()) {
         Ok(ticket) => ticket,
@@ -171,7 +173,9 @@ async fn admit(store: &Store, grants: &Grants, peer: &Peer, request: AdmitReques
     .await
     {
         Ok(ControlResponse::Done) => {}
-        Ok(other) => return AdmitReply::Refused(format!("unexpected response from the node: {other:?}")),
+        Ok(other) => {
+            return AdmitReply::Refused(format!("unexpected response from the node: {other:?}"));
+        }
         Err(error) => {
             store.pool().remove(&node.to_string());
             return AdmitReply::Unreachable(format!(

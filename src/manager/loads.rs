@@ -58,7 +58,8 @@ impl LoadReader {
             let state = &state;
             async move { (node, self.load_of(state, node).await) }
         });
-        let answers: Vec<(NodeId, UsageResult)> = result.buffer_unordered(MAX_CONCURRENT).collect().await;
+        let answers: Vec<(NodeId, UsageResult)> =
+            result.buffer_unordered(MAX_CONCURRENT).collect().await;
         let mut loads = Loads::default();
         for (node, answer) in answers {
             match answer {

@@ -37,12 +37,13 @@ async fn reissue_certificate(store: &Store, request: &ReturnRequest) -> ReturnRe
         Err(error) => return ReturnReply::Unavailable(error.to_string()),
     };
     let Some(cluster) = state.cluster() else {
-        return ReturnReply::Unavailable("this manager has not loaded the cluster state yet".to_owned());
+        return ReturnReply::Unavailable(
+            "this manager has not loaded the cluster state yet".to_owned(),
+        );
     };
     let Some(node) = state.node(request.node) else {
         return ReturnReply::Refused(
-            "this node is no longer part of the cluster: run swarmr leave --force on it"
-                .to_owned(),
+            "this node is no longer part of the cluster: run swarmr leave --force on it".to_owned(),
         );
     };
     let issued = requested_key(&request.csr_pem)
@@ -77,7 +78,9 @@ fn may_return(node: &Node, key: &str, now: Timestamp) -> Result<(), String> {
         return Err(format!("no key is registered for this node: {again}"));
     };
     if known.key != key {
-        return Err(format!("the key does not match the node's registered key: {again}"));
+        return Err(format!(
+            "the key does not match the node's registered key: {again}"
+        ));
     }
     if node.status.has_left() {
         return Err(format!("this node has left the cluster: {again}"));

@@ -183,7 +183,9 @@ async fn receive_loop(
 /// Returns how long the rate limit delays an agent's next message.
 fn wait(heard_until: &mut Instant, now: Instant) -> Duration {
     *heard_until = now.max(*heard_until) + MESSAGE_COST;
-    heard_until.duration_since(now).saturating_sub(BURST_ALLOWANCE)
+    heard_until
+        .duration_since(now)
+        .saturating_sub(BURST_ALLOWANCE)
 }
 
 async fn send_loop(

@@ -134,12 +134,22 @@ mod tests {
             refused.refuse_at(requested_at, managers(3)).unwrap() - requested_at
         };
         // Losing only the first manager does not lose the majority.
-        assert_eq!(refused(requested_at, requested_at + second, requested_at), WITHOUT_MAJORITY);
         assert_eq!(
-            refused(requested_at, requested_at + second, requested_at + 2 * second),
+            refused(requested_at, requested_at + second, requested_at),
+            WITHOUT_MAJORITY
+        );
+        assert_eq!(
+            refused(
+                requested_at,
+                requested_at + second,
+                requested_at + 2 * second
+            ),
             WITHOUT_MAJORITY - second
         );
-        assert_eq!(refused(requested_at, requested_at, requested_at + 60 * second), ATTEMPT);
+        assert_eq!(
+            refused(requested_at, requested_at, requested_at + 60 * second),
+            ATTEMPT
+        );
         // The request has already waited a long time when another manager goes missing, perhaps
         // only briefly.
         assert_eq!(

@@ -31,7 +31,7 @@ pub struct Voters {
 
 /// The autopilot's status and its next action.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Outlook {
+pub struct AutopilotStatus {
     pub wanted: usize,
     /// Number of managers that are responsive and eligible to stay.
     pub has: usize,
@@ -43,7 +43,7 @@ pub struct Outlook {
     pub wake_at: Option<Timestamp>,
 }
 
-impl fmt::Display for Outlook {
+impl fmt::Display for AutopilotStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.why.is_empty() {
             return write!(f, "{}, as desired", self.has);
@@ -57,7 +57,7 @@ impl fmt::Display for Outlook {
 }
 
 /// Decides the next change of managers. Returns `None` if the autopilot is disabled.
-pub fn choose_managers(state: &State, voters: &Voters, now: Timestamp) -> Option<Outlook> {
+pub fn choose_managers(state: &State, voters: &Voters, now: Timestamp) -> Option<AutopilotStatus> {
     let setting = state.autopilot()?;
     let selector = Selector {
         state,
@@ -73,7 +73,7 @@ pub fn choose_managers(state: &State, voters: &Voters, now: Timestamp) -> Option
     let has = state.nodes().filter(|node| {
         selector.is_voter(node) && node.is_manager() && may_manage(node) && is_reachable(node)
     });
-    Some(Outlook {
+    Some(AutopilotStatus {
         wanted: selector.wanted,
         has: has.count(),
         change: decision.change,

@@ -14,7 +14,7 @@ mod nodes;
 mod reconcile;
 mod work_queue;
 
-pub use autopilot::{Outlook, Voters, choose_managers};
+pub use autopilot::{AutopilotStatus, Voters, choose_managers};
 pub use autoscale::{Advice, Measured, Need, Restraint, ScalingMetrics, autoscale, wake};
 pub use convergence::{Settled, current_tasks, settled};
 pub use explain::dry_run::{DryRun, Step, dry_run};
@@ -123,3 +123,6 @@ pub type Remedy = Suggestion;
 
 #[deprecated(note = "use `ScalingMetrics`")]
 pub type Figures = ScalingMetrics;
+
+#[deprecated(note = "use `AutopilotStatus`")]
+pub type Outlook = AutopilotStatus;

@@ -69,7 +69,7 @@ pub fn scaling(
 }
 
 /// Simulates a change to a service (a dry run).
-pub fn rehearse(
+pub fn dry_run(
     state: &State,
     op: Op,
     (id, name): (ServiceId, &str),
@@ -151,3 +151,7 @@ fn node_name(state: &State, node: NodeId) -> String {
         |node| node.description.hostname.clone(),
     )
 }
+
+/// Deprecated name of [`dry_run`].
+#[doc(hidden)]
+pub use self::dry_run as rehearse;

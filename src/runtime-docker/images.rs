@@ -188,7 +188,8 @@ fn incomplete_view(mut inspected: Map<String, Value>) -> Result<ImageView, Runti
 }
 
 fn view(image: ImageInspect) -> Result<ImageView, RuntimeError> {
-    let unclear = |what: &str| RuntimeError::Refused(format!("the engine did not report the {what}"));
+    let unclear =
+        |what: &str| RuntimeError::Refused(format!("the engine did not report the {what}"));
     let id = image.id.and_then(|id| id.parse().ok());
     let layers = image.root_fs.and_then(|files| files.layers);
     let layers = layers.unwrap_or_default();

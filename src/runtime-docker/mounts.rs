@@ -66,9 +66,7 @@ fn render(mount: &Mount, minor: usize) -> Result<ApiMount, RuntimeError> {
         }
         serde_json::from_value(value)
     });
-    rendered.map_err(|error| {
-        RuntimeError::Refused(format!("invalid mount: {error}"))
-    })
+    rendered.map_err(|error| RuntimeError::Refused(format!("invalid mount: {error}")))
 }
 
 #[cfg(test)]

@@ -256,14 +256,23 @@ mod tests {
         let found: NetworkInspect = serde_json::from_value(body).unwrap();
         assert_eq!(compare_network(&found, &want, false), NetworkMatch::Same);
         let plain = DesiredEngineNetwork { ipv6: None, ..want };
-        assert_eq!(compare_network(&found, &plain, false), NetworkMatch::Outdated);
+        assert_eq!(
+            compare_network(&found, &plain, false),
+            NetworkMatch::Outdated
+        );
     }
 
     #[test]
     fn a_network_made_for_other_settings_is_told_from_a_foreign_one() {
-        assert_eq!(compare_network(&found(&want()), &want(), false), NetworkMatch::Same);
+        assert_eq!(
+            compare_network(&found(&want()), &want(), false),
+            NetworkMatch::Same
+        );
         // The engine has switched to nftables.
-        assert_eq!(compare_network(&found(&want()), &want(), true), NetworkMatch::Outdated);
+        assert_eq!(
+            compare_network(&found(&want()), &want(), true),
+            NetworkMatch::Outdated
+        );
         for other in [
             DesiredEngineNetwork {
                 gateway: Ipv4Addr::new(10, 0, 1, 4),
@@ -274,17 +283,26 @@ mod tests {
                 ..want()
             },
         ] {
-            assert_eq!(compare_network(&found(&want()), &other, false), NetworkMatch::Outdated);
+            assert_eq!(
+                compare_network(&found(&want()), &other, false),
+                NetworkMatch::Outdated
+            );
         }
         let narrow = DesiredEngineNetwork {
             mtu: 1400,
             ..want()
         };
-        assert_eq!(compare_network(&found(&want()), &narrow, false), NetworkMatch::Same);
+        assert_eq!(
+            compare_network(&found(&want()), &narrow, false),
+            NetworkMatch::Same
+        );
         let other = DesiredEngineNetwork {
             cluster: ClusterId::from_bits(9),
             ..want()
         };
-        assert_eq!(compare_network(&found(&want()), &other, false), NetworkMatch::Foreign);
+        assert_eq!(
+            compare_network(&found(&want()), &other, false),
+            NetworkMatch::Foreign
+        );
     }
 }

@@ -58,7 +58,10 @@ impl Autopilot {
             let allowed = "expected 1, 3, 5 or 7; omit Autopilot to disable it";
             found.push(problem("Managers", self.managers.to_string(), allowed));
         }
-        if let Some(after) = self.replace_after.filter(|it| *it < Self::MIN_REPLACE_AFTER) {
+        if let Some(after) = self
+            .replace_after
+            .filter(|it| *it < Self::MIN_REPLACE_AFTER)
+        {
             let allowed = "expected at least 1s";
             found.push(problem("ReplaceAfter", after.to_string(), allowed));
         }

@@ -30,7 +30,10 @@ pub fn differences(previous: &ServiceSpec, spec: &ServiceSpec) -> Vec<String> {
             old.other != new.other || old.runtime != new.runtime,
         ),
         ("labels", previous.labels != spec.labels),
-        ("update policy", previous.update_config != spec.update_config),
+        (
+            "update policy",
+            previous.update_config != spec.update_config,
+        ),
         (
             "rollback policy",
             previous.rollback_config != spec.rollback_config,

@@ -98,7 +98,10 @@ mod tests {
             &format!("sha256:{}", "é".repeat(32)),
             &format!("sha512:{}", "0a".repeat(32)),
         ] {
-            assert_eq!(text.parse::<Digest>(), Err(ParseDigestError(text.to_owned())));
+            assert_eq!(
+                text.parse::<Digest>(),
+                Err(ParseDigestError(text.to_owned()))
+            );
         }
     }
 }

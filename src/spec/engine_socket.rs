@@ -73,7 +73,9 @@ mod tests {
         assert_eq!(with("bare-engine"), with("bare-engine,consistency=cached"));
         assert!(!with("bare-engine=false").unwrap().is_bare_engine());
         assert!(!with("consistency=cached").unwrap().is_bare_engine());
-        let error = mount("type=volume,src=data,dst=/x,bare-engine").unwrap_err().allowed;
+        let error = mount("type=volume,src=data,dst=/x,bare-engine")
+            .unwrap_err()
+            .allowed;
         assert!(error.contains("type=bind with bare-engine"), "{error}");
     }
 }

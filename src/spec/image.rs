@@ -9,7 +9,9 @@ pub enum ReferenceError {
     Empty,
     #[error("repository name must be lowercase")]
     UpperCase,
-    #[error("invalid name {0:?}: each component must be letters and digits, separated by '.', '_' or '-'")]
+    #[error(
+        "invalid name {0:?}: each component must be letters and digits, separated by '.', '_' or '-'"
+    )]
     Name(String),
     #[error("invalid tag {0:?}: expected 1 to 128 letters, digits, '_', '.' and '-'")]
     Tag(String),
@@ -253,8 +255,16 @@ mod tests {
             ("Nginx", ReferenceError::UpperCase),
             ("nginx:", ReferenceError::Tag("".into())),
             ("nginx:-a", ReferenceError::Tag("-a".into())),
-            ("nginx@sha256:12", ReferenceError::Digest("sha256:12".into())),
-            ("nginx@sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcde", ReferenceError::Digest("sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcde".into())),
+            (
+                "nginx@sha256:12",
+                ReferenceError::Digest("sha256:12".into()),
+            ),
+            (
+                "nginx@sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcde",
+                ReferenceError::Digest(
+                    "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcde".into(),
+                ),
+            ),
             ("nginx@sha256", ReferenceError::Digest("sha256".into())),
             ("a//b", ReferenceError::Name("a//b".into())),
             ("/nginx", ReferenceError::Name("/nginx".into())),
@@ -263,8 +273,14 @@ mod tests {
             ("a___b", ReferenceError::Name("a___b".into())),
             ("-a", ReferenceError::Name("-a".into())),
             ("a b", ReferenceError::Name("a b".into())),
-            ("registry.example:port/app", ReferenceError::Name("registry.example:port".into())),
-            ("not a valid image", ReferenceError::Name("not a valid image".into())),
+            (
+                "registry.example:port/app",
+                ReferenceError::Name("registry.example:port".into()),
+            ),
+            (
+                "not a valid image",
+                ReferenceError::Name("not a valid image".into()),
+            ),
         ] {
             assert_eq!(check_reference(text), Err(error), "{text}");
         }

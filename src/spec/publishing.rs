@@ -3,18 +3,18 @@
 
 use crate::ServiceSpec;
 use crate::extension::PortExtension;
-use crate::parse::PortAsked;
+use crate::parse::PortRequest;
 
 impl ServiceSpec {
     /// Publishes an additional port, or an existing port on an additional address.
-    pub fn publish(&mut self, request: &PortAsked) {
+    pub fn publish(&mut self, request: &PortRequest) {
         if !self.publish_elsewhere(request) {
             self.publish_anew(request);
         }
     }
 
     /// Publishes a port that is not published yet.
-    pub fn publish_anew(&mut self, request: &PortAsked) {
+    pub fn publish_anew(&mut self, request: &PortRequest) {
         let endpoint = self.endpoint_spec.get_or_insert_default();
         endpoint.ports.push(request.port.clone());
         if !request.extension.is_empty() {
@@ -25,7 +25,7 @@ impl ServiceSpec {
 
     /// If the port is already published on specific addresses, adds the requested ones and returns
     /// true.
-    pub fn publish_elsewhere(&mut self, request: &PortAsked) -> bool {
+    pub fn publish_elsewhere(&mut self, request: &PortRequest) -> bool {
         let known = self.swarmr.iter_mut().flat_map(|own| &mut own.ports);
         let mut known = known.filter(|known| {
             !known.host_ips.is_empty()

@@ -143,7 +143,8 @@ impl ClusterExtension {
         let mounts = self.operator_mounts.iter().enumerate();
         for (place, path) in mounts.filter(|(_, path)| !is_plain_path(path)) {
             let field = format!("Swarmr.OperatorMounts[{place}]");
-            let allowed = "expected an absolute directory path without . or .. components or a trailing /";
+            let allowed =
+                "expected an absolute directory path without . or .. components or a trailing /";
             found.push(problem(field, format!("{path:?}"), allowed));
         }
         found.extend(self.autopilot.iter().flat_map(Autopilot::problems));

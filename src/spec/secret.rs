@@ -58,7 +58,9 @@ impl fmt::Debug for SecretPayload {
 impl Serialize for SecretPayload {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if serializer.is_human_readable() {
-            return Err(ser::Error::custom("secret data cannot be serialized as text"));
+            return Err(ser::Error::custom(
+                "secret data cannot be serialized as text",
+            ));
         }
         serializer.serialize_bytes(&self.0)
     }
@@ -67,7 +69,9 @@ impl Serialize for SecretPayload {
 impl<'de> Deserialize<'de> for SecretPayload {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         if deserializer.is_human_readable() {
-            return Err(de::Error::custom("secret data cannot be deserialized from text"));
+            return Err(de::Error::custom(
+                "secret data cannot be deserialized from text",
+            ));
         }
         Bytes::deserialize(deserializer).map(Self)
     }

@@ -173,7 +173,9 @@ fn render(
     let call = |function: &str, arguments: &[Value]| {
         let resolve = resolve.filter(|_| functions.contains(&function))?;
         let [name] = arguments else {
-            return Some(Err(FaultKind::Arguments.with("expected one name as the argument")));
+            return Some(Err(
+                FaultKind::Arguments.with("expected one name as the argument")
+            ));
         };
         Some(name.as_text().and_then(|name| {
             let found = resolve(match function {
@@ -228,7 +230,6 @@ fn data(fields: &TemplateFields) -> Value {
     ]
     .into()
 }
-
 
 /// Deprecated name of [`Lookup`].
 #[doc(hidden)]
@@ -346,7 +347,10 @@ mod tests {
         assert!(unknown.to_string().contains(".Task.Nope"), "{unknown}");
         for (text, reason) in [
             ("{{.Task.Slot", "is not closed"),
-            ("{{index .Service.Labels tier}}", "function \"tier\" is not defined"),
+            (
+                "{{index .Service.Labels tier}}",
+                "function \"tier\" is not defined",
+            ),
             ("{{}}", "a value is missing"),
         ] {
             let error = expand(text, &fields()).unwrap_err().to_string();

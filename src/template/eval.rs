@@ -46,7 +46,8 @@ struct Evaluator<'a> {
 }
 
 fn spend(left: &mut usize, amount: usize, limit: usize, unit: &str) -> Result<(), Fault> {
-    let exceeded = || FaultKind::Limit.with(format!("the template exceeds the limit of {limit} {unit}"));
+    let exceeded =
+        || FaultKind::Limit.with(format!("the template exceeds the limit of {limit} {unit}"));
     *left = left.checked_sub(amount).ok_or_else(exceeded)?;
     Ok(())
 }
@@ -127,7 +128,8 @@ impl<'a> Evaluator<'a> {
             } => return self.scoped(|it| it.range(over, body, otherwise, dot)),
             Node::Template { name, data } => {
                 let data = self.pipeline(data, dot)?;
-                let unknown = || FaultKind::Unknown.with(format!("template {name:?} is not defined"));
+                let unknown =
+                    || FaultKind::Unknown.with(format!("template {name:?} is not defined"));
                 let nodes = self.tree.named.get(name).ok_or_else(unknown)?;
                 let outer = std::mem::replace(&mut self.variables, vec![("", data.clone())]);
                 self.scoped(|it| it.block(nodes, &data))?;

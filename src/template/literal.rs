@@ -66,7 +66,9 @@ pub(crate) fn quoted(text: &str, quote: char) -> Result<(Literal, &str), Fault> 
     loop {
         match rest.next() {
             None => {
-                return Err(FaultKind::Syntax.with(format!("a string is not closed: expected {quote}")));
+                return Err(
+                    FaultKind::Syntax.with(format!("a string is not closed: expected {quote}"))
+                );
             }
             Some(next) if next == quote => break,
             Some('\\') if quote != '`' => escape(&mut rest, &mut bytes)

@@ -19,9 +19,9 @@ struct Directive<'a> {
 pub(crate) fn width(wanted: usize) -> Result<usize, Fault> {
     match wanted <= MAX_WIDTH {
         true => Ok(wanted),
-        false => Err(FaultKind::Limit.with(format!(
-            "width {wanted} exceeds the maximum of {MAX_WIDTH}"
-        ))),
+        false => {
+            Err(FaultKind::Limit.with(format!("width {wanted} exceeds the maximum of {MAX_WIDTH}")))
+        }
     }
 }
 

@@ -9,7 +9,9 @@ use std::sync::{Mutex, PoisonError};
 use hyper::{Response, StatusCode};
 use maud::{Markup, html};
 use swarmr_api_types::uri::encode;
-use swarmr_client::deploy::{Audience, DeployError, Doing, Journal, Order, When, place};
+use swarmr_client::deploy::{
+    ChangeLog, DeployError, DeployMode, DeployOptions, Reporter, ResolvePolicy, deploy as place,
+};
 use swarmr_compose::{
     Content, Files, Finding, Folder, Outcome, Request, Stack, Variables, stack_name,
 };
@@ -19,8 +21,8 @@ use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
 use crate::asset::COMPOSE;
-use crate::frame::Frame;
-use crate::gate::Visitor;
+use crate::auth::UiUser;
+use crate::layout::Layout;
 use crate::parts::{Tone, count, path, state};
 use crate::reply;
 
@@ -114,7 +116,7 @@ impl Draft {
 
 /// Renders the form for a stack. The file cannot be prefilled by a link, so users deploy only what
 /// they entered themselves.
-pub(crate) fn show(visitor: &Visitor, query: &Query) -> Response<Body> {
+pub(crate) fn show(visitor: &UiUser, query: &Query) -> Response<Body> {
     let draft = Draft {
         name: query.get("stack").unwrap_or_default().to_owned(),
         ..Draft::default()
@@ -123,13 +125,15 @@ pub(crate) fn show(visitor: &Visitor, query: &Query) -> Response<Body> {
 }
 
 /// Handles the submitted form: validates the file, runs a dry run, or deploys it.
-pub(crate) async fn submit(visitor: &Visitor, form: &Query) -> Response<Body> {
+pub(crate) async fn submit(visitor: &UiUser, form: &Query) -> Response<Body> {
     let draft = Draft::read(form);
     let role = visitor.insider.role();
     if role < ClientRole::Operator {
         let refusal = Refusal {
             status: StatusCode::FORBIDDEN,
-            message: format!("you are signed in as {role}, but deploying requires the operator role"),
+            message: format!(
+                "you are signed in as {role}, but deploying requires the operator role"
+            ),
         };
         let verdict = CheckResult {
             refusal: Some(refusal),
@@ -155,14 +159,14 @@ pub(crate) async fn submit(visitor: &Visitor, form: &Query) -> Response<Body> {
         }
     };
     let doing = match wanted {
-        "deploy" => Doing::Make,
-        _ => Doing::Tell,
+        "deploy" => DeployMode::Apply,
+        _ => DeployMode::DryRun,
     };
     let (plan, placed) = match stack_name(&draft.name) {
         Ok(_) => deploy(visitor, stack, draft.prunes, doing).await,
         Err(why) => (Vec::new(), Err(bad(format!("invalid stack name: {why}")))),
     };
-    if placed.is_ok() && doing == Doing::Make {
+    if placed.is_ok() && doing == DeployMode::Apply {
         let list = format!("{}?stack={}", path(&["services"]), encode(&draft.name));
         return reply::redirect(&list);
     }
@@ -177,26 +181,26 @@ pub(crate) async fn submit(visitor: &Visitor, form: &Query) -> Response<Body> {
 
 /// Deploys the stack or runs a dry run. Returns the progress lines and the result.
 async fn deploy(
-    visitor: &Visitor,
+    visitor: &UiUser,
     stack: Stack,
     prunes: bool,
-    doing: Doing,
+    doing: DeployMode,
 ) -> (Vec<String>, Result<(), Refusal>) {
     let (client, heard) = (visitor.insider.client(), ProgressLog::default());
-    let order = Order {
+    let order = DeployOptions {
         client: &client,
         // A dry run need not wait for registries.
         resolve: match doing {
-            Doing::Make => When::Always,
-            Doing::Tell => When::Never,
+            DeployMode::Apply => ResolvePolicy::Always,
+            DeployMode::DryRun => ResolvePolicy::Never,
         },
         logins: Vec::new(),
         prunes,
     };
-    let mut journal = Journal::new(&heard, doing, false);
+    let mut journal = ChangeLog::new(&heard, doing, false);
     let placed = place(&order, stack, &mut journal).await;
     let placed = placed.map(drop).map_err(|error| match error {
-        DeployError::Asked(error) => error.into(),
+        DeployError::Client(error) => error.into(),
         error => bad(error.to_string()),
     });
     (heard.lines(), placed)
@@ -224,8 +228,8 @@ impl ProgressLog {
     }
 }
 
-impl Audience for ProgressLog {
-    fn hear(&self, line: &str) -> io::Result<()> {
+impl Reporter for ProgressLog {
+    fn report_change(&self, line: &str) -> io::Result<()> {
         self.note(line);
         Ok(())
     }
@@ -235,7 +239,12 @@ impl Audience for ProgressLog {
     }
 }
 
-fn render(visitor: &Visitor, draft: &Draft, status: StatusCode, verdict: &CheckResult) -> Response<Body> {
+fn render(
+    visitor: &UiUser,
+    draft: &Draft,
+    status: StatusCode,
+    verdict: &CheckResult,
+) -> Response<Body> {
     let body = html! {
         form.compose method="post" {
             input type="hidden" name="token" value=(visitor.token);
@@ -262,7 +271,7 @@ fn render(visitor: &Visitor, draft: &Draft, status: StatusCode, verdict: &CheckR
         (done(verdict))
         p { a href=(path(&["stacks"])) { "Back to stacks" } }
     };
-    Frame::of(visitor, "Deploy a stack").answer(status, body)
+    Layout::of(visitor, "Deploy a stack").answer(status, body)
 }
 
 impl CheckResult {

@@ -118,7 +118,11 @@ impl NodeDataCache {
             return;
         }
         let is_first = self.until.is_none();
-        let patience = if is_first { INITIAL_DEADLINE } else { UPDATE_DEADLINE };
+        let patience = if is_first {
+            INITIAL_DEADLINE
+        } else {
+            UPDATE_DEADLINE
+        };
         let client = insider.client().with_deadline(patience);
         let state = insider.state();
         // The object to query, and its creation time.

@@ -9,17 +9,17 @@
 //! to a `RenderedView`.
 
 mod asset;
+mod auth;
 mod change;
 mod chart;
 mod compose;
+mod context;
 mod feed;
-mod frame;
-mod gate;
+mod layout;
 mod live;
 mod login;
 mod parts;
 mod reply;
-mod context;
 mod search;
 mod shell;
 #[cfg(test)]
@@ -39,27 +39,27 @@ use swarmr_spec::Timestamp;
 use swarmr_state::FindError;
 use tokio::sync::Semaphore;
 
-use self::feed::Feed;
-use self::frame::Frame;
-use self::gate::{Gate, Visitor};
+use self::auth::{Authenticator, UiUser};
 use self::context::ViewContext;
+use self::feed::Feed;
+use self::layout::Layout;
 use self::view::View;
 
 const TOO_MANY: &str = "This manager has too many open streams. Try again later.";
 
 /// The web UI's handler, to which the API server passes browser requests.
 #[derive(Debug)]
-pub struct Page {
-    gate: Arc<Gate>,
+pub struct WebUi {
+    gate: Arc<Authenticator>,
     /// Limits concurrent streaming responses.
     places: Arc<Semaphore>,
     shells: Arc<Semaphore>,
 }
 
-impl Default for Page {
+impl Default for WebUi {
     fn default() -> Self {
         Self {
-            gate: Arc::new(Gate::new()),
+            gate: Arc::new(Authenticator::new()),
             places: Arc::new(Semaphore::new(live::MAX_STREAMS)),
             shells: Arc::new(Semaphore::new(shell::SHELLS_MAX)),
         }
@@ -67,7 +67,7 @@ impl Default for Page {
 }
 
 #[async_trait]
-impl UiHandler for Page {
+impl UiHandler for WebUi {
     fn invite(&self, invitation: Invitation, now: Timestamp) -> String {
         self.gate.invite(invitation, now)
     }
@@ -85,7 +85,7 @@ impl UiHandler for Page {
         let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
         let gate = &*self.gate;
         let parts = match (visit.method.as_str(), parts.as_slice()) {
-            (_, []) => return frame::home(),
+            (_, []) => return layout::home(),
             ("GET", ["page", "login"]) => return login::confirm(gate, &visit),
             ("POST", ["page", "login"]) => return login::sign_in(gate, &visit),
             (_, ["page", parts @ ..]) => parts,
@@ -101,16 +101,21 @@ impl UiHandler for Page {
         };
         match visit.method.as_str() {
             "GET" => self.handle_get(&visitor, visit, parts).await,
-            "POST" if !Gate::is_own_form(&visit, &visitor) => login::forged(),
+            "POST" if !Authenticator::is_own_form(&visit, &visitor) => login::forged(),
             "POST" => handle_form(gate, &visitor, &visit, parts).await,
             _ => missing(&visitor, "The web UI supports only GET and POST requests."),
         }
     }
 }
 
-impl Page {
+impl WebUi {
     /// Handles a `GET`: a view, a stream of its updates, or a confirmation page.
-    async fn handle_get(&self, visitor: &Visitor, visit: UiRequest, parts: &[&str]) -> Response<Body> {
+    async fn handle_get(
+        &self,
+        visitor: &UiUser,
+        visit: UiRequest,
+        parts: &[&str],
+    ) -> Response<Body> {
         match parts {
             ["live" | "feed"] => return self.follow(visitor, visit),
             ["tasks", task, "shell", rest @ ..] => return self.shell(visitor, visit, task, rest),
@@ -122,7 +127,7 @@ impl Page {
         if let Some(view) = View::parse(parts) {
             let ctx = ViewContext::begin(&visitor.insider, (&view, &visit.query)).await;
             return match view.render(&ctx) {
-                Ok(rendered) => frame::show(visitor, &visit, &view, &rendered),
+                Ok(rendered) => layout::show(visitor, &visit, &view, &rendered),
                 Err(error) => missing(visitor, &error.to_string()),
             };
         }
@@ -134,7 +139,7 @@ impl Page {
     }
 
     /// Streams a view's live updates or its feed.
-    fn follow(&self, visitor: &Visitor, visit: UiRequest) -> Response<Body> {
+    fn follow(&self, visitor: &UiUser, visit: UiRequest) -> Response<Body> {
         let of = visit.query.get("of").unwrap_or_default();
         let (path, query) = of.split_once('?').unwrap_or((of, ""));
         let (path, query) = (segments(path), Query::parse(Some(query)));
@@ -155,7 +160,7 @@ impl Page {
         }
     }
 
-    async fn download(&self, visitor: &Visitor, query: &Query) -> Response<Body> {
+    async fn download(&self, visitor: &UiUser, query: &Query) -> Response<Body> {
         match self.places.clone().try_acquire_owned() {
             Ok(place) => feed::download(visitor, query, place).await,
             Err(_) => full(visitor, TOO_MANY),
@@ -165,7 +170,7 @@ impl Page {
     /// Serves the terminal page or its WebSocket.
     fn shell(
         &self,
-        visitor: &Visitor,
+        visitor: &UiUser,
         visit: UiRequest,
         task: &str,
         rest: &[&str],
@@ -185,7 +190,12 @@ impl Page {
 }
 
 /// Handles a form that has passed the CSRF check.
-async fn handle_form(gate: &Gate, visitor: &Visitor, visit: &UiRequest, parts: &[&str]) -> Response<Body> {
+async fn handle_form(
+    gate: &Authenticator,
+    visitor: &UiUser,
+    visit: &UiRequest,
+    parts: &[&str],
+) -> Response<Body> {
     match parts {
         ["logout"] => return login::sign_out(gate, visit),
         ["stacks", "deploy"] => return compose::submit(visitor, &visit.form).await,
@@ -200,7 +210,7 @@ async fn handle_form(gate: &Gate, visitor: &Visitor, visit: &UiRequest, parts: &
 
 /// Builds the change that a path describes.
 fn pending_change(
-    visitor: &Visitor,
+    visitor: &UiUser,
     params: &Query,
     parts: &[&str],
 ) -> Result<Option<change::PendingChange>, FindError> {
@@ -211,12 +221,15 @@ fn pending_change(
     }
 }
 
-fn missing(visitor: &Visitor, why: &str) -> Response<Body> {
+fn missing(visitor: &UiUser, why: &str) -> Response<Body> {
     let body = html! { p { (why) } };
-    Frame::of(visitor, "Not found").answer(StatusCode::NOT_FOUND, body)
+    Layout::of(visitor, "Not found").answer(StatusCode::NOT_FOUND, body)
 }
 
-fn full(visitor: &Visitor, why: &str) -> Response<Body> {
+fn full(visitor: &UiUser, why: &str) -> Response<Body> {
     let body = html! { p { (why) } };
-    Frame::of(visitor, "Temporarily unavailable").answer(StatusCode::SERVICE_UNAVAILABLE, body)
+    Layout::of(visitor, "Temporarily unavailable").answer(StatusCode::SERVICE_UNAVAILABLE, body)
 }
+
+#[deprecated(note = "use `WebUi`")]
+pub type Page = WebUi;

@@ -18,11 +18,11 @@ use swarmr_state::State;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::sleep;
 
-use crate::frame::parts;
-use crate::gate::{Gate, Visitor};
+use crate::auth::{Authenticator, UiUser};
+use crate::context::{NodeDataCache, ViewContext};
+use crate::layout::parts;
 use crate::parts::{RenderedView, path};
 use crate::reply;
-use crate::context::{NodeDataCache, ViewContext};
 use crate::view::View;
 
 /// Maximum number of concurrent streams. Further browsers get only the initial page.
@@ -63,7 +63,7 @@ fn digest(of: &impl Hash) -> u64 {
 
 /// The state of one browser's subscription to a view.
 struct Live {
-    gate: Arc<Gate>,
+    gate: Arc<Authenticator>,
     visit: UiRequest,
     view: View,
     query: Query,
@@ -78,8 +78,8 @@ struct Live {
 
 /// Streams updates until the browser disconnects, the session ends or the server shuts down.
 pub(crate) fn follow(
-    gate: Arc<Gate>,
-    visitor: &Visitor,
+    gate: Arc<Authenticator>,
+    visitor: &UiUser,
     visit: UiRequest,
     (view, query): (View, Query),
     place: OwnedSemaphorePermit,
@@ -244,7 +244,8 @@ mod tests {
     fn only_what_changed_is_told() {
         let before = rendered(&[("a", "1"), ("b", "1")]);
         let after = rendered(&[("a", "1"), ("b", "<\n")]);
-        let update = |one: &RenderedView, other: &RenderedView| changes(&marks(one), &marks(other), other);
+        let update =
+            |one: &RenderedView, other: &RenderedView| changes(&marks(one), &marks(other), other);
         assert_eq!(update(&before, &before), "");
         let event =
             "event: part\ndata: {\"html\":\"<p id=\\\"b\\\">&lt;\\n</p>\",\"id\":\"b\"}\n\n";

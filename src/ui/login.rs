@@ -7,12 +7,12 @@ use maud::html;
 use swarmr_api_types::format::age;
 use swarmr_docker_api::{Body, PAGE, UiRequest, is_of_another_page};
 
-use crate::frame::{Frame, home};
-use crate::gate::{Gate, LINK_LIFETIME, cookie_name};
+use crate::auth::{Authenticator, LINK_LIFETIME, cookie_name};
+use crate::layout::{Layout, home};
 use crate::parts::path;
 
 /// Shows what a link grants.
-pub(crate) fn confirm(gate: &Gate, visit: &UiRequest) -> Response<Body> {
+pub(crate) fn confirm(gate: &Authenticator, visit: &UiRequest) -> Response<Body> {
     let code = visit.query.get("code").unwrap_or_default();
     let Some(invitation) = gate.peek(code, visit.now()) else {
         return used();
@@ -25,11 +25,11 @@ pub(crate) fn confirm(gate: &Gate, visit: &UiRequest) -> Response<Body> {
             button.main autofocus { "Sign in" }
         }
     };
-    Frame::for_strangers("swarmr").answer(StatusCode::OK, body)
+    Layout::for_strangers("swarmr").answer(StatusCode::OK, body)
 }
 
 /// Consumes a link and starts a session.
-pub(crate) fn sign_in(gate: &Gate, visit: &UiRequest) -> Response<Body> {
+pub(crate) fn sign_in(gate: &Authenticator, visit: &UiRequest) -> Response<Body> {
     if is_of_another_page(&visit.method, &visit.headers) {
         return unauthenticated(StatusCode::FORBIDDEN);
     }
@@ -41,7 +41,7 @@ pub(crate) fn sign_in(gate: &Gate, visit: &UiRequest) -> Response<Body> {
     with_cookie(visit, &session, seconds)
 }
 
-pub(crate) fn sign_out(gate: &Gate, visit: &UiRequest) -> Response<Body> {
+pub(crate) fn sign_out(gate: &Authenticator, visit: &UiRequest) -> Response<Body> {
     gate.leave(visit);
     with_cookie(visit, "", 0)
 }
@@ -51,7 +51,7 @@ pub(crate) fn unauthenticated(status: StatusCode) -> Response<Body> {
     let body = html! {
         p { "Run " code { "swarmr ui" } " on a manager to get a sign-in link." }
     };
-    Frame::for_strangers("You are not signed in").answer(status, body)
+    Layout::for_strangers("You are not signed in").answer(status, body)
 }
 
 fn used() -> Response<Body> {
@@ -59,7 +59,7 @@ fn used() -> Response<Body> {
     let body = html! {
         p { "It has already been used or is older than " (lifetime) ". Run " code { "swarmr ui" } " to get a new one." }
     };
-    Frame::for_strangers("Invalid sign-in link").answer(StatusCode::FORBIDDEN, body)
+    Layout::for_strangers("Invalid sign-in link").answer(StatusCode::FORBIDDEN, body)
 }
 
 /// Sets the session cookie. It is restricted to the web UI's path, hidden from scripts, and not
@@ -82,5 +82,5 @@ pub(crate) fn forged() -> Response<Body> {
     let body = html! {
         p { "This form has expired or did not come from this manager. Go back, reload the page and try again." }
     };
-    Frame::for_strangers("Nothing was changed").answer(StatusCode::FORBIDDEN, body)
+    Layout::for_strangers("Nothing was changed").answer(StatusCode::FORBIDDEN, body)
 }

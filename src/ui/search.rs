@@ -8,9 +8,9 @@ use swarmr_api_types::uri::encode;
 use swarmr_docker_api::{Body, Query};
 use swarmr_state::{Named as _, State};
 
-use crate::frame::Frame;
-use crate::gate::Visitor;
-use crate::parts::{path, stack_of, find_task_by_slot, task_name};
+use crate::auth::UiUser;
+use crate::layout::Layout;
+use crate::parts::{find_task_by_slot, path, stack_of, task_name};
 use crate::reply;
 use crate::view::View;
 
@@ -27,7 +27,7 @@ struct Hit {
 
 /// Redirects to an exact or sole match, or else lists the matches. The script requests only the
 /// list.
-pub(crate) fn answer(visitor: &Visitor, query: &Query) -> Response<Body> {
+pub(crate) fn answer(visitor: &UiUser, query: &Query) -> Response<Body> {
     let (state, text) = (visitor.insider.state(), query.get("q").unwrap_or_default());
     let hits = hits(&state, text.trim());
     if query.get("list").is_some() {
@@ -38,7 +38,7 @@ pub(crate) fn answer(visitor: &Visitor, query: &Query) -> Response<Body> {
         return reply::redirect(&hit.href);
     }
     let title = format!("Search results for \"{}\"", text.trim());
-    Frame::of(visitor, &title).answer(StatusCode::OK, list(&hits))
+    Layout::of(visitor, &title).answer(StatusCode::OK, list(&hits))
 }
 
 fn list(hits: &[Hit]) -> Markup {

@@ -24,8 +24,8 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 
 use crate::asset::{SHELL, TERMINAL, TERMINAL_STYLE};
-use crate::frame::Frame;
-use crate::gate::{Gate, Visitor};
+use crate::auth::{Authenticator, UiUser};
+use crate::layout::Layout;
 use crate::parts::{path, task_name};
 use crate::websocket::{accept, wrap};
 
@@ -52,7 +52,7 @@ const RESIZE_PAUSE: Duration = Duration::from_millis(20);
 const CHUNK_BYTES: usize = 16 << 10;
 
 /// Renders the terminal page.
-pub(crate) fn show(visitor: &Visitor, task: &Task) -> Response<Body> {
+pub(crate) fn show(visitor: &UiUser, task: &Task) -> Response<Body> {
     let name = task_name(task, &visitor.insider.state());
     let id = task.id.to_string();
     let nonce = format!("{:032x}", rand::random::<u128>());
@@ -68,13 +68,13 @@ pub(crate) fn show(visitor: &Visitor, task: &Task) -> Response<Body> {
         }
         script type="module" src=(SHELL.href()) {}
     };
-    Frame::of(visitor, &format!("Shell in {name}")).answer_with_styles(body, &nonce)
+    Layout::of(visitor, &format!("Shell in {name}")).answer_with_styles(body, &nonce)
 }
 
 /// Upgrades the connection to a shell. `permit` is held while the shell is open.
 pub(crate) fn open(
-    gate: Arc<Gate>,
-    visitor: &Visitor,
+    gate: Arc<Authenticator>,
+    visitor: &UiUser,
     mut visit: UiRequest,
     task: &Task,
     permit: OwnedSemaphorePermit,
@@ -110,7 +110,7 @@ pub(crate) fn open(
 struct Shell {
     client: Client,
     container: Option<String>,
-    gate: Arc<Gate>,
+    gate: Arc<Authenticator>,
     visit: UiRequest,
 }
 

@@ -85,7 +85,16 @@ async fn it_runs_a_swarm() {
 
     docker.delete_service("web").await.unwrap();
     let error = docker.inspect_service("web", None).await.unwrap_err();
-    assert!(matches!(error, bollard::errors::Error::DockerResponseServerError { status_code: 404, .. }), "{error:?}");
+    assert!(
+        matches!(
+            error,
+            bollard::errors::Error::DockerResponseServerError {
+                status_code: 404,
+                ..
+            }
+        ),
+        "{error:?}"
+    );
     docker.remove_network("app").await.unwrap();
     docker.delete_secret("password").await.unwrap();
     docker.delete_config("greeting").await.unwrap();

@@ -46,17 +46,17 @@ async fn a_probable_mistake_is_accepted_with_a_warning() {
     let cases = [
         (
             task("Placement/Constraints", json!(["node.color==red"])),
-            "\"node.color\" is no key of a node",
+            "unknown key \"node.color\"",
         ),
         (task("Placement/Preferences", json!([{}])), "Preferences[0]"),
-        (task("Resources", limited), "at most the limit"),
+        (task("Resources", limited), "exceeds the limit"),
         (
             task("Resources/Limits/NanoCPUs", json!(1_i64 << 50)),
             "8192 CPUs",
         ),
         (
             task("Resources/Reservations/GenericResources", no_units),
-            "a number above 0",
+            "a count greater than 0",
         ),
         (
             task("Colour", json!("red")),
@@ -81,7 +81,7 @@ async fn a_probable_mistake_is_accepted_with_a_warning() {
         ),
         (
             bind("TmpfsOptions", json!({"SizeBytes": 1})),
-            "for the type tmpfs",
+            "only to type tmpfs",
         ),
         (
             mount(json!({"Type": "tmpfs", "Target": "/x", "TmpfsOptions": {"SizeBytes": -1}})),
@@ -104,7 +104,7 @@ async fn a_probable_mistake_is_accepted_with_a_warning() {
         ),
         (
             ("/RollbackConfig/MaxFailureRatio".to_owned(), json!(2)),
-            "between 0 and 1",
+            "from 0 to 1",
         ),
         (
             ("/Mode".to_owned(), json!({"Global": {"Replicas": 3}})),
@@ -185,7 +185,7 @@ async fn wrong_types_in_mounts_and_privileges_are_refused() {
     for ((pointer, value), expected) in [
         (
             mount(json!({"Type": "disk", "Target": "/x"})),
-            "Mounts[0].Type: want one of bind",
+            "Mounts[0].Type: expected one of bind",
         ),
         (
             mount(json!({"Target": "/x", "BindOptions": {"Propagation": "up"}})),
@@ -193,19 +193,19 @@ async fn wrong_types_in_mounts_and_privileges_are_refused() {
         ),
         (
             mount(json!({"Target": "/x", "VolumeOptions": {"NoCopy": "yes"}})),
-            "NoCopy: want true or false",
+            "NoCopy: expected true or false",
         ),
         (
             container("Privileges/NoNewPrivileges", json!("true")),
-            "want true or false",
+            "expected true or false",
         ),
         (
             container("Privileges/Seccomp/Profile", json!("{}")),
-            "base 64",
+            "base64",
         ),
         (
             container("Secrets", json!([{"File": {"UID": 33}}])),
-            "File.UID: want a string",
+            "File.UID: expected a string",
         ),
         (("/Name".to_owned(), json!(1)), "Name"),
     ] {

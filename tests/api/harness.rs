@@ -12,7 +12,7 @@ use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
 use swarmr::api::{EngineAddress, serve};
-use swarmr::page::Page;
+use swarmr::page::WebUi;
 use swarmr::spec::{ClusterId, NetworkId, NodeId};
 use tempfile::TempDir;
 use tokio::net::{UnixListener, UnixStream};
@@ -84,7 +84,7 @@ impl Server {
         let listener = UnixListener::bind(&socket).unwrap();
         let control = Arc::new(control);
         let shutdown = CancellationToken::new();
-        let page = Arc::new(Page::default());
+        let page = Arc::new(WebUi::default());
         let serving = serve(listener, control.clone(), engine, page, shutdown.clone());
         let serving = tokio::spawn(serving);
         Self {

@@ -222,7 +222,7 @@ async fn an_outage_does_not_return_a_service_to_an_older_tag() {
     cluster.create("web", &format!("{DOWN}@{}", id(12))).await;
     let (digest, warning) = cluster.resolve(DOWN).await;
     assert_eq!(digest, id(12));
-    assert!(warning.contains("deployed already"), "{warning}");
+    assert!(warning.contains("already deployed"), "{warning}");
 }
 
 #[tokio::test]

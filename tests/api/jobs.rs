@@ -122,7 +122,7 @@ async fn a_scheduled_job_runs_when_asked_and_clients_of_docker_keep_its_schedule
         .await
         .expect(400);
     assert!(
-        refused.message().contains("is no job"),
+        refused.message().contains("is not a job"),
         "{}",
         refused.message()
     );

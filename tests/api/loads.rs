@@ -129,8 +129,8 @@ async fn one_of_them_is_told_of_with_its_history() {
 async fn what_cannot_be_told_is_refused() {
     let server = server().await;
     for (query, status, said) in [
-        ("?since=10m", 400, "say which"),
-        ("?node=eco1&service=web", 400, "want one of"),
+        ("?since=10m", 400, "since requires one of"),
+        ("?node=eco1&service=web", 400, "mutually exclusive"),
         ("?service=nobody", 404, "nobody"),
         ("?service=web&since=x", 400, "invalid time"),
         ("?service=web&since=1h&step=fast", 400, "invalid step"),

@@ -40,12 +40,13 @@ fn lists() -> String {
     for (of, heading) in [
         (
             Of::Cluster,
-            "Of the cluster: all managers tell the same, so take the `max` of them",
+            "Cluster metrics: all managers report the same values, so aggregate with `max`",
         ),
-        (Of::Manager, "Of each manager"),
-        (Of::Node, "Of each node"),
+        (Of::Manager, "Manager metrics"),
+        (Of::Node, "Node metrics"),
     ] {
-        let heading = format!("\n### {heading}\n\n| metric | labels | what |\n|---|---|---|\n");
+        let heading =
+            format!("\n### {heading}\n\n| metric | labels | description |\n|---|---|---|\n");
         let metrics = METRICS.iter().filter(|metric| metric.of == of);
         let metrics = metrics.map(
             |Metric {
@@ -56,7 +57,7 @@ fn lists() -> String {
         lines.extend(metrics);
     }
     lines.push(
-        "\n## All alerts\n\n| alert | severity | begins after | ends after | what |\n|---|---|---|---|---|\n"
+        "\n## All alerts\n\n| alert | severity | begins after | ends after | description |\n|---|---|---|---|---|\n"
             .to_owned(),
     );
     lines.extend(ALERT_KINDS.iter().map(|kind| {

@@ -48,7 +48,7 @@ async fn who_writes_a_service_hears_what_nodes_lack() {
     };
     let warning = warning.as_str().unwrap();
     assert!(
-        warning.starts_with("/srv/data, which is to be mounted, is not on h2:"),
+        warning.starts_with("bind mount source /srv/data does not exist on h2:"),
         "{warning}"
     );
 

@@ -61,7 +61,11 @@ async fn the_same_key_makes_one_object_and_gets_one_answer() {
         let other = json!({"Name": "other"});
         let refused = named(&second, "POST", path, path, &other).await;
         let refused = refused.expect(409);
-        assert!(refused.message().contains("came before, with another"));
+        assert!(
+            refused
+                .message()
+                .contains("already used for a different request")
+        );
     }
     let state = first.control.state();
     assert_eq!(state.services().count(), 1);
@@ -183,10 +187,7 @@ async fn whoever_changes_the_written_trail_is_found_out() {
 
     write(lines.join("\n").replace("\"a2\"", "\"b2\""));
     let changed = check().await;
-    assert_eq!(
-        changed["Problems"],
-        json!(["record 2 is not as it was written"])
-    );
+    assert_eq!(changed["Problems"], json!(["record 2 was modified"]));
     write([&*lines[0], &*lines[2]].join("\n"));
     assert_eq!(check().await["Problems"], json!(["record 2 is missing"]));
 }

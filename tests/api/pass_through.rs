@@ -195,7 +195,7 @@ async fn a_registry_that_does_not_answer_is_given_up() {
     let (answer, ()) = tokio::join!(server.get("/distribution/slow/json"), skip_the_wait);
     let answer = answer.expect(503);
     assert!(
-        answer.message().contains("did not answer within 45 s"),
+        answer.message().contains("did not respond within 45 s"),
         "{}",
         answer.message()
     );

@@ -44,7 +44,7 @@ async fn waiting_tasks_are_explained() {
     assert_eq!(
         *obstacle,
         json!({"Filter": "scheduling constraints not satisfied",
-            "Reason": "constraint node.labels.zone==a is not met"})
+            "Reason": "constraint node.labels.zone==a is not satisfied"})
     );
     let remedy = waiting["Remedies"][0].as_str().unwrap();
     assert!(remedy.starts_with("add label zone=a to "), "{remedy}");

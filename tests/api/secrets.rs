@@ -139,12 +139,12 @@ async fn what_is_wrong_with_a_secret_is_said_without_it() {
             400,
             "less than 512000",
         ),
-        (with("Data", json!(format!("{CANARY}%"))), 400, "base 64"),
-        (with("Data", json!([CANARY])), 400, "base 64"),
+        (with("Data", json!(format!("{CANARY}%"))), 400, "base64"),
+        (with("Data", json!([CANARY])), 400, "base64"),
         (
             with("Driver", json!({"Name": "vault"})),
             501,
-            "drivers of secrets",
+            "secret drivers",
         ),
         (with("Templating", json!({"Name": "jinja"})), 400, "golang"),
     ] {

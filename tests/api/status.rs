@@ -177,7 +177,7 @@ fn without_a_quorum_it_names_the_silent_and_the_way_out() {
         .map(|problem| problem.what.as_str())
         .collect();
     assert!(
-        whats[0].starts_with("no quorum: 2 of 3 managers must answer, 1 do"),
+        whats[0].starts_with("no quorum: 2 of 3 managers are required, 1 reachable"),
         "{whats:?}"
     );
     assert!(
@@ -187,7 +187,7 @@ fn without_a_quorum_it_names_the_silent_and_the_way_out() {
     );
     assert!(report.problems[0].next.contains("--force-new-cluster"));
     assert!(
-        whats[1].starts_with("manager eco2 (10.99.0.2:2377) does not answer"),
+        whats[1].starts_with("manager eco2 (10.99.0.2:2377) is unreachable"),
         "{whats:?}"
     );
     assert!(whats[2].contains(&third.to_string()), "{whats:?}");
@@ -215,7 +215,7 @@ fn a_machine_that_was_shut_down_is_a_problem_once_it_does_not_come_back() {
     assert_eq!(seen(300), ("shut down".to_owned(), String::new()));
     let (state, problem) = seen(1_200);
     assert_eq!(state, "down");
-    assert!(problem.ends_with("its machine was shut down"), "{problem}");
+    assert!(problem.ends_with("its host was shut down"), "{problem}");
 }
 
 #[test]
@@ -242,11 +242,15 @@ fn an_even_number_of_managers_is_warned_of() {
         let standing = control.standing();
         let report = status_report(&control.state(), &consensus, &standing, control.now());
         let mut warnings = report.warnings.into_iter();
-        warnings.find(|warning| warning.contains("tolerate the loss"))
+        warnings.find(|warning| warning.contains("tolerate"))
     };
     assert_eq!(warned(3), None);
-    assert!(warned(2).unwrap().contains("the loss of none"));
-    assert!(warned(4).unwrap().contains("the loss of 1, as 3 do"));
+    assert!(warned(2).unwrap().contains("cannot tolerate any failure"));
+    assert!(
+        warned(4)
+            .unwrap()
+            .contains("the loss of 1, the same as 3 managers")
+    );
 }
 
 #[tokio::test]

@@ -160,8 +160,8 @@ async fn revisions_are_listed_shown_and_returned_to() {
     assert_eq!(list[0]["Cause"], "rolled back to 1");
     for (path, status, says) in [
         ("rollback?revision=9", 404, "no revision 9"),
-        ("rollback?revision=x", 400, "want a number"),
-        ("rollback", 400, "want a number"),
+        ("rollback?revision=x", 400, "expected a number"),
+        ("rollback", 400, "expected a number"),
         ("rollback?revision=3", 409, "revision 3 already"),
     ] {
         let said = verb(&server, path, status).await;
@@ -216,19 +216,23 @@ async fn settings_that_make_no_sense_are_refused_with_what_to_do() {
         (
             "/Swarmr/Update/Steps",
             json!(["50%", "10%"]),
-            "each step takes more",
+            "each step must cover more",
         ),
         (
             "/Swarmr/Update/Steps",
             json!(["0%"]),
-            "a share or a number of tasks",
+            "a percentage or number of tasks",
         ),
         ("/Swarmr/Update/ProgressDeadline", json!(-1), "0 or more"),
-        ("/Swarmr/Restart/Backoff", json!(0.5), "1 to 100 times"),
+        (
+            "/Swarmr/Restart/Backoff",
+            json!(0.5),
+            "a factor from 1 to 100",
+        ),
         (
             "/Swarmr/Restart/MaxDelay",
             json!(1),
-            "no shorter than the first delay, which is 5s",
+            "must be at least the restart delay of 5s",
         ),
         ("/Swarmr/RevisionsLimit", json!(0), "1 to 100 revisions"),
     ] {

@@ -97,7 +97,10 @@ async fn another_file_rolls_the_services_and_labels_do_not() {
         assert_eq!(shown.trim(), format!("{} {{\"c\":\"d\"}}", old.trim()));
         let (success, new, said) = run(swarmr(), &server, &[kind, "update", "it", file]).await;
         assert!(success && new != old, "{said}");
-        assert!(said.contains(&format!("move to it: {kind}")), "{said}");
+        assert!(
+            said.contains(&format!("services that use it: {kind}")),
+            "{said}"
+        );
         let shown = ours(&server, &inspect).await;
         assert_eq!(shown.trim(), format!("{} {{\"c\":\"d\"}}", new.trim()));
         let (success, _, said) = run(swarmr(), &server, &[kind, "update", "it"]).await;

@@ -41,7 +41,7 @@ web.1     h1        0.25 / 1.5   50MiB     2KiB       0B          -         -
     );
     assert_eq!(
         ran.stderr,
-        "warning: what node h3 and its tasks use is not known: no answer within 2s\n"
+        "warning: cannot get the resource usage of node h3 and its tasks: no answer within 2s\n"
     );
     let nodes = daemon.run(&["top", "--nodes", "--sort", "memory"]);
     assert_eq!(
@@ -67,7 +67,7 @@ fn one_service_or_node_is_shown_with_what_it_has_used() {
     assert_eq!(
         shown[..3],
         [
-            "            NOW       AVERAGE   MOST",
+            "            NOW       AVERAGE   PEAK",
             "Cores       1.5       0.75      1",
             "Memory      1GiB      -         -",
         ]

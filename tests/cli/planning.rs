@@ -25,9 +25,9 @@ async fn what_waits_and_what_would_happen_are_printed() {
     assert_eq!(
         out,
         format!(
-            "+0     web.1    make   nginx\n\
+            "+0     web.1    create nginx\n\
              +0     web.1    place  nginx on {node}\n\
-             +0     web.2    make   nginx\n\
+             +0     web.2    create nginx\n\
              +0     web.2    place  nginx on {node}\n\
              +1     web.1    run    nginx on {node}\n\
              +1     web.2    run    nginx on {node}\n"
@@ -41,9 +41,9 @@ async fn what_waits_and_what_would_happen_are_printed() {
     .await;
     plan(&server);
     let out = printed(&server, "service explain web").await;
-    let first = format!("  {node}  64 CPUs asked for, ");
+    let first = format!("  {node}  needs 64 CPUs, ");
     assert!(out.contains(&first), "{out}");
-    assert!(out.contains("to let one run: reserve "), "{out}");
+    assert!(out.contains("suggestion: reserve "), "{out}");
     let json = printed(&server, "service explain --json web").await;
     let json: serde_json::Value = serde_json::from_str(&json).unwrap();
     assert_eq!(json["Waiting"][0]["Tasks"][0], "web.1");
@@ -56,6 +56,7 @@ async fn what_waits_and_what_would_happen_are_printed() {
         assert!(out.contains(&placed), "{out}");
     }
     let out = printed(&server, "service plan web --label-add a=b").await;
-    let waits = "nothing would be started or stopped\nin the end web.1 waits: no suitable node";
+    let waits =
+        "no tasks would be started or stopped\nweb.1 would remain pending: no suitable node";
     assert!(out.starts_with(waits), "{out}");
 }

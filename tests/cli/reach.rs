@@ -71,7 +71,13 @@ async fn a_command_ends_as_the_one_in_the_container_did() {
         "{stderr}"
     );
     let (_, _, stderr) = reach(&["service", "exec", "-it", "web", "true"]).await;
-    assert!(stderr.contains("standard input is no terminal"), "{stderr}");
+    assert!(
+        stderr.contains("standard input is not a terminal"),
+        "{stderr}"
+    );
     let (_, _, stderr) = reach(&["service", "cp", "web:/a", "web:/b"]).await;
-    assert!(stderr.contains("from one container to another"), "{stderr}");
+    assert!(
+        stderr.contains("copying between containers is not supported"),
+        "{stderr}"
+    );
 }

@@ -258,7 +258,7 @@ fn an_interrupted_wait_leaves_the_operation_going() {
     assert_eq!(child.wait().unwrap().code(), Some(130));
     let rest: Vec<String> = lines.map(Result::unwrap).collect();
     assert!(
-        rest.join("\n").contains("goes on in the background"),
+        rest.join("\n").contains("continues in the background"),
         "{rest:?}"
     );
 }

@@ -29,10 +29,9 @@ fn files_are_checked_and_printed_without_a_daemon() {
         file("services:\n  web:\n    image: web:1\n    expose: [80]\n    imagge: a\n");
     let ran = run_with(&nobody, &["stack", "deploy", "-c", &path, "s"]);
     assert_eq!(ran.code, 2, "{}", ran.stderr);
-    let warning = format!("warning: {path}:4: without effect in a cluster: expose");
-    let error = format!(
-        "swarmr: {path}:5: services.web.imagge: there is no such key; did you mean image?\n"
-    );
+    let warning = format!("warning: {path}:4: ignored in a cluster: expose");
+    let error =
+        format!("swarmr: {path}:5: services.web.imagge: unknown key; did you mean image?\n");
     assert!(
         ran.stderr.starts_with(&warning) && ran.stderr.ends_with(&error),
         "{}",
@@ -40,7 +39,7 @@ fn files_are_checked_and_printed_without_a_daemon() {
     );
     let ran = run_with(&nobody, &["stack", "config", "-c", "/nowhere.yml"]);
     assert!(
-        ran.stderr.contains("there is no file /nowhere.yml"),
+        ran.stderr.contains("file /nowhere.yml does not exist"),
         "{}",
         ran.stderr
     );
@@ -109,7 +108,7 @@ fn files_made_to_break_their_readers_are_refused_with_the_place() {
         &["stack", "config", "-c", &path],
     );
     assert_eq!(ran.code, 0, "{}", ran.stderr);
-    let said = "without effect in a cluster: container_name";
+    let said = "ignored in a cluster: container_name";
     assert!(ran.stderr.contains(said), "{}", ran.stderr);
 }
 
@@ -147,7 +146,7 @@ fn compose_variables_select_the_files() {
         ".env",
         &format!("{}U=last\n", "# padding\n".repeat(2 << 20)),
     );
-    assert!(config(&[]).contains(".env cannot be read: it has more than 16 MiB"));
+    assert!(config(&[]).contains(".env: input is larger than 16 MiB"));
 }
 
 /// Runs `stack config` in a directory, with a pipe as its standard input.

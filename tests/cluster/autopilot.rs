@@ -52,6 +52,6 @@ fn a_manager_that_is_lost_for_good_is_replaced() {
     local[lost].start().unwrap();
     settled(&left, 4).unwrap();
     let status = run(left[0], "status");
-    assert!(status.contains("Managers: 3, as wanted"), "{status}");
+    assert!(status.contains("Managers: 3, as desired"), "{status}");
     create_config(&left[1].api(), "after", "x").unwrap();
 }

@@ -21,9 +21,9 @@ fn a_service_follows_its_figures_whoever_leads() -> Result<()> {
     ensure!(listed.contains("4/4 (autoscaled 1-4)"), "{listed}");
     let told = run(&local[1], "service explain work");
     for part in [
-        "queue 30 of 3: ",
+        "queue 30 (target 3): ",
         "stays at 4 (1-4)",
-        " ago: 1 to 4, queue 30 of 3",
+        " ago: 1 to 4, queue 30 (target 3)",
     ] {
         ensure!(told.contains(part), "{told}");
     }
@@ -49,10 +49,10 @@ fn a_service_sleeps_while_nobody_calls_it() -> Result<()> {
     converged(node, "web", 1)?;
     converged(node, "web", 0)?;
     let told = run(node, "service explain web");
-    ensure!(told.contains("1 to 0, nobody called for 2s"), "{told}");
+    ensure!(told.contains("1 to 0, no connections for 2s"), "{told}");
     eventually("an event says so, too", SOON, || {
         let events = run(node, "events --since 10m --until 1s --filter type=service");
-        ensure!(events.contains("nobody called for 2s"), "{events}");
+        ensure!(events.contains("no connections for 2s"), "{events}");
         Ok(())
     })
 }
@@ -91,7 +91,7 @@ fn clients_that_do_not_know_it_neither_end_it_nor_fight_with_it() -> Result<()> 
     ensure!(replicas()? == 2, "as few as it may have");
     let warned = send(Some(5), "web:1")?;
     ensure!(
-        text(&warned, "/Warnings/0").contains("it goes on from 5"),
+        text(&warned, "/Warnings/0").contains("autoscaling continues from 5"),
         "{warned}"
     );
     ensure!(replicas()? == 5);

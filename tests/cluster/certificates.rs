@@ -115,7 +115,10 @@ fn a_removed_node_is_cut_off_everywhere() {
         local[removed].start().unwrap();
         eventually("it hears that it was removed", SOON, || {
             let log = local[removed].log(50);
-            ensure!(log.contains("not part of the cluster any more"), "{log}");
+            ensure!(
+                log.contains("this node was removed from the cluster"),
+                "{log}"
+            );
             Ok(())
         })
         .unwrap();

@@ -44,7 +44,13 @@ fn a_stolen_root_goes_at_once_and_who_was_off_comes_back_by_one_command() {
     let error = stolen.connect(node).unwrap_err();
     // Neither side trusts the other's root, and either may notice first.
     let error: DialError = error.downcast().unwrap();
-    assert!(matches!(error, DialError::NotTrusted { .. } | DialError::NotTrustedThere { .. }), "{error:?}");
+    assert!(
+        matches!(
+            error,
+            DialError::NotTrusted { .. } | DialError::NotTrustedThere { .. }
+        ),
+        "{error:?}"
+    );
     let status = node.swarmr(&["status"]).unwrap().stdout;
     let cut_off = status.matches("trusts no manager").count();
     assert!(cut_off >= 2, "{status}");

@@ -156,7 +156,7 @@ fn a_leader_that_is_told_to_stop_hands_over_and_ends() {
     assert!(!log.contains("panicked"), "{log}");
     // A leader that times out waiting for its successor is unresponsive for so long that a restart
     // loses its tasks.
-    assert!(!log.contains("could not be handed over in time"), "{log}");
+    assert!(!log.contains("leadership transfer timed out"), "{log}");
     local[led].start().unwrap();
     settled(&local.iter().collect::<Vec<_>>(), 3).unwrap();
     assert!(config_names(&local[led]).unwrap().contains("after"));

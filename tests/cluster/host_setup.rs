@@ -165,7 +165,11 @@ fn daemon_options_are_stored_and_the_unit_runs_with_them() {
     serves_metrics(9325);
     let error = host.get(([127, 0, 0, 1], 9324), "/metrics").err().unwrap();
     let kind = error.downcast_ref().map(std::io::Error::kind);
-    assert_eq!(kind, Some(std::io::ErrorKind::ConnectionRefused), "{error:#}");
+    assert_eq!(
+        kind,
+        Some(std::io::ErrorKind::ConnectionRefused),
+        "{error:#}"
+    );
 
     sh(host, "swarmr uninstall --force --engine fake");
     assert!(!host.path(OPTIONS).unwrap().exists());

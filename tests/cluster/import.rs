@@ -80,7 +80,7 @@ fn services_go_over_and_come_back() {
     );
     let planned = run(stage.new, &format!("import --from-file {saved} --dry-run"));
     assert!(
-        planned.contains("= service shop_web: goes on in Docker's Swarm"),
+        planned.contains("= service shop_web: keeps running in Docker Swarm"),
         "{planned}"
     );
     assert_eq!(services(stage.new), "");
@@ -126,7 +126,7 @@ fn services_go_over_and_come_back() {
 
     let finished = stage.import("--finish");
     assert_eq!(
-        finished.stdout, "- service shop_data of Docker's Swarm\n",
+        finished.stdout, "- service shop_data in Docker Swarm\n",
         "{finished:?}"
     );
     assert_eq!(services(stage.old), "shop_agent|1/1\nshop_web|2/2");
@@ -147,13 +147,9 @@ fn what_cannot_be_imported_from_is_said() {
         (
             vec!["import", "--from-docker-swarm=/nowhere"],
             6,
-            "nothing listens on /nowhere",
+            "nothing is listening on /nowhere",
         ),
-        (
-            vec!["import", &socket],
-            4,
-            "is no manager of Docker's Swarm",
-        ),
+        (vec!["import", &socket], 4, "is not a Docker Swarm manager"),
         (
             vec!["import", "--from-file=/nowhere"],
             1,

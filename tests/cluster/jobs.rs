@@ -109,7 +109,7 @@ fn a_schedule_survives_its_leader_and_a_run_can_be_asked_for() {
         assert!(pretty.contains(part), "{part}: {pretty}");
     }
     run(node, "service update -q --suspend yearly");
-    assert!(run(node, "service inspect --pretty yearly").contains("it is suspended"));
+    assert!(run(node, "service inspect --pretty yearly").contains("none (suspended)"));
 
     // The job is due every minute, so a run starts within a minute, even under a new leader.
     let args = [

@@ -181,7 +181,7 @@ fn a_managers_disk_shows_nothing_and_locked_managers_want_their_key() {
         "SWMKEY-1-7c37Cc8654o6p38HnroywCi19pllOnGtbdZEgtKxZu8",
     );
     let (unlocked, said) = swarmr(first, "unlock", "let-me-in");
-    assert!(!unlocked && said.contains("begins with"), "{said}");
+    assert!(!unlocked && said.contains("expected the prefix"), "{said}");
     assert_eq!(containers(first).unwrap(), engine, "what runs goes on");
     unlock(first, &key);
     is_all_there(first, &tasks);

@@ -92,7 +92,7 @@ fn while_most_managers_disks_are_nearly_full_only_what_can_wait_waits() {
     let refused = api.send("POST", path, "application/json", &body).unwrap();
     assert_eq!(refused.status, 503, "{}", refused.text());
     assert!(
-        refused.text().contains("256 MiB wanted"),
+        refused.text().contains("256 MiB required"),
         "{}",
         refused.text()
     );

@@ -125,7 +125,7 @@ fn the_audit_trail_is_on_every_managers_disk_and_shows_who_meddles_with_it() {
         Ok(file.path())
     })
     .unwrap();
-    assert!(run(node, "audit --verify").starts_with("Records 1 to 4 are as they were written"));
+    assert!(run(node, "audit --verify").starts_with("Records 1 to 4 are intact"));
     let whole = fs::read_to_string(&path).unwrap();
     assert!(!whole.contains("secret thing"));
     let judge = |text: String, found: &str| {
@@ -135,7 +135,7 @@ fn the_audit_trail_is_on_every_managers_disk_and_shows_who_meddles_with_it() {
         assert!(output.stderr.contains(found), "{output}");
     };
     let changed = whole.replace("\"third\"", "\"other\"");
-    judge(changed, "record 3 is not as it was written");
+    judge(changed, "record 3 was modified");
     let fewer = whole.lines().filter(|line| !line.contains("\"third\""));
     judge(
         fewer.map(|line| format!("{line}\n")).collect(),

@@ -94,7 +94,12 @@ fn without_a_quorum_reads_and_writes_say_so_within_a_bounded_time() {
     assert!(report.contains("does not answer since 20"), "{report}");
     let known = node.swarmr(&["--stale", "config", "ls"]).unwrap();
     assert!(known.stdout.contains("before"), "{known}");
-    assert!(known.stderr.contains("in touch with the others"), "{known}");
+    assert!(
+        known
+            .stderr
+            .contains("Last contact with the other managers"),
+        "{known}"
+    );
 
     let commands = [
         "node ls",

@@ -87,7 +87,8 @@ fn every_manager_lets_a_client_in_and_locks_it_out() {
         .unwrap();
     eventually("nobody listens", SOON, || {
         let open = std::net::TcpStream::connect(managers[0].as_str());
-        let is_refused = matches!(&open, Err(error) if error.kind() == std::io::ErrorKind::ConnectionRefused);
+        let is_refused =
+            matches!(&open, Err(error) if error.kind() == std::io::ErrorKind::ConnectionRefused);
         ensure!(is_refused, "{}: {open:?}", managers[0]);
         Ok(())
     })

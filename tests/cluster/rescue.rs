@@ -35,7 +35,7 @@ fn one_manager_goes_on_alone_and_the_others_join_it_when_they_come_back() {
     for place in [1, 2] {
         local[place].kill().unwrap();
     }
-    let without = ["would go on without", "127.0.0.1", "recover --yes"];
+    let without = ["would continue without", "127.0.0.1", "recover --yes"];
     eventually("the quorum is missed", SOON, || {
         command("recover", 6, &without).judge(survivor)
     })
@@ -138,7 +138,7 @@ fn a_backup_brings_a_cluster_back_whose_only_manager_lost_its_disk() {
     let again = format!("backup create --key-file {key} {file}");
     command(&again, 1, &["exists"]).judge(manager).unwrap();
     let wrong = format!("backup verify --key-file {other} {file}");
-    let says = ["the key is not the one"];
+    let says = ["wrong backup key"];
     command(&wrong, 1, &says).judge(manager).unwrap();
     let restore = format!("restore --key-file {key} {file}");
     let says = ["part of a cluster", "leave --force"];
@@ -189,7 +189,7 @@ fn leadership_goes_to_whom_it_is_given() {
     }
     let worker = id(&local[3]).unwrap();
     let refused = format!("node lead {worker}");
-    let says = ["is no manager", "promote"];
+    let says = ["is not a manager", "promote"];
     command(&refused, 1, &says).judge(&local[0]).unwrap();
     let status = local[0].api().get("/swarmr/v1/status").unwrap();
     assert_eq!(status.get("has_quorum"), Some(&json!(true)), "{status}");

@@ -153,7 +153,7 @@ fn a_stack_of_which_a_service_fails_is_brought_back_whole() {
     let failed = stack(node, folder.path(), &["deploy", "--rollback", "shop"]);
     assert!(!failed.succeeded(), "{failed:?}");
     assert!(
-        failed.stderr.contains("The stack is what it was before."),
+        failed.stderr.contains("The stack was rolled back."),
         "{failed:?}"
     );
     assert_eq!(images(), before);

@@ -67,7 +67,11 @@ fn a_worker_is_one_machine_and_its_copy_is_told_how_to_be_another() {
     twin.start().unwrap();
     stands_aside(twin);
     let address = original.address();
-    let both: [&str; 3] = ["two machines are this node", &address, "swarmr leave"];
+    let both: [&str; 3] = [
+        "two hosts share this node's identity",
+        &address,
+        "swarmr leave",
+    ];
     let named = |said: &str| both.iter().all(|word| said.contains(*word));
     eventually("both are named", SOON, || {
         let said = remark(manager, &node);

@@ -164,7 +164,7 @@ fn removing_a_node_strands_its_volume_until_it_is_released() {
     })
     .unwrap();
     assert!(!directory(manager).exists());
-    assert!(!run(manager, "status").contains("All is well"));
+    assert!(!run(manager, "status").contains("The cluster is healthy"));
     run(manager, "volume release rows");
     converged(manager, "db", 1).unwrap();
     assert_eq!(inspect(manager).unwrap()["Node"], hostname(manager));

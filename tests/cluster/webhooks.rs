@@ -40,6 +40,9 @@ fn an_event_outlives_the_leader_that_could_not_tell_it() {
         is_well.then_some(()).context(listed)
     })
     .unwrap();
-    assert_eq!(run(left[1], "webhook test ops"), "ops has taken it");
+    assert_eq!(
+        run(left[1], "webhook test ops"),
+        "test event delivered to ops"
+    );
     assert_eq!(run(left[1], "webhook rm ops"), "ops");
 }

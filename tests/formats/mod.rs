@@ -60,7 +60,12 @@ fn variant(value: &impl Debug) -> String {
 fn variants(code: &str, name: &str) -> BTreeSet<String> {
     let code = Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(code);
     let code = fs::read_to_string(code).unwrap();
-    let begin = format!("pub enum {name} {{");
+    // Samples keep the name that their enum had when it was released.
+    let alias = format!(" as {name};");
+    let renamed = code
+        .lines()
+        .find_map(|line| line.strip_prefix("pub use self::")?.strip_suffix(&alias));
+    let begin = format!("pub enum {} {{", renamed.unwrap_or(name));
     let body = code.lines().skip_while(|line| *line != begin).skip(1);
     body.take_while(|line| *line != "}")
         .filter_map(|line| line.strip_prefix("    "))

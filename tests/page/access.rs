@@ -96,18 +96,58 @@ async fn every_role_sees_everything_and_does_what_it_is_for() {
     // The statuses of the confirmation page and of the change itself, for each of `ROLES`. Changes
     // accumulate, and the update that the operator's restart begins never finishes.
     let changes = [
-        (service_change("scale"), "replicas=3", [200, 200, 200], [403, 303, 303]),
-        (service_change("restart"), "", [200, 200, 409], [403, 303, 409]),
-        (service_change("pause"), "", [409, 200, 200], [403, 303, 303]),
-        (service_change("resume"), "", [409, 200, 200], [403, 303, 303]),
-        (service_change("promote"), "", [409, 409, 409], [403, 409, 409]),
-        (service_change("rollback"), "revision=1", [409, 409, 409], [403, 409, 409]),
+        (
+            service_change("scale"),
+            "replicas=3",
+            [200, 200, 200],
+            [403, 303, 303],
+        ),
+        (
+            service_change("restart"),
+            "",
+            [200, 200, 409],
+            [403, 303, 409],
+        ),
+        (
+            service_change("pause"),
+            "",
+            [409, 200, 200],
+            [403, 303, 303],
+        ),
+        (
+            service_change("resume"),
+            "",
+            [409, 200, 200],
+            [403, 303, 303],
+        ),
+        (
+            service_change("promote"),
+            "",
+            [409, 409, 409],
+            [403, 409, 409],
+        ),
+        (
+            service_change("rollback"),
+            "revision=1",
+            [409, 409, 409],
+            [403, 409, 409],
+        ),
         (service_change("stop"), "", [200, 200, 200], [403, 303, 303]),
-        (service_change("start"), "", [200, 200, 200], [403, 303, 303]),
+        (
+            service_change("start"),
+            "",
+            [200, 200, 200],
+            [403, 303, 303],
+        ),
         (service_change("run"), "", [200, 200, 200], [403, 400, 400]),
         (node_change("drain"), "", [200, 200, 200], [403, 303, 303]),
         (node_change("pause"), "", [200, 200, 200], [403, 303, 303]),
-        (node_change("activate"), "", [200, 200, 200], [403, 303, 303]),
+        (
+            node_change("activate"),
+            "",
+            [200, 200, 200],
+            [403, 303, 303],
+        ),
         (node_change("promote"), "", [200, 200, 200], [403, 403, 303]),
     ];
     let mut mismatches = Vec::new();

@@ -65,7 +65,7 @@ async fn a_stack_is_checked_planned_and_deployed() {
     assert_eq!(services(&server), ["shop_web", "web"]);
     // Deploying it again would change nothing.
     let (_, told) = send(&visitor, FILE, "plan").await;
-    assert!(told.contains("Nothing has to change."), "{told}");
+    assert!(told.contains("No changes."), "{told}");
 }
 
 #[tokio::test]
@@ -79,7 +79,7 @@ async fn what_could_be_meant_is_named_and_a_long_list_is_folded() {
     );
     let (_, told) = send(&visitor, &format!("{FILE}    colour: red\n"), "check").await;
     let (before, list) = told.split_once("<details><summary>").unwrap();
-    assert!(before.ends_with("there is no such key</span>"), "{told}");
+    assert!(before.ends_with("unknown key</span>"), "{told}");
     assert!(
         !before.contains("working_dir") && list.contains("working_dir"),
         "{told}"
@@ -92,14 +92,14 @@ async fn viewers_deploy_nothing_and_files_of_the_manager_are_not_read() {
     let visitor = Visitor::with_role(&server, "viewer").await;
     let (status, told) = send(&visitor, FILE, "deploy").await;
     assert_eq!(status, 403);
-    assert!(told.contains("you are here as viewer"), "{told}");
+    assert!(told.contains("you are signed in as viewer"), "{told}");
     assert_eq!(services(&server), ["web"]);
     let visitor = Visitor::with_role(&server, "operator").await;
     let reads = format!("{FILE}    env_file: /etc/passwd\n");
     let (status, told) = send(&visitor, &reads, "plan").await;
     assert_eq!(status, 400);
     assert!(
-        told.contains("no other file comes along") && !told.contains("root:"),
+        told.contains("cannot read other files") && !told.contains("root:"),
         "{told}"
     );
 }

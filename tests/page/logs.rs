@@ -42,7 +42,7 @@ async fn logs_of_many_tasks_are_one_list() {
     assert_eq!(lines("of=web+db&q=err").await, [1, 1, 1]);
     assert_eq!(lines("of=eco1").await, [2, 2, 2]);
     let page = visitor.get("/page/logs?of=nobody").await;
-    assert!(text(&page.expect(200)).contains("Nothing is called nobody."));
+    assert!(text(&page.expect(200)).contains("No service, stack, node or task is named nobody."));
 
     let file = visitor.get("/page/logs/download?of=db").await.expect(200);
     let file = text(&file);

@@ -81,7 +81,7 @@ async fn a_shell_says_what_is_typed_until_its_user_leaves() {
     let token = visitor.token().await;
     let form = format!("token={token}");
     visitor.post("/page/logout", &form).await.expect(303);
-    hear(&mut socket, "You are not logged in any more.").await;
+    hear(&mut socket, "You are no longer signed in.").await;
     server.stop().await;
 }
 
@@ -91,7 +91,7 @@ async fn a_shell_takes_the_role_that_a_command_in_a_container_takes() {
     let viewer = Visitor::with_role(&server, "viewer").await;
     let mut socket = open(&viewer, task).await;
     let heard = hear(&mut socket, "role operator").await;
-    assert!(heard.contains("you are here as viewer"), "{heard}");
+    assert!(heard.contains("you are signed in as viewer"), "{heard}");
     assert!(!engine.asked().iter().any(|asked| asked.contains("exec")));
 
     // A cross-site request gets no shell, even with valid cookies.

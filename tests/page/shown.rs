@@ -58,13 +58,7 @@ async fn a_change_tells_first_what_it_would_do() {
     );
     let asked = visitor.get("/page/services/web/scale?replicas=3").await;
     let asked = text(&asked.expect(200));
-    for said in [
-        "web.3",
-        "make",
-        "nginx:1",
-        "Scale web to 3",
-        "Back, and change nothing",
-    ] {
+    for said in ["web.3", "create", "nginx:1", "Scale web to 3", ">Cancel<"] {
         assert!(asked.contains(said), "{said}: {asked}");
     }
     assert!(can_be_made(&asked), "{asked}");
@@ -105,7 +99,7 @@ async fn empty_lists_name_commands_that_make_the_first() {
         assert!(help.status.success(), "{wanted}: {help:?}");
     }
     let page = visitor.get("/page/images?q=nobody").await.expect(200);
-    assert!(text(&page).contains("No image is called like that."));
+    assert!(text(&page).contains("No matching images."));
 }
 
 #[tokio::test]

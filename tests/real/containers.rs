@@ -210,7 +210,7 @@ fn files(manager: &Host, task: &str) -> Result<()> {
          swarmr service cp from/. {task}:/tmp/from; swarmr service cp {task}:/tmp/from/sub/large one; cmp one from/link; \
          swarmr service cp {task}:/tmp/from - | tar -t | grep -x from/sub/large; \
          tar -c from | swarmr service cp - {task}:/tmp; \
-         ! swarmr service cp {task}:/tmp/nothing x 2> error; grep 'has no /tmp/nothing' error; \
+         ! swarmr service cp {task}:/tmp/nothing x 2> error; grep 'no such file or directory in .*: /tmp/nothing' error; \
          ! swarmr service cp from {task}:/tmp/from/sub/large 2> error; grep 'is a file' error"
     );
     manager.sh(&script)?.ok().map(drop)

@@ -2,19 +2,12 @@
 //! answered, driven by the unmodified docker CLI.
 
 mod api_versions;
-mod autoscale;
-mod clients;
 mod containers;
-mod dataplane;
 mod doctor;
-mod draining;
 mod encryption;
 mod image_sources;
-mod images;
 mod import;
 mod leaks;
-mod loads;
-mod losses;
 mod mounts;
 mod narrow;
 mod network;
@@ -27,12 +20,10 @@ mod rules;
 mod secrets;
 mod sources;
 mod stack;
-mod strict;
 mod task_socket;
+mod timed;
 mod tools;
 mod tutorial;
-mod updates;
-mod upgrade;
 mod volume_archives;
 mod volume_prune;
 

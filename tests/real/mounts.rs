@@ -51,7 +51,7 @@ pub(super) fn are_made_or_explained(host: &Host) -> Result<()> {
     ];
     eventually("the reason", PATIENCE, || {
         let errors = host.docker_on_swarmr(&errors)?.ok()?;
-        let wanted = "/srv/nowhere is to be mounted and is not on this node";
+        let wanted = "bind mount source /srv/nowhere does not exist on this node";
         ensure!(errors.contains(wanted), "{errors}");
         Ok(())
     })?;

@@ -53,7 +53,7 @@ async fn people_type_into_containers() {
         let browser = Browser::open()?;
         browser.go(&link)?;
         browser.press(ENTER)?;
-        browser.shows("Here as admin")?;
+        browser.shows("Signed in as admin")?;
         let (base, _) = link.split_once("/login").context("an odd link")?;
         browser.go(&format!("{base}/tasks/{task}/shell"))?;
         let is_there = "return document.activeElement.closest('#terminal') !== null";

@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Host, Hosts, eventually};
 
-use super::losses::nodes_ready;
+use super::timed::losses::nodes_ready;
 use super::{PATIENCE, cluster};
 
 const IMAGE: &str = "postgres-test";

@@ -65,7 +65,7 @@ fn look(hosts: &Hosts) -> Result<()> {
     fs::write(file.with_file_name("profile.json"), PROFILE)?;
     let deploy = ["stack", "deploy", "--wait", "-c", "/root/stack.yml", "app"];
     let said = host.swarmr(&deploy)?.ok()?;
-    ensure!(!said.contains("without effect"), "{said}");
+    ensure!(!said.contains("ignored"), "{said}");
     running(hosts, "app_open", 1)?;
     running(hosts, "app_closed", 1)?;
     let image = "--format={{.Spec.TaskTemplate.ContainerSpec.Image}}";

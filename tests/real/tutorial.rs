@@ -24,7 +24,9 @@ const STEPS: [(&str, FollowUp); 16] = [
     ("managers", |hosts, _| nodes(hosts, 3, 3)),
     ("scale", scaled_and_removed),
     ("prepare", |hosts, _| lists(hosts, "secret", "db_password")),
-    ("compose-file", |hosts, _| file_exists(hosts, "compose.yaml")),
+    ("compose-file", |hosts, _| {
+        file_exists(hosts, "compose.yaml")
+    }),
     ("deploy", deployed),
     ("write-row", |hosts, _| move_database_to_node3(hosts)),
     ("update", updated),
@@ -129,7 +131,13 @@ fn prepare(hosts: &Hosts) -> Result<()> {
     let root = String::from_utf8(built.stdout)?;
     first.docker(&["import", root.trim(), "base"])?.ok()?;
     first.docker(&["tag", IMAGE_WEB_1, "nginx:1.27"])?.ok()?;
-    derive(first, "base", "postgres:17", POSTGRES_SETUP, &POSTGRES_CONFIG)?;
+    derive(
+        first,
+        "base",
+        "postgres:17",
+        POSTGRES_SETUP,
+        &POSTGRES_CONFIG,
+    )?;
     for (base, name) in [(IMAGE_WEB_1, "adminer:4"), (IMAGE_WEB_2, "adminer:5")] {
         derive(first, base, name, ADMINER_SETUP, &ADMINER_CONFIG)?;
     }

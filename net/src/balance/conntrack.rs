@@ -221,7 +221,11 @@ fn is_balanced(flow: &Flow) -> bool {
 }
 
 /// Returns the backend that a flow was balanced to.
-fn backend_of(ranges: &[Range], ports: &BTreeSet<(Protocol, u16)>, flow: &Flow) -> Option<Ipv4Addr> {
+fn backend_of(
+    ranges: &[Range],
+    ports: &BTreeSet<(Protocol, u16)>,
+    flow: &Flow,
+) -> Option<Ipv4Addr> {
     let asked = || {
         let mut ports = ports.iter();
         origin(ranges, flow.asked).is_some()

@@ -4,10 +4,10 @@
 //! Both chains accept established connections early, so the rules in this file see
 //! only the first packet of each.
 
+use super::activator::ACTIVATION_PORT;
 use super::marks::{self, FROM_PEER, OWN_SERVICE};
 use super::members::add_dispatch;
 use super::segment::FamilyInputs;
-use super::activator::ACTIVATION_PORT;
 use super::tunnel_guard::{forward_head, input_head};
 use super::{Address, Chain, Family, Ruleset};
 use crate::dns::LISTEN_PORT;

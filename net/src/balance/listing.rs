@@ -76,7 +76,9 @@ impl Listing {
             ("rules", self.rules, rules),
         ] {
             if observed != desired {
-                found.push(format!("restore the {kind}: found {observed}, expected {desired}"));
+                found.push(format!(
+                    "restore the {kind}: found {observed}, expected {desired}"
+                ));
             }
         }
         let none = BTreeSet::new();
@@ -84,7 +86,10 @@ impl Listing {
             let observed = self.elements.get(name).unwrap_or(&none);
             let desired = wanted.get(name).unwrap_or(&none);
             let (lacking, unexpected) = match collection.elements.len() {
-                0 => (desired.difference(observed).count(), observed.difference(desired).count()),
+                0 => (
+                    desired.difference(observed).count(),
+                    observed.difference(desired).count(),
+                ),
                 count => (
                     count.saturating_sub(observed.len()),
                     observed.len().saturating_sub(count),

@@ -15,6 +15,7 @@
 //! MAC address, records it in the conntrack mark, and sends replies to that MAC address without
 //! routing them. The mark is the gateway's IPv4 address as an integer.
 
+mod activator;
 mod addresses;
 mod batch;
 mod binding;
@@ -33,18 +34,18 @@ mod marks;
 mod members;
 mod nft;
 mod obstruction;
-mod slots;
 mod proxy;
 mod relay;
 mod render;
+mod return_path;
 mod ruleset;
 mod segment;
-mod activator;
+mod slots;
 mod subnets;
 mod tables;
 mod tunnel_guard;
-mod return_path;
 
+pub use activator::DesiredActivation;
 pub use addresses::Addresses;
 pub use binding::PortBinding;
 pub use conntrack::{Balanced, ConntrackError, Flows, Unanswered, callers};
@@ -59,7 +60,6 @@ pub use obstruction::Obstruction;
 pub use proxy::ProxyProtocol;
 pub use relay::DesiredRelay;
 use ruleset::{Chain, Collection, Ruleset, TABLE};
-pub use activator::DesiredActivation;
 pub use tables::Tables;
 
 #[deprecated(note = "use `DesiredBalancing`")]

@@ -9,10 +9,10 @@ use thiserror::Error;
 use super::edits::Edits;
 use super::element::Edit;
 use super::listing::Listing;
-use super::slots::BackendSlots;
 use super::render::render;
 use super::ruleset::{Change, removal, table};
 use super::segment::FamilyInputs;
+use super::slots::BackendSlots;
 use super::{Address, Family, Ruleset, TABLE};
 use crate::command::{self, CommandError};
 use crate::in_words;
@@ -90,7 +90,9 @@ impl<A: Address> Nft<A> {
                     return Ok(outcome);
                 }
                 // Another program changed the table.
-                Err(error) => tracing::warn!(%error, "incremental nftables update failed; rewriting the table"),
+                Err(error) => {
+                    tracing::warn!(%error, "incremental nftables update failed; rewriting the table")
+                }
             }
         }
         self.put = Some(self.write(side).await?);
@@ -155,7 +157,8 @@ impl<A: Address> Nft<A> {
             Change::Script(script) => {
                 put.generation = None;
                 put.seen = None;
-                self.commit(&(script + &render_edits(&change.edits))).await?;
+                self.commit(&(script + &render_edits(&change.edits)))
+                    .await?;
             }
         }
         put.frame = frame;

@@ -90,7 +90,8 @@ fn closed(listing: &str) -> BTreeSet<DropChain> {
         };
         let name = table.split(' ').next_back().unwrap_or_default();
         let is_bridge_filter = table.starts_with("bridge ");
-        if ![TABLE, ENGINE_TABLE].contains(&name) && !IPTABLES.contains(&table) && !is_bridge_filter {
+        if ![TABLE, ENGINE_TABLE].contains(&name) && !IPTABLES.contains(&table) && !is_bridge_filter
+        {
             found.insert(DropChain {
                 table: table.to_owned(),
                 chain: chain.to_owned(),

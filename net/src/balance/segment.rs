@@ -118,12 +118,16 @@ impl<'a> FamilyInputs<'a, Ipv6Addr> {
                 .flat_map(|network| network.vips.iter().filter_map(|vip| network.twin(*vip)))
                 .collect(),
             vips: vips.filter_map(|vip| ipv6_mapping.vip(vip)).collect(),
-            published: published.filter_map(|port| ipv6_mapping.port(port)).collect(),
+            published: published
+                .filter_map(|port| ipv6_mapping.port(port))
+                .collect(),
             relayed: match any {
                 true => relayed(balance, Family::V6),
                 false => Vec::new(),
             },
-            asleep: asleep(balance).filter_map(|it| ipv6_mapping.get(it)).collect(),
+            asleep: asleep(balance)
+                .filter_map(|it| ipv6_mapping.get(it))
+                .collect(),
             tunnels: &[],
             tunnel_ports: tunnel_ports(overlay, balance),
             node_addresses: &[],

@@ -58,7 +58,11 @@ mod tests {
         let ip = |third, last| Ipv4Addr::new(10, 0, third, last);
         let subnets = Subnets::from_iter([(ip(1, 0), ip(1, 255)), (ip(4, 0), ip(7, 255))]);
         assert!(subnets.observed(ip(1, 0)) && subnets.observed(ip(7, 255)));
-        assert!(!subnets.observed(ip(0, 255)) && !subnets.observed(ip(2, 0)) && !subnets.observed(ip(8, 0)));
+        assert!(
+            !subnets.observed(ip(0, 255))
+                && !subnets.observed(ip(2, 0))
+                && !subnets.observed(ip(8, 0))
+        );
         assert!(subnets.join(ip(4, 1), ip(7, 1)) && !subnets.join(ip(4, 1), ip(1, 1)));
     }
 }

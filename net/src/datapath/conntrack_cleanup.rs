@@ -33,7 +33,9 @@ impl ConntrackCleanup {
                 let due = Instant::now() + REPLY_TIMEOUT;
                 self.unanswered.push_back((due, unanswered));
             }
-            Err(error) => tracing::warn!(%error, "cannot delete conntrack entries of removed backends"),
+            Err(error) => {
+                tracing::warn!(%error, "cannot delete conntrack entries of removed backends")
+            }
         }
         if let Err(error) = end_removed(before, desired).await {
             tracing::warn!(%error, "cannot delete conntrack entries of removed networks");
@@ -74,7 +76,9 @@ async fn end_stale(
     let wants = || before.into_iter().chain([desired]);
     let networks = wants().flat_map(|desired| &desired.overlay.networks);
     let ranges: BTreeSet<Range> = networks.map(|network| network.range()).collect();
-    let ports = wants().flat_map(|desired| desired.balance.ports()).collect();
+    let ports = wants()
+        .flat_map(|desired| desired.balance.ports())
+        .collect();
     let found = Balanced::find(ranges.into_iter().collect(), ports).await?;
     let serving = now.serving_among(&found.backends());
     found.forget_stale(&serving, &now.held).await
@@ -85,7 +89,12 @@ async fn end_removed(
     before: Option<&DesiredState>,
     desired: &DesiredState,
 ) -> Result<(), ConntrackError> {
-    let now: BTreeSet<Range> = desired.overlay.networks.iter().map(|it| it.range()).collect();
+    let now: BTreeSet<Range> = desired
+        .overlay
+        .networks
+        .iter()
+        .map(|it| it.range())
+        .collect();
     let before = before.iter().flat_map(|before| &before.overlay.networks);
     let removed: Vec<Range> = before
         .map(|network| network.range())

@@ -126,7 +126,10 @@ mod tests {
         let latest = memory.latest();
         assert_eq!(latest.len(), HISTORY_LENGTH);
         assert_eq!(latest[0].drift.what, "2");
-        assert_eq!(latest[HISTORY_LENGTH - 1].drift, numbered(HISTORY_LENGTH + 1));
+        assert_eq!(
+            latest[HISTORY_LENGTH - 1].drift,
+            numbered(HISTORY_LENGTH + 1)
+        );
         let all = HISTORY_LENGTH as u64 + 2;
         assert_eq!(memory.counts(), BTreeMap::from([(Part::Rules, all)]));
     }

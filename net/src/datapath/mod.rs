@@ -5,11 +5,11 @@
 //! checks for drift and repairs it every 30 s, when network devices appear or disappear, and within
 //! 5 s after another program changes the nftables ruleset.
 
-mod tunnel_backend;
-mod drift;
 mod conntrack_cleanup;
+mod drift;
 mod problem;
 mod stats;
+mod tunnel_backend;
 mod worker;
 
 use std::collections::BTreeSet;
@@ -27,10 +27,10 @@ use crate::fence::DesiredFence;
 use crate::overlay::{DesiredOverlay, NetlinkError};
 use crate::tunnel::DesiredTunnel;
 
-pub use tunnel_backend::Carried;
 pub use drift::{Comparison, Drift, Part, Repair};
 pub use problem::Problem;
 pub use stats::Stats;
+pub use tunnel_backend::Carried;
 use worker::{Request, Worker};
 
 /// Capacity of the request queue. Further callers wait.

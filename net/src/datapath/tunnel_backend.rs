@@ -42,7 +42,10 @@ impl TunnelBackend {
             match kernel.put(desired).await {
                 // The kernel supports WireGuard but cannot create the device here.
                 Err(error @ TunnelError::Device(_)) => {
-                    tracing::warn!("cannot use kernel WireGuard; falling back to user space: {}", in_words(&error));
+                    tracing::warn!(
+                        "cannot use kernel WireGuard; falling back to user space: {}",
+                        in_words(&error)
+                    );
                     *self = Self::UserSpace;
                 }
                 put => return put.map_err(|error| RemoteError::Tunnel(in_words(&error))),
@@ -104,7 +107,10 @@ impl TunnelBackend {
 }
 
 /// Picks an implementation and stops the other one, because both use the same device name and port.
-async fn choose(desired: &DesiredTunnel, services: &mut Services) -> Result<TunnelBackend, RemoteError> {
+async fn choose(
+    desired: &DesiredTunnel,
+    services: &mut Services,
+) -> Result<TunnelBackend, RemoteError> {
     let kernel = match desired.in_user_space {
         true => None,
         false => KernelTunnel::open().await.unwrap_or_else(|error| {

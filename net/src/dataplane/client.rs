@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::net::UnixStream;
 use tokio::time::timeout;
 
-use super::message::{PlaneResponse, PlaneRequest, GENERATION, receive, send};
+use super::message::{GENERATION, PlaneRequest, PlaneResponse, receive, send};
 
 /// Deadline for one response. A process that misses it counts as hung and is replaced.
 const DEADLINE: Duration = Duration::from_secs(10);
@@ -40,7 +40,10 @@ pub(super) async fn send_one(path: &Path, ask: &PlaneRequest) {
     }
 }
 
-pub(super) async fn exchange(stream: &mut UnixStream, ask: &PlaneRequest) -> io::Result<PlaneResponse> {
+pub(super) async fn exchange(
+    stream: &mut UnixStream,
+    ask: &PlaneRequest,
+) -> io::Result<PlaneResponse> {
     let answer = timeout(DEADLINE, async {
         send(stream, ask).await?;
         receive(stream).await

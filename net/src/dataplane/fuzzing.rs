@@ -4,7 +4,7 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::message::{PlaneResponse, PlaneRequest, decode, encode};
+use super::message::{PlaneRequest, PlaneResponse, decode, encode};
 
 pub fn data_plane_ask(bytes: &[u8]) -> Option<()> {
     again::<PlaneRequest>(bytes)

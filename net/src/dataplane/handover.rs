@@ -171,7 +171,10 @@ mod tests {
             let (socket, descriptor) = take_one(&taking).unwrap();
             assert_eq!(socket, Some(*desired_state));
             let listener = TcpListener::from(descriptor.unwrap());
-            assert_eq!(listener.local_addr().unwrap().port(), desired_state.binding.port);
+            assert_eq!(
+                listener.local_addr().unwrap().port(),
+                desired_state.binding.port
+            );
         }
         let (end, descriptor) = take_one(&taking).unwrap();
         assert!(end.is_none() && descriptor.is_none());

@@ -7,6 +7,8 @@
 //! [`serve`] runs the process, and [`Remote`] is the daemon's client. [`Services`] abstracts over
 //! running them in that process or in the daemon.
 
+mod client;
+mod desired;
 pub(crate) mod fuzzing;
 mod handover;
 mod message;
@@ -15,8 +17,6 @@ mod port_53;
 mod remote;
 mod server;
 mod services;
-mod client;
-mod desired;
 
 pub use plane::Plane;
 pub use remote::{Launch, Remote, RemoteError};

@@ -74,7 +74,10 @@ impl Plane {
 
     /// Applies the desired tunnel configuration. Sessions with remaining peers continue unless the
     /// tunnel has to be recreated.
-    pub(super) async fn tunnel(&mut self, desired: Option<&DesiredTunnel>) -> Result<(), TunnelError> {
+    pub(super) async fn tunnel(
+        &mut self,
+        desired: Option<&DesiredTunnel>,
+    ) -> Result<(), TunnelError> {
         let Some(desired) = desired else {
             self.tunnel = None;
             return Ok(());

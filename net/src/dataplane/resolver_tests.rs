@@ -10,9 +10,9 @@ use std::process::{Command, Stdio};
 use nix::sched::{CloneFlags, unshare};
 use tokio::time::timeout;
 
-use super::message::{PlaneRequest, GENERATION};
-use super::server::socket_in;
 use super::client::send_one;
+use super::message::{GENERATION, PlaneRequest};
+use super::server::socket_in;
 use super::tests::{PATIENCE, listens, names, remote, resolve_at, start};
 use crate::dns::{DNS_PORT, LISTEN_PORT, Table};
 

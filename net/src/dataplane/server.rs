@@ -13,7 +13,7 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{Mutex, Semaphore};
 use tokio_util::sync::CancellationToken;
 
-use super::message::{PlaneResponse, PlaneRequest, GENERATION, receive, send};
+use super::message::{GENERATION, PlaneRequest, PlaneResponse, receive, send};
 use super::{Plane, handover, port_53};
 use crate::balance::HeldSocket;
 use crate::in_words;
@@ -224,7 +224,9 @@ impl Server {
                 self.end.cancel();
                 return Ok(Next::Close);
             }
-            PlaneRequest::HandOver => PlaneResponse::Failed("unexpected handover request".to_owned()),
+            PlaneRequest::HandOver => {
+                PlaneResponse::Failed("unexpected handover request".to_owned())
+            }
         };
         send(stream, &answer).await?;
         Ok(Next::Listen)
@@ -244,7 +246,9 @@ impl Server {
         };
         match given.unwrap_or_else(|error| Err(io::Error::other(error))) {
             Ok(()) => tracing::info!("handed the sockets over to the new data plane"),
-            Err(error) => tracing::warn!(%error, "cannot hand the sockets over to the new data plane"),
+            Err(error) => {
+                tracing::warn!(%error, "cannot hand the sockets over to the new data plane")
+            }
         }
     }
 

@@ -81,7 +81,10 @@ impl Services {
     }
 
     /// Applies the desired tunnel configuration.
-    pub(crate) async fn tunnel(&mut self, desired: Option<&DesiredTunnel>) -> Result<(), RemoteError> {
+    pub(crate) async fn tunnel(
+        &mut self,
+        desired: Option<&DesiredTunnel>,
+    ) -> Result<(), RemoteError> {
         match self {
             Self::Here { plane, .. } => plane
                 .tunnel(desired)

@@ -13,13 +13,13 @@ use hickory_server::proto::serialize::binary::BinEncoder;
 use hickory_server::server::Request;
 use hickory_server::zone_handler::MessageResponseBuilder;
 
+use super::counters::QueryCounters;
 use super::datagrams::Reply;
 use super::forward::{ForwardedQuery, Forwarder};
 use super::index::canonical;
 use super::intercept::{EMBEDDED_RESOLVER, RELAY_SOURCE};
 use super::question::Question;
 use super::slots::Slots;
-use super::counters::QueryCounters;
 use super::{Answer, Index, Kind, Served, TTL_S, largest_payload, wire};
 
 /// Queries on the slow path, in total and per container.
@@ -90,7 +90,12 @@ impl Handler {
     }
 
     /// The fast path: answers a plain query for a cluster name in place.
-    pub(super) fn answer_fast(&self, from: SocketAddrV4, message: &[u8], buffer: &mut [u8]) -> Reply {
+    pub(super) fn answer_fast(
+        &self,
+        from: SocketAddrV4,
+        message: &[u8],
+        buffer: &mut [u8],
+    ) -> Reply {
         let Some(question) = Question::read(message) else {
             return Reply::None;
         };

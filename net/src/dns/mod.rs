@@ -12,6 +12,7 @@
 //! Containers whose name servers do not include a gateway are served inside their own network
 //! namespace ([`intercept`]).
 
+mod counters;
 mod datagrams;
 mod forward;
 pub(crate) mod fuzzing;
@@ -25,13 +26,12 @@ mod server;
 mod slots;
 mod streams;
 mod table;
-mod counters;
 mod wire;
 
+pub use counters::Answered;
 pub use index::{Answer, Index, Kind};
 pub use server::{DnsError, DnsServer, ListenProblem};
 pub use table::{ClientConfig, DnsNetwork, Served, StackNames, Table};
-pub use counters::Answered;
 
 /// The port that the resolver binds. NAT rules redirect port 53 to it, so that
 /// port 53 stays free for containers. It is above the default ephemeral range.

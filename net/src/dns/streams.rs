@@ -59,7 +59,11 @@ pub(super) async fn serve(
 }
 
 /// Answers queries in sequence until the connection is idle for too long.
-async fn serve_connection(mut stream: TcpStream, from: SocketAddrV4, handler: &Handler) -> io::Result<()> {
+async fn serve_connection(
+    mut stream: TcpStream,
+    from: SocketAddrV4,
+    handler: &Handler,
+) -> io::Result<()> {
     loop {
         let question = timeout(DEADLINE, read(&mut stream)).await??;
         let Some(answer) = handler.answer(question, from, Protocol::Tcp).await else {

@@ -2,7 +2,7 @@
 //! nodes.
 
 use super::bounded_vec::BoundedVec;
-use super::message::{NodeSummary, Kernel, Message};
+use super::message::{Kernel, Message, NodeSummary};
 use super::node::NodeId;
 use super::rings::MemberIndex;
 use super::state::Gossip;
@@ -65,7 +65,9 @@ impl Gossip {
         // Start at a random position, so that every node is eventually covered.
         let count = self.table.roster.len() as u64;
         let start = self.rng.below(count);
-        let seats = (start..count).chain(0..start).map(|seat| seat as MemberIndex);
+        let seats = (start..count)
+            .chain(0..start)
+            .map(|seat| seat as MemberIndex);
         let briefs: Vec<NodeSummary> = seats
             .filter(|seat| differing.contain(self.table.roster.id(*seat)))
             .map(|seat| self.brief(seat))
@@ -79,7 +81,12 @@ impl Gossip {
 
     /// Handles `from`'s summary of a node: adopts it if it is newer, and corrects the sender if it
     /// is older.
-    pub(super) fn compare_brief(&mut self, from: MemberIndex, seat: MemberIndex, theirs: &NodeSummary) {
+    pub(super) fn compare_brief(
+        &mut self,
+        from: MemberIndex,
+        seat: MemberIndex,
+        theirs: &NodeSummary,
+    ) {
         if Some(seat) == self.me {
             self.compare_myself(theirs.life, theirs.version);
             if theirs.dead {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::message::Kernel;
-use super::rings::{Neighbour, MemberIndex};
+use super::rings::{MemberIndex, Neighbour};
 use super::time::Time;
 
 #[derive(Debug)]

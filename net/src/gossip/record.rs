@@ -139,7 +139,11 @@ impl Record {
             changes,
         };
         let Some(facts) = &self.facts else {
-            return vec![piece(since.min(self.version), self.version, BoundedVec::default())];
+            return vec![piece(
+                since.min(self.version),
+                self.version,
+                BoundedVec::default(),
+            )];
         };
         let since = if whole { 0 } else { since };
         let mut changes: Vec<Stamped> = facts.since(since).collect();

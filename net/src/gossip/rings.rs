@@ -59,7 +59,10 @@ impl MemberRings {
     }
 
     pub(super) fn seat(&self, id: NodeId) -> Option<MemberIndex> {
-        self.ids.binary_search(&id).ok().map(|seat| seat as MemberIndex)
+        self.ids
+            .binary_search(&id)
+            .ok()
+            .map(|seat| seat as MemberIndex)
     }
 
     pub(super) fn id(&self, seat: MemberIndex) -> NodeId {
@@ -68,7 +71,11 @@ impl MemberRings {
 
     /// Returns the neighbours of `seat`. The relation is symmetric as long as all nodes agree on
     /// `up`.
-    pub(super) fn neighbours(&self, seat: MemberIndex, up: impl Fn(MemberIndex) -> bool) -> Vec<Neighbour> {
+    pub(super) fn neighbours(
+        &self,
+        seat: MemberIndex,
+        up: impl Fn(MemberIndex) -> bool,
+    ) -> Vec<Neighbour> {
         let mut found: Vec<Neighbour> = Vec::with_capacity(4 * REACH);
         for ring in &self.rings {
             for forward in [true, false] {

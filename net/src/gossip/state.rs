@@ -11,7 +11,7 @@ use super::message::Message;
 use super::node::{Life, NodeId};
 use super::output::{Event, Output};
 use super::probe::IndirectProbe;
-use super::rings::{MemberRings, MemberIndex};
+use super::rings::{MemberIndex, MemberRings};
 use super::rng::SeededRng;
 use super::suspicion::Suspicions;
 use super::table::Table;

@@ -88,7 +88,9 @@ impl Suspicion {
         let range = timing.lone_timeout.saturating_sub(timing.patience);
         let patience = timing.lone_timeout - range.mul_f64(share.clamp(0.0, 1.0));
         let end = self.since + patience;
-        let declared_dead = self.declared_dead_since.map(|since| since + DEAD_REFUTE_TIMEOUT);
+        let declared_dead = self
+            .declared_dead_since
+            .map(|since| since + DEAD_REFUTE_TIMEOUT);
         let end = declared_dead.map_or(end, |declared_dead| declared_dead.min(end));
         (end, Reason::Unresponsive)
     }

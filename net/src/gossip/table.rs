@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::node::NodeId;
 use super::record::Record;
-use super::rings::{MemberRings, MemberIndex};
+use super::rings::{MemberIndex, MemberRings};
 use super::rng;
 
 #[derive(Debug)]

@@ -137,7 +137,9 @@ impl Gossip {
         let Some(mut suspicion) = self.suspicions.end(seat) else {
             return;
         };
-        suspicion.declared_dead_since.get_or_insert(self.clock.now());
+        suspicion
+            .declared_dead_since
+            .get_or_insert(self.clock.now());
         let (end, _) = suspicion.verdict(self.confirmers(seat), &self.timing);
         self.suspicions.keep(seat, suspicion, end);
     }
@@ -176,7 +178,13 @@ impl Gossip {
         }
     }
 
-    fn give_up(&mut self, seat: MemberIndex, life: Life, reason: Reason, from: Option<MemberIndex>) {
+    fn give_up(
+        &mut self,
+        seat: MemberIndex,
+        life: Life,
+        reason: Reason,
+        from: Option<MemberIndex>,
+    ) {
         if Some(seat) == self.me {
             return self.refute(life, from);
         }
@@ -308,7 +316,13 @@ impl Gossip {
     }
 
     /// Queues an update about `seat` for the adjacent neighbours, except the one that it came from.
-    pub(super) fn spread_delta(&mut self, seat: MemberIndex, since: u64, from: Option<MemberIndex>, urgent: bool) {
+    pub(super) fn spread_delta(
+        &mut self,
+        seat: MemberIndex,
+        since: u64,
+        from: Option<MemberIndex>,
+        urgent: bool,
+    ) {
         for link in self.links.iter_mut().filter(|it| it.adjacent) {
             if Some(link.seat) != from {
                 link.queue.add_news(seat, since, urgent);

@@ -87,7 +87,7 @@ mod tests {
 
     use super::super::bounded_vec::BoundedVec;
     use super::super::fact::{Change, Fact, FactKey, Phase, TaskId};
-    use super::super::message::{NodeSummary, Kernel, NodeDelta, Reason, Stamped};
+    use super::super::message::{Kernel, NodeDelta, NodeSummary, Reason, Stamped};
     use super::super::node::{Life, NodeId};
     use super::*;
 

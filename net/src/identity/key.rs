@@ -113,7 +113,10 @@ mod tests {
     fn text_that_is_no_key_is_refused() {
         let error = NodeKey::from_pem("").err().unwrap();
         assert!(error.reason.starts_with("PEM error"), "{error}");
-        let error = NodeKey::from_pem("-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n").err().unwrap();
+        let error =
+            NodeKey::from_pem("-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n")
+                .err()
+                .unwrap();
         assert_eq!(error.reason, rcgen::Error::CouldNotParseKeyPair.to_string());
     }
 }

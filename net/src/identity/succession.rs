@@ -40,7 +40,9 @@ pub enum SuccessionError {
     #[error(transparent)]
     Sign(#[from] IssueError),
     /// The trial certificate was rejected. Some roots have stricter constraints than others.
-    #[error("certificates issued by the new root would be rejected by nodes that trust {whom} root")]
+    #[error(
+        "certificates issued by the new root would be rejected by nodes that trust {whom} root"
+    )]
     Refused {
         whom: &'static str,
         #[source]
@@ -115,7 +117,11 @@ fn name(name: &X509Name<'_>) -> Result<DistinguishedName, SuccessionError> {
             Tag::PrintableString => PrintableString::try_from(text).map(DnValue::PrintableString),
             Tag::Ia5String => Ia5String::try_from(text).map(DnValue::Ia5String),
             Tag::Utf8String => Ok(DnValue::Utf8String(text.to_owned())),
-            other => return Err(unusable(format!("{text:?} has the unsupported string type {other}"))),
+            other => {
+                return Err(unusable(format!(
+                    "{text:?} has the unsupported string type {other}"
+                )));
+            }
         };
         copy.push(
             DnType::from_oid(&kind),
@@ -166,10 +172,20 @@ mod tests {
             let identity = NodeIdentity::from_pem(&whole, key.clone(), root.root_pem()).unwrap();
             assert_eq!(identity.node_id(), "n1");
         }
-        let error = NodeIdentity::from_pem(&chain, key.clone(), former.root_pem()).err().unwrap();
-        assert!(matches!(error, IdentityError::Untrusted { .. }), "without the signature: {error:?}");
-        let error = NodeIdentity::from_pem(&whole, key, authority().root_pem()).err().unwrap();
-        assert!(matches!(error, IdentityError::Untrusted { .. }), "{error:?}");
+        let error = NodeIdentity::from_pem(&chain, key.clone(), former.root_pem())
+            .err()
+            .unwrap();
+        assert!(
+            matches!(error, IdentityError::Untrusted { .. }),
+            "without the signature: {error:?}"
+        );
+        let error = NodeIdentity::from_pem(&whole, key, authority().root_pem())
+            .err()
+            .unwrap();
+        assert!(
+            matches!(error, IdentityError::Untrusted { .. }),
+            "{error:?}"
+        );
     }
 
     #[test]

@@ -136,7 +136,11 @@ impl Overlay {
         problems: &mut Vec<OverlayProblem>,
     ) -> Plan {
         let plan = diff(desired, &observed);
-        for network in plan.missing.iter().filter_map(|at| desired.networks.get(*at)) {
+        for network in plan
+            .missing
+            .iter()
+            .filter_map(|at| desired.networks.get(*at))
+        {
             problems.push(OverlayProblem::BridgeMissing {
                 network: network.id.clone(),
                 bridge: network.bridge.clone(),
@@ -148,7 +152,10 @@ impl Overlay {
 
     /// Executes the first half of `plan`.
     pub async fn grow(&mut self, desired: &DesiredOverlay, plan: &Plan) -> Vec<OverlayProblem> {
-        let wanted = desired.networks.iter().map(|network| network.bridge.clone());
+        let wanted = desired
+            .networks
+            .iter()
+            .map(|network| network.bridge.clone());
         self.used.extend(wanted);
         self.execute(&plan.grow).await
     }

@@ -17,7 +17,7 @@ use super::hello::{self, HelloError};
 use super::refusal::{RefusalCode, printable};
 use super::router::Access;
 use super::tls;
-use super::verify::{Expect, Rejection, PeerVerifier, Trust};
+use super::verify::{Expect, PeerVerifier, Rejection, Trust};
 use crate::identity::{PeerIdentity, shown_key};
 
 /// A connection could not be established.

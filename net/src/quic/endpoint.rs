@@ -19,7 +19,7 @@ use super::accept::accept_loop;
 use super::address::Address;
 use super::connection::Connection;
 use super::credentials::Credentials;
-use super::dial::{DialParams, DialError, dial};
+use super::dial::{DialError, DialParams, dial};
 use super::handshake_limit::SharedLimiter;
 use super::limits::Limits;
 use super::refusal::{Refusal, RefusalCode};

@@ -223,9 +223,15 @@ mod tests {
     fn forged_sources_use_up_nobodys_places() {
         let limiter = SharedLimiter::new(limits());
         let victim = ip("10.0.0.1");
-        let forged = [limiter.try_acquire(victim, false), limiter.try_acquire(victim, false)];
+        let forged = [
+            limiter.try_acquire(victim, false),
+            limiter.try_acquire(victim, false),
+        ];
         assert!(forged.iter().all(Result::is_ok));
-        assert_eq!(limiter.try_acquire(victim, false).unwrap_err(), Verdict::Validate);
+        assert_eq!(
+            limiter.try_acquire(victim, false).unwrap_err(),
+            Verdict::Validate
+        );
         let proven = limiter.try_acquire(victim, true).unwrap();
         assert_eq!(limiter.lock().pending(), 3);
         drop((forged, proven));
@@ -237,7 +243,9 @@ mod tests {
     fn one_address_cannot_take_all_places_and_all_cannot_take_more_than_there_are() {
         let limiter = SharedLimiter::new(limits());
         let (one, two) = (ip("10.0.0.1"), ip("10.0.0.2"));
-        let held: Vec<_> = (0..3).map(|_| limiter.try_acquire(one, true).unwrap()).collect();
+        let held: Vec<_> = (0..3)
+            .map(|_| limiter.try_acquire(one, true).unwrap())
+            .collect();
         assert_eq!(limiter.try_acquire(one, true).unwrap_err(), Verdict::Refuse);
         let last = limiter.try_acquire(two, true).unwrap();
         assert_eq!(

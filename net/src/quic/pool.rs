@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::address::Address;
 use super::connection::Connection;
-use super::dial::{DialParams, DialError, dial};
+use super::dial::{DialError, DialParams, dial};
 use super::endpoint::Endpoint;
 use super::rpc::{self, CallError};
 use super::verify::Expect;

@@ -102,11 +102,17 @@ impl PeerVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<PeerIdentity, Rejection> {
-        let trust = self.trust.as_ref().ok_or_else(|| not_trusted("no trusted root certificates"))?;
+        let trust = self
+            .trust
+            .as_ref()
+            .ok_or_else(|| not_trusted("no trusted root certificates"))?;
         verify_chain(end_entity, intermediates, &trust.roots, now)?;
         let peer = identity(end_entity)?;
         if peer.cluster != trust.cluster {
-            return Err(not_trusted(format!("it belongs to cluster {}", peer.cluster)));
+            return Err(not_trusted(format!(
+                "it belongs to cluster {}",
+                peer.cluster
+            )));
         }
         Ok(peer)
     }

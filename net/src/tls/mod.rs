@@ -5,13 +5,25 @@
 //! stored or configured for a new address. [`Visitor`] is the client side, and both sides
 //! authenticate. [`outbound_config`] and [`call_outside`] are for servers outside the cluster.
 
-mod outward;
-mod reception;
-mod visitor;
+mod acceptor;
+mod client;
+mod outbound;
 
-pub use outward::{call_outside, outbound_config, outbound_config_without_roots};
-pub use reception::{Guest, Predecessor, Reception};
-pub use visitor::{Visitor, VisitorError};
+pub use acceptor::{AcceptedClient, Predecessor, TlsAcceptor};
+pub use client::{TlsClient, TlsClientError};
+pub use outbound::{call_outside, outbound_config, outbound_config_without_roots};
 
 /// A TLS connection over TCP.
 pub type Stream = tokio_rustls::TlsStream<tokio::net::TcpStream>;
+
+#[deprecated(note = "use `TlsAcceptor`")]
+pub type Reception = TlsAcceptor;
+
+#[deprecated(note = "use `TlsClient`")]
+pub type Visitor = TlsClient;
+
+#[deprecated(note = "use `TlsClientError`")]
+pub type VisitorError = TlsClientError;
+
+#[deprecated(note = "use `AcceptedClient`")]
+pub type Guest = AcceptedClient;

@@ -36,7 +36,9 @@ pub(super) async fn set_up(desired: &DesiredTunnel) -> Result<(), NetlinkError> 
         .header
         .index;
     crate::overlay::turn_off_ipv6(DEVICE);
-    let up = LinkUnspec::new_with_index(index).mtu(desired.mtu.into()).up();
+    let up = LinkUnspec::new_with_index(index)
+        .mtu(desired.mtu.into())
+        .up();
     handle.link().change(up.build()).execute().await?;
     let address = IpAddr::V4(desired.address);
     let added = handle.address().add(index, address, desired.prefix);

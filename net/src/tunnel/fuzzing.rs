@@ -3,9 +3,9 @@
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::LazyLock;
 
-use super::pair::{MAX_CONTROL_BYTES, Received};
-use super::peers::{Peers, Demuxed};
 use super::gso::GsoPacket;
+use super::pair::{MAX_CONTROL_BYTES, Received};
+use super::peers::{Demuxed, Peers};
 use super::{DesiredTunnel, PrivateKey, TunnelPeer};
 
 /// Larger than any packet with its virtio header.

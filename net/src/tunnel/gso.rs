@@ -159,7 +159,10 @@ mod tests {
         let mut with_sum = packet(1, &[3; 50]);
         with_sum[27] = 1;
         assert!(gso_packet.push(&with_sum));
-        assert!(!gso_packet.push(&packet(1, &[4; 50])), "after a shorter one");
+        assert!(
+            !gso_packet.push(&packet(1, &[4; 50])),
+            "after a shorter one"
+        );
         let bytes = gso_packet.finish().to_vec();
         assert!(gso_packet.is_empty());
         let (header, sealed) = bytes.split_at(HEADER);

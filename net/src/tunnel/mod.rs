@@ -9,18 +9,18 @@
 //! `key`, `desired`, `gso` and `peers` are plain data, `pair` is one `boringtun` session, and
 //! `send_batch` and `pump` move packets.
 
-mod send_batch;
 mod desired;
 mod device;
 pub(crate) mod fuzzing;
+mod gso;
 mod kernel;
 mod key;
 mod pair;
 mod peers;
 mod pump;
-mod userspace;
+mod send_batch;
 mod traffic;
-mod gso;
+mod userspace;
 
 #[cfg(test)]
 mod tests;
@@ -29,8 +29,8 @@ pub use desired::{DesiredTunnel, TunnelPeer};
 pub use device::DEVICE;
 pub use kernel::KernelTunnel;
 pub use key::{KeyError, PrivateKey, PublicKey};
-pub use userspace::{Tunnel, TunnelError};
 pub use traffic::Traffic;
+pub use userspace::{Tunnel, TunnelError};
 
 #[deprecated(note = "use `DesiredTunnel`")]
 pub type TunnelWant = DesiredTunnel;

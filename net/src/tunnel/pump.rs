@@ -12,10 +12,10 @@ use quinn_udp::{BATCH_SIZE, RecvMeta, UdpSockRef};
 use rustix::event::{PollFd, PollFlags, poll};
 use tun_rs::SyncDevice;
 
-use super::send_batch::{SendBatch, Socket};
-use super::pair::{MAX_CONTROL_BYTES, OVERHEAD, Received};
-use super::peers::{Peers, Demuxed};
 use super::gso::GsoPacket;
+use super::pair::{MAX_CONTROL_BYTES, OVERHEAD, Received};
+use super::peers::{Demuxed, Peers};
+use super::send_batch::{SendBatch, Socket};
 
 /// Number of reads from the device before the batch is flushed.
 const READS_PER_BATCH: usize = 64;

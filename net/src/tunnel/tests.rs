@@ -5,7 +5,7 @@ use std::slice::from_ref;
 use std::time::{Duration, Instant};
 
 use super::pair::Received;
-use super::peers::{Peers, Demuxed};
+use super::peers::{Demuxed, Peers};
 use super::{DesiredTunnel, PrivateKey, PublicKey, TunnelPeer};
 
 struct End {

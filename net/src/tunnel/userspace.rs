@@ -15,11 +15,11 @@ use thiserror::Error;
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::send_batch::Socket;
 use super::device;
 use super::pair::MAX_CONTROL_BYTES;
 use super::peers::Peers;
 use super::pump::{Shared, inward, outward};
+use super::send_batch::Socket;
 use super::{DEVICE, DesiredTunnel, Traffic};
 use crate::overlay::NetlinkError;
 

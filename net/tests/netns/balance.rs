@@ -238,7 +238,10 @@ fn the_tunnels_own_port_cannot_be_published() {
     let port = published(Protocol::Udp, 4789, &[site.overlay.ip(11)]);
     let want = site.want(0, &[], &[port]);
     let problems = site.lab.hosts[0].try_apply(want);
-    assert_eq!(problems, ["port 4789/udp is reserved for overlay network traffic"]);
+    assert_eq!(
+        problems,
+        ["port 4789/udp is reserved for overlay network traffic"]
+    );
 }
 
 #[test]

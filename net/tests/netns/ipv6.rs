@@ -5,7 +5,9 @@ use std::thread;
 
 use net::balance::Protocol;
 
-use crate::containers::{Datagrams, Knock, Load, Server, assert_unreachable, call, hear, start_udp};
+use crate::containers::{
+    Datagrams, Knock, Load, Server, assert_unreachable, call, hear, start_udp,
+};
 use crate::lab::{exec, inside, ip};
 use crate::site::{DRAWS, Site, said, set};
 use crate::wants::published;

@@ -39,7 +39,10 @@ pub(crate) struct Host {
 /// Panics unless this process can build labs.
 fn assert_prerequisites() {
     let is_root = fs::metadata("/proc/self").is_ok_and(|it| it.uid() == 0);
-    assert!(is_root, "cannot create network namespaces: run this as root");
+    assert!(
+        is_root,
+        "cannot create network namespaces: run this as root"
+    );
     for tool in ["ip", "nft", "iptables"] {
         let output = Command::new(tool).arg("-V").output();
         assert!(

@@ -217,7 +217,11 @@ fn a_container_cannot_forge_its_hosts_tunnel_packets() {
         }
         let got = socket.recv(&mut [0; 64]);
         let got = got.map_err(|error| error.kind());
-        assert_eq!(got, Err(std::io::ErrorKind::WouldBlock), "encrypted={encrypted}");
+        assert_eq!(
+            got,
+            Err(std::io::ErrorKind::WouldBlock),
+            "encrypted={encrypted}"
+        );
     }
 }
 

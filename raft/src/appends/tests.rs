@@ -43,7 +43,8 @@ impl Transport for Held {
         request: Bytes,
         _: Duration,
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
-        let RequestBody::Append(request) = codec::decode::<codec::Request>(&request).unwrap().ask else {
+        let RequestBody::Append(request) = codec::decode::<codec::Request>(&request).unwrap().ask
+        else {
             panic!("only entries and news are sent");
         };
         let (answer, answered) = oneshot::channel();

@@ -181,7 +181,10 @@ impl SnapshotStore {
         }
         let (file, what) = match damage {
             Some((file, error)) => (file, error.to_string()),
-            None => (dir.clone(), "no snapshot covers the purged entries".to_owned()),
+            None => (
+                dir.clone(),
+                "no snapshot covers the purged entries".to_owned(),
+            ),
         };
         Err(StartError::Damaged {
             file: file.as_path().to_owned(),
@@ -204,10 +207,7 @@ impl SnapshotStore {
     }
 
     pub(crate) fn newest(&self) -> Option<(SnapshotMeta, SnapshotFile)> {
-        self.newest
-            .lock()
-            .expect("lock poisoned")
-            .clone()
+        self.newest.lock().expect("lock poisoned").clone()
     }
 
     /// Writes a snapshot, which becomes the current one unless a newer one exists. Blocks on the

@@ -83,7 +83,10 @@ fn snapshots_from_before_are_sealed_when_they_are_found() {
     };
     assert!(shows());
     let error = open(dir.path(), 15).err().unwrap();
-    assert!(matches!(error, StartError::Damaged { .. }), "plain ones are not expected: {error}");
+    assert!(
+        matches!(error, StartError::Damaged { .. }),
+        "plain ones are not expected: {error}"
+    );
     let keys = [[1; 32], [2; 32]].map(|key| Seal::new(&key));
     for (seal, former) in [
         (&keys[0], Former::Plain),

@@ -136,7 +136,10 @@ async fn an_isolated_leader_refuses_reads_and_writes_while_a_new_one_takes_them(
     assert_ne!(cluster.leader().await, old);
     let error = raft.read_barrier().await.unwrap_err();
     // A leader that is cut off may have stepped down by now.
-    assert!(matches!(error, ReadError::NoQuorum | ReadError::NotLeader { .. }), "{error:?}");
+    assert!(
+        matches!(error, ReadError::NoQuorum | ReadError::NotLeader { .. }),
+        "{error:?}"
+    );
     cluster.net.heal();
     cluster
         .until(old, |status| status.role == Role::Follower)

@@ -1,5 +1,5 @@
 //! Tests power cuts during recovery: the old log is unchanged, and the new one is durable once
-//! `plant` returns.
+//! `create_from_snapshot` returns.
 
 use std::io;
 
@@ -10,7 +10,7 @@ use super::story::{ID, Story, dir};
 use super::{Draft, drafts};
 use crate::disk::{Fate, SimDisk};
 use crate::machine::Machine;
-use crate::recovery::{plant, salvage};
+use crate::recovery::{create_from_snapshot, salvage};
 use crate::sim::steps;
 use crate::types::{Payload, Vote};
 
@@ -78,7 +78,7 @@ fn rescue(draft: Draft) {
         addr: "anew:1".into(),
     };
     let next = disk.path("/next");
-    plant(next, member, sealing.as_ref(), position, &machine.0).unwrap();
+    create_from_snapshot(next, member, sealing.as_ref(), position, &machine.0).unwrap();
     let moments = disk.take_history();
     let checked = steps::run(0, async move {
         let truth = story.log.last();

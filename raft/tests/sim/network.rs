@@ -17,7 +17,7 @@ use super::faults::Fault;
 use super::registers::View;
 use super::steps::{self, CONSENSUS, Process, WORLD};
 use super::witness::{Event, Witness};
-use crate::codec::{self, Response, RequestBody, Request};
+use crate::codec::{self, Request, RequestBody, Response};
 use crate::{CallKind, Member, MemberId, Raft, Transport, TransportError};
 
 /// A delay longer than this is counted as a fault.
@@ -254,11 +254,7 @@ struct Answered(Arc<Mutex<Option<oneshot::Sender<Outcome>>>>);
 
 impl Answered {
     fn tell(&self, outcome: Outcome) {
-        let caller = self
-            .0
-            .lock()
-            .expect("lock poisoned")
-            .take();
+        let caller = self.0.lock().expect("lock poisoned").take();
         if let Some(caller) = caller {
             // The caller may have timed out.
             let _ = caller.send(outcome);

@@ -15,7 +15,7 @@ use super::network::Up;
 use super::registers::Change;
 use super::steps::{self, Process, pause};
 use super::witness::Witness;
-use crate::codec::{self, Response, RequestBody, Request};
+use crate::codec::{self, Request, RequestBody, Response};
 use crate::types::{LogId, Vote, log_id};
 use crate::{MemberId, MembershipError};
 

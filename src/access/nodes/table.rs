@@ -15,7 +15,7 @@ use super::Rank;
 
 /// The objects that a request may concern.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Whose {
+pub enum ObjectScope {
     /// Only the caller's own. The caller is identified by its connection, and any identity in the
     /// request is ignored.
     Own,
@@ -30,7 +30,7 @@ pub struct Rule {
     pub protocol: &'static str,
     /// The caller's minimum rank.
     pub least: Rank,
-    pub whose: Whose,
+    pub whose: ObjectScope,
 }
 
 macro_rules! table {
@@ -47,7 +47,7 @@ macro_rules! table {
                 request: Request::$request,
                 protocol: $protocol,
                 least: Rank::$least,
-                whose: Whose::$whose,
+                whose: ObjectScope::$whose,
             },)+)+
         ];
     };
@@ -346,7 +346,12 @@ mod tests {
         ];
         for rule in TABLE.iter().filter(|rule| rule.least < Rank::Voter) {
             let is_common = common.contains(&rule.request);
-            assert_eq!(rule.whose == Whose::Any, is_common, "{:?}", rule.request);
+            assert_eq!(
+                rule.whose == ObjectScope::Any,
+                is_common,
+                "{:?}",
+                rule.request
+            );
         }
     }
 }

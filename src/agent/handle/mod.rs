@@ -42,7 +42,7 @@ pub use start::AgentConfig;
 
 /// The outcome of delivering an assignment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Taken {
+pub enum AssignOutcome {
     /// The assignment was accepted.
     Newest,
     /// The agent already has this assignment or a newer one.
@@ -107,11 +107,11 @@ impl Agent {
     }
 
     /// Accepts an assignment if it is newer than the current one. It is applied in the background.
-    pub fn assign(&self, assignment: Assignment) -> Taken {
+    pub fn assign(&self, assignment: Assignment) -> AssignOutcome {
         if assignment.node != self.node || assignment.cluster != self.cluster {
-            return Taken::NotOurs;
+            return AssignOutcome::NotOurs;
         }
-        let mut taken = Taken::Stale;
+        let mut taken = AssignOutcome::Stale;
         self.assignment.send_if_modified(|known| {
             // After a restart the leader may send the assignment that is on disk, which confirms it.
             if known
@@ -125,7 +125,7 @@ impl Agent {
                 .is_none_or(|known| known.stamp < assignment.stamp);
             if newer {
                 *known = Some(Arc::new(restrict_to_host(assignment, self.ipv6)));
-                taken = Taken::Newest;
+                taken = AssignOutcome::Newest;
             }
             newer
         });

@@ -25,7 +25,7 @@ use crate::network::progress::{Progress, Signals};
 use crate::network::reconciler::NetworkReconciler;
 use crate::network::standalone::Tracker;
 use crate::network_driver::NetworkDriver;
-use crate::node::engine::{EngineUpdate, EngineState, Watcher};
+use crate::node::engine::{EngineState, EngineUpdate, Watcher};
 use crate::node::inventory::Inventory;
 use crate::store::tunnel_keys::{KeyRotator, TunnelKeys};
 use crate::store::{self, Store, StoreError, Vault};

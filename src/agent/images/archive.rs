@@ -198,7 +198,10 @@ mod tests {
     fn the_archives_of_old_and_new_engines_come_to_the_same() {
         let old = files(&[
             ("a/layer.tar", ArchiveEntry::File(layer(1))),
-            ("b/layer.tar", ArchiveEntry::Link("../a/layer.tar".to_owned())),
+            (
+                "b/layer.tar",
+                ArchiveEntry::Link("../a/layer.tar".to_owned()),
+            ),
         ]);
         let old_list = listed(
             br#"[{"Config":"c.json","RepoTags":["web:1"],"Layers":["a/layer.tar","b/layer.tar"]}]"#,

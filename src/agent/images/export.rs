@@ -17,7 +17,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::Images;
-use super::archive::{self, ArchiveError, ArchiveEntry, Files, MANIFEST};
+use super::archive::{self, ArchiveEntry, ArchiveError, Files, MANIFEST};
 use super::hashing_writer::{HashingWriter, read_at};
 use super::manifest::{self, Manifest};
 use super::tar::{ChannelReader, EntryKind, Part, TarError, read_parts};

@@ -30,8 +30,9 @@ impl Lease {
     }
 
     pub(super) fn is_held_against(&self, to: NodeId, now: Instant) -> bool {
-        self.holder
-            .is_some_and(|(node, at)| node != to && now.saturating_duration_since(at) < LEASE_TIMEOUT)
+        self.holder.is_some_and(|(node, at)| {
+            node != to && now.saturating_duration_since(at) < LEASE_TIMEOUT
+        })
     }
 
     /// Returns the number of nodes that have received the last chunk.

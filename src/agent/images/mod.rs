@@ -13,16 +13,16 @@
 mod archive;
 mod arrival;
 mod choose;
-mod hashing_writer;
 mod export;
 mod fetch;
 pub(crate) mod fuzzing;
+mod hashing_writer;
+mod keyed_lock;
 mod layer_cache;
 mod lease;
 mod lookup;
 mod manifest;
 mod obtain;
-mod keyed_lock;
 mod peers;
 mod records;
 pub(crate) mod registry;
@@ -46,8 +46,8 @@ use tokio::sync::{OnceCell, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use self::layer_cache::LayerCache;
 use self::keyed_lock::KeyedLock;
+use self::layer_cache::LayerCache;
 use self::peers::Peers;
 use self::records::Records;
 

@@ -269,7 +269,10 @@ impl Attempt<'_> {
     }
 
     async fn holders(&self, others: Vec<NodeId>) -> Vec<ImageHolder> {
-        self.report(format!("looking for image {} on other nodes", self.reference));
+        self.report(format!(
+            "looking for image {} on other nodes",
+            self.reference
+        ));
         self.images.holders_among(self.reference, others).await
     }
 

@@ -277,7 +277,10 @@ impl EngineNetworks {
             // The network was unassigned or changed during the call.
             return;
         };
-        let was_present = matches!(tracked.state, NetworkState::InProgress { was_present: true });
+        let was_present = matches!(
+            tracked.state,
+            NetworkState::InProgress { was_present: true }
+        );
         tracked.state = match result {
             Ok(()) => {
                 tracked.backoff.reset();

@@ -10,7 +10,7 @@ use swarmr_state::assignment::{Assignment, NetworkEndpoint};
 
 /// The failure detector's state for an unresponsive node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Silence {
+pub enum PeerFailure {
     /// Unresponsive for about a second. Its tasks get no new connections unless there are no other
     /// backends.
     Suspected,
@@ -21,7 +21,7 @@ pub enum Silence {
 /// The health of other nodes and their tasks, according to gossip.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct GossipHealth {
-    pub nodes: BTreeMap<NodeId, Silence>,
+    pub nodes: BTreeMap<NodeId, PeerFailure>,
     /// Tasks that their own nodes report as not running.
     pub dead: BTreeSet<(NodeId, TaskId)>,
 }
@@ -32,7 +32,7 @@ pub struct Exclusions {
     /// Tasks whose containers are not running. Their connections are cut.
     pub dead: BTreeSet<TaskId>,
     /// Unresponsive nodes. Existing connections to their tasks are kept, but no new ones are sent.
-    pub silent: BTreeMap<NodeId, Silence>,
+    pub silent: BTreeMap<NodeId, PeerFailure>,
 }
 
 impl Exclusions {
@@ -55,7 +55,7 @@ impl Exclusions {
 }
 
 /// Returns this node's dead tasks that should be announced by gossip: those that are endpoints.
-pub fn to_be_told(assignment: &Assignment, dead: &BTreeSet<TaskId>) -> BTreeSet<TaskId> {
+pub fn tasks_to_announce(assignment: &Assignment, dead: &BTreeSet<TaskId>) -> BTreeSet<TaskId> {
     let own = endpoints(assignment).filter(|endpoint| endpoint.node == assignment.node);
     own.map(|endpoint| endpoint.task)
         .filter(|task| dead.contains(task))

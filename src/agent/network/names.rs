@@ -8,7 +8,7 @@ use swarmr_spec::service::Protocol;
 use swarmr_state::assignment::{AssignedNetwork, NetworkEndpoint, NetworkService, ServicePort};
 
 use super::desired::{net_subnet, serving_addresses, silence};
-use super::gossip_health::{Exclusions, Silence};
+use super::gossip_health::{Exclusions, PeerFailure};
 
 /// Builds the DNS records of each network. Tasks that `out` excludes are omitted from the answers.
 pub(crate) fn of(networks: &[AssignedNetwork], out: &Exclusions) -> Vec<DnsNetwork> {
@@ -122,7 +122,7 @@ impl Records {
                 let serves = serving.contains(&endpoint.address);
                 let starts = endpoint.starting
                     && !out.dead.contains(&endpoint.task)
-                    && silence(endpoint, out) != Some(Silence::Gone);
+                    && silence(endpoint, out) != Some(PeerFailure::Gone);
                 for name in records.add_task(service, endpoint, serves) {
                     let candidates = tasks.entry(name.to_ascii_lowercase()).or_default();
                     candidates
@@ -200,7 +200,7 @@ impl Records {
     fn add_standalone(&mut self, network: &AssignedNetwork, out: &Exclusions) {
         let mut standalone = Self::default();
         for (node, container) in &network.containers {
-            let is_gone = out.silent.get(node) == Some(&Silence::Gone);
+            let is_gone = out.silent.get(node) == Some(&PeerFailure::Gone);
             let Some(address) = container.address.filter(|_| !is_gone) else {
                 continue;
             };

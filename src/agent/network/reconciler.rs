@@ -19,9 +19,9 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::conflicts::{refused_networks, without};
-use super::desired::{Paths, Underlay, wants};
+use super::desired::{Paths, Underlay, desired_state};
 use super::engine_networks::EngineNetworks;
-use super::gossip_health::{GossipHealth, Exclusions};
+use super::gossip_health::{Exclusions, GossipHealth};
 use super::progress::{Progress, Signals};
 use super::resolver::{self, LocalContainers};
 use super::standalone::Scan;
@@ -80,7 +80,8 @@ struct Tables {
 
 impl NetworkReconciler {
     pub(crate) async fn run(mut self, stop: CancellationToken) {
-        let mut engine_networks = EngineNetworks::new(self.cluster, self.underlay.clone(), self.runtime.clone());
+        let mut engine_networks =
+            EngineNetworks::new(self.cluster, self.underlay.clone(), self.runtime.clone());
         let mut tables = Tables {
             wants: None,
             in_force: BTreeSet::new(),
@@ -117,13 +118,19 @@ impl NetworkReconciler {
                 self.publish(&engine_networks, &tables, None);
                 let out = Exclusions::new(self.statuses.dead(), &gossip, assignment);
                 let wanted = self.desired(assignment, &out, &machine, &scan);
-                let stamp = self.apply(&engine_networks, &mut tables, assignment, wanted).await;
+                let stamp = self
+                    .apply(&engine_networks, &mut tables, assignment, wanted)
+                    .await;
                 if stamp.is_some() {
                     tables.scan = scan.number;
                 }
                 self.publish(&engine_networks, &tables, stamp);
             }
-            let next_try = engine_networks.next_try().into_iter().chain(tables.again_at).min();
+            let next_try = engine_networks
+                .next_try()
+                .into_iter()
+                .chain(tables.again_at)
+                .min();
             let next_try = next_try.filter(|_| assignment.is_some());
             tokio::select! {
                 () = stop.cancelled() => return,
@@ -149,7 +156,12 @@ impl NetworkReconciler {
     }
 
     /// Verifies all networks again after the engine has been unavailable.
-    fn follow_engine(&mut self, epoch: &mut u64, engine_networks: &mut EngineNetworks, tables: &mut Tables) {
+    fn follow_engine(
+        &mut self,
+        epoch: &mut u64,
+        engine_networks: &mut EngineNetworks,
+        tables: &mut Tables,
+    ) {
         let engine = self.engine.borrow_and_update().clone();
         if engine.up && engine.epoch != *epoch {
             *epoch = engine.epoch;
@@ -169,7 +181,7 @@ impl NetworkReconciler {
     ) -> NetworkWants {
         self.underlay.tunnel_keys = self.keys.borrow_and_update().secrets();
         self.underlay.is_behind_nat = machine.host_network.lacks(assignment.data_path_addr);
-        let mut desired = wants(assignment, out, &self.underlay);
+        let mut desired = desired_state(assignment, out, &self.underlay);
         let running = self.statuses.running().into_iter();
         let containers = LocalContainers {
             task_pids: running.map(|(task, it)| (task, it.pid)).collect(),

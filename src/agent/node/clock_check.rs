@@ -56,8 +56,14 @@ impl ClockCheck {
             return before;
         };
         let certain = best.ahead.0.saturating_abs() - best.round_trip.0 / 2;
-        let allowed = if before.is_some() { CLEAR_THRESHOLD } else { REPORT_THRESHOLD };
-        let differs = |told: &Nanos| told.0.saturating_sub(best.ahead.0).saturating_abs() >= CLEAR_THRESHOLD.0;
+        let allowed = if before.is_some() {
+            CLEAR_THRESHOLD
+        } else {
+            REPORT_THRESHOLD
+        };
+        let differs = |told: &Nanos| {
+            told.0.saturating_sub(best.ahead.0).saturating_abs() >= CLEAR_THRESHOLD.0
+        };
         let told = before.filter(|told| !differs(told));
         (certain > allowed.0).then(|| told.unwrap_or(best.ahead))
     }

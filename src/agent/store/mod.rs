@@ -269,7 +269,10 @@ mod tests {
         };
         store.write(TASKS, &records);
         let (_, kept) = Store::open(dir.path().join("agent"), None).unwrap();
-        assert_eq!(kept.records.get(&task), Some(&TaskRecord::new(Timestamp(3))));
+        assert_eq!(
+            kept.records.get(&task),
+            Some(&TaskRecord::new(Timestamp(3)))
+        );
     }
 
     #[test]

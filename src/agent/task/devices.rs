@@ -19,7 +19,11 @@ pub(crate) fn given(config: &TaskConfig) -> (Vec<DeviceMapping>, Vec<DeviceReque
         let given = || {
             let of_request =
                 |it: &&swarmr_state::assignment::AssignedDevice| it.request == Some(place);
-            config.devices.iter().filter(of_request).map(|it| &it.device)
+            config
+                .devices
+                .iter()
+                .filter(of_request)
+                .map(|it| &it.device)
         };
         let driver = |device: &&Device| !device.driver.is_empty();
         mappings.extend(given().filter(|device| !driver(device)).map(node_of));

@@ -5,7 +5,7 @@ use std::io;
 use swarmr_spec::ContainerSpec;
 use swarmr_spec::file::{FileKind, FileReference};
 use swarmr_spec::secret::SecretPayload;
-use swarmr_spec::template::{Ask, FileTemplateError, TemplateFields, expand_file};
+use swarmr_spec::template::{FileTemplateError, Lookup, TemplateFields, expand_file};
 use swarmr_state::assignment::AssignedFile;
 
 use super::config::TaskConfig;
@@ -80,7 +80,10 @@ pub(crate) fn container_files(
     files.collect()
 }
 
-fn find<'a>(config: &'a TaskConfig, reference: &FileReference) -> Result<&'a AssignedFile, FileError> {
+fn find<'a>(
+    config: &'a TaskConfig,
+    reference: &FileReference,
+) -> Result<&'a AssignedFile, FileError> {
     let found = config.files.iter().find(|file| file.id == reference.id);
     found.ok_or_else(|| FileError::Gone {
         kind: reference.kind.word(),
@@ -118,11 +121,11 @@ fn filled_in(
             .as_ref()?;
         String::from_utf8(data.expose().to_vec()).ok()
     };
-    let answer = |ask: Ask<'_>| match ask {
+    let answer = |ask: Lookup<'_>| match ask {
         // An unset variable is empty, as in Docker.
-        Ask::Env(name) => Some(variable(&spec.env, name).unwrap_or_default().to_owned()),
-        Ask::Secret(target) => file(FileKind::Secret, target),
-        Ask::Config(target) => file(FileKind::Config, target),
+        Lookup::Env(name) => Some(variable(&spec.env, name).unwrap_or_default().to_owned()),
+        Lookup::Secret(target) => file(FileKind::Secret, target),
+        Lookup::Config(target) => file(FileKind::Config, target),
     };
     expand_file(text, fields, answer)
         .map(SecretPayload::new)

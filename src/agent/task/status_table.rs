@@ -61,7 +61,10 @@ impl TaskStatusTable {
     pub(crate) fn put(&self, task: TaskId, record: &TaskRecord) {
         let mut inner = self.inner();
         let record = &TaskRecord {
-            signalled_at: inner.records.get(&task).and_then(|known| known.signalled_at),
+            signalled_at: inner
+                .records
+                .get(&task)
+                .and_then(|known| known.signalled_at),
             ..record.clone()
         };
         let before = inner.records.insert(task, record.clone());

@@ -54,22 +54,19 @@ fn missing() -> Option<&'static str> {
     .find_map(|(program, lack)| (!has(program)).then_some(lack))
 }
 
-/// Returns the shared engine. If a prerequisite is missing, prints it and returns `None`.
-pub(crate) async fn engine() -> Option<Arc<Engine>> {
+/// Returns the shared engine.
+pub(crate) async fn engine() -> Arc<Engine> {
     static ENGINE: OnceCell<Arc<Engine>> = OnceCell::const_new();
-    if let Some(lack) = missing() {
-        assert!(
-            std::env::var_os("SWARMR_REQUIRE_ENGINE").is_none(),
-            "an engine is required: {lack}"
-        );
-        eprintln!("skipped: {lack}");
-        return None;
-    }
-    Some(ENGINE.get_or_init(own_engine).await.clone())
+    ENGINE.get_or_init(own_engine).await.clone()
 }
 
 /// Starts a dedicated engine, for tests that kill it.
 pub(crate) async fn own_engine() -> Arc<Engine> {
+    assert_eq!(
+        missing(),
+        None,
+        "an engine cannot be started; run scripts/prepare as root"
+    );
     let engine = Engine::launch();
     engine.order("start").await;
     engine.wait_until_it_answers().await;

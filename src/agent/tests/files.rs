@@ -70,7 +70,11 @@ async fn a_node_that_lost_its_files_waits_for_a_manager_to_send_them() {
     engine.come_back();
     let agent = fixture.start(dir.path(), engine, &driver);
     let waiting = eventually("it says what it waits for", async || {
-        report_of(&agent, task).filter(|report| report.err.contains("waiting for a manager to send secret it"))
+        report_of(&agent, task).filter(|report| {
+            report
+                .err
+                .contains("waiting for a manager to send secret it")
+        })
     })
     .await;
     assert_eq!(waiting.state, TaskState::Preparing);
@@ -82,90 +86,89 @@ async fn a_node_that_lost_its_files_waits_for_a_manager_to_send_them() {
     let task = fixture.task(service, &[]);
     agent.assign(fixture.assignment());
     let rejected = reaches(&agent, task, TaskState::Rejected).await;
-    assert_eq!(
-        rejected.err,
-        "secret it was removed"
-    );
+    assert_eq!(rejected.err, "secret it was removed");
     agent.close().await;
 }
 
-#[tokio::test]
-async fn files_have_their_content_owner_and_mode_before_the_process_starts() {
-    let Some(engine) = engine::engine().await else {
-        return;
-    };
-    let mut fixture = Fixture::new();
-    let dir = tempfile::tempdir().unwrap();
-    // The engine has its own mount namespace, and sees only mounts that existed before it started.
-    let memory = tempfile::tempdir_in("/dev/shm").unwrap();
-    let root = memory.path().join("files");
-    let secrets = vec![
-        file(&mut fixture, "Secret", "db", 0o440, CANARY),
-        file(&mut fixture, "Secret", "/etc/deep/key", 0o400, "key"),
-    ];
-    let template = "{{.Service.Name}} {{env \"A\"}} {{secret \"/etc/deep/key\"}}";
-    let configs = vec![
-        file(
-            &mut fixture,
-            "Config",
-            "/site",
-            0o555,
-            "#!/bin/sh\necho served",
-        ),
-        file(&mut fixture, "Config", "filled", 0o444, template),
-    ];
-    // The arguments are stored on disk, so they must not contain the secret in one piece.
-    let (begins, ends) = CANARY.split_at(CANARY.len() / 2);
-    let script = format!(
-        "set -ex; is() {{ test \"$1\" = \"$2\"; }}; look() {{ busybox stat -c '%u %g %a' $1; }}
+mod real {
+    use super::*;
+
+    #[tokio::test]
+    async fn files_have_their_content_owner_and_mode_before_the_process_starts() {
+        let engine = engine::engine().await;
+        let mut fixture = Fixture::new();
+        let dir = tempfile::tempdir().unwrap();
+        // The engine has its own mount namespace, and sees only mounts that existed before it started.
+        let memory = tempfile::tempdir_in("/dev/shm").unwrap();
+        let root = memory.path().join("files");
+        let secrets = vec![
+            file(&mut fixture, "Secret", "db", 0o440, CANARY),
+            file(&mut fixture, "Secret", "/etc/deep/key", 0o400, "key"),
+        ];
+        let template = "{{.Service.Name}} {{env \"A\"}} {{secret \"/etc/deep/key\"}}";
+        let configs = vec![
+            file(
+                &mut fixture,
+                "Config",
+                "/site",
+                0o555,
+                "#!/bin/sh\necho served",
+            ),
+            file(&mut fixture, "Config", "filled", 0o444, template),
+        ];
+        // The arguments are stored on disk, so they must not contain the secret in one piece.
+        let (begins, ends) = CANARY.split_at(CANARY.len() / 2);
+        let script = format!(
+            "set -ex; is() {{ test \"$1\" = \"$2\"; }}; look() {{ busybox stat -c '%u %g %a' $1; }}
          is \"$(busybox cat /run/secrets/db)\" '{begins}''{ends}'
          is \"$(look /run/secrets/db)\" '7 8 440'
          is \"$(look /etc/deep/key)\" '7 8 400'
          is \"$(/site)\" served
          is \"$(busybox cat /filled)\" 's0 b key'
          if echo more >> /run/secrets/db; then exit 9; fi"
-    );
-    let service = fixture.service_of(ContainerSpec {
-        image: engine::TOOLS.to_owned(),
-        args: vec!["/bin/sh".to_owned(), "-c".to_owned(), script],
-        env: vec!["A=b".to_owned()],
-        secrets,
-        configs,
-        ..ContainerSpec::default()
-    });
-    let secret = file(&mut fixture, "Secret", "db", 0o400, CANARY);
-    let waiting = fixture.service_of(ContainerSpec {
-        image: engine::SERVE.to_owned(),
-        secrets: vec![secret],
-        ..ContainerSpec::default()
-    });
-    let (task, stays) = (fixture.task(service, &[]), fixture.task(waiting, &[]));
-    let start = |fixture: &Fixture| {
-        let mut config = fixture.config(dir.path());
-        config.memory_dir = Some(root.clone());
-        let driver = Arc::new(FakeNetworkDriver::default());
-        Agent::start(config, Arc::new(Docker::new(&engine.socket())), driver).unwrap()
-    };
-    let agent = start(&fixture);
-    agent.assign(fixture.assignment());
-    let done = reaches(&agent, task, TaskState::Complete).await;
-    assert_eq!(done.err, "");
-    reaches(&agent, stays, TaskState::Running).await;
-    // A finished task keeps its container, but not its files.
-    assert!(!root.join(task.to_string()).exists());
-    assert_ne!(with_canary(&root), "");
-    assert_eq!(with_canary(dir.path()), "");
-    agent.close().await;
+        );
+        let service = fixture.service_of(ContainerSpec {
+            image: engine::TOOLS.to_owned(),
+            args: vec!["/bin/sh".to_owned(), "-c".to_owned(), script],
+            env: vec!["A=b".to_owned()],
+            secrets,
+            configs,
+            ..ContainerSpec::default()
+        });
+        let secret = file(&mut fixture, "Secret", "db", 0o400, CANARY);
+        let waiting = fixture.service_of(ContainerSpec {
+            image: engine::SERVE.to_owned(),
+            secrets: vec![secret],
+            ..ContainerSpec::default()
+        });
+        let (task, stays) = (fixture.task(service, &[]), fixture.task(waiting, &[]));
+        let start = |fixture: &Fixture| {
+            let mut config = fixture.config(dir.path());
+            config.memory_dir = Some(root.clone());
+            let driver = Arc::new(FakeNetworkDriver::default());
+            Agent::start(config, Arc::new(Docker::new(&engine.socket())), driver).unwrap()
+        };
+        let agent = start(&fixture);
+        agent.assign(fixture.assignment());
+        let done = reaches(&agent, task, TaskState::Complete).await;
+        assert_eq!(done.err, "");
+        reaches(&agent, stays, TaskState::Running).await;
+        // A finished task keeps its container, but not its files.
+        assert!(!root.join(task.to_string()).exists());
+        assert_ne!(with_canary(&root), "");
+        assert_eq!(with_canary(dir.path()), "");
+        agent.close().await;
 
-    // A task that was removed while no agent was running leaves no files behind.
-    let agent = start(&fixture);
-    for task in [task, stays] {
-        fixture.forget(task);
+        // A task that was removed while no agent was running leaves no files behind.
+        let agent = start(&fixture);
+        for task in [task, stays] {
+            fixture.forget(task);
+        }
+        agent.assign(fixture.assignment());
+        eventually("its files are gone", async || {
+            (!root.exists()).then_some(())
+        })
+        .await;
+        agent.close().await;
     }
-    agent.assign(fixture.assignment());
-    eventually("its files are gone", async || {
-        (!root.exists()).then_some(())
-    })
-    .await;
-    agent.close().await;
 }

@@ -9,5 +9,5 @@ mod conformance;
 mod engine;
 mod files;
 mod fixture;
-mod on_docker;
 mod on_fake;
+mod real;

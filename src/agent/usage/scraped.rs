@@ -154,7 +154,8 @@ endless +Inf
         let first = ScrapedMetrics::read(&format!("{huge}0\n"), &wanted(), start, None);
         assert_eq!(metrics(&first), [("queue", f64::MAX)]);
         let later = start + Duration::from_secs(1);
-        let second = ScrapedMetrics::read(&format!("{huge}1.7e308\n"), &wanted(), later, Some(&first));
+        let second =
+            ScrapedMetrics::read(&format!("{huge}1.7e308\n"), &wanted(), later, Some(&first));
         assert_eq!(metrics(&second), metrics(&first));
     }
 

@@ -405,10 +405,11 @@ mod tests {
         let mut config = config(ContainerSpec::default());
         assert_eq!(made(&config).networking, Networking::EngineDefault);
         for (target, networking) in [("host", Networking::Host), ("none", Networking::None)] {
-            Arc::make_mut(&mut config.spec).task_template.networks = vec![NetworkAttachmentConfig {
-                target: target.to_owned(),
-                ..NetworkAttachmentConfig::default()
-            }];
+            Arc::make_mut(&mut config.spec).task_template.networks =
+                vec![NetworkAttachmentConfig {
+                    target: target.to_owned(),
+                    ..NetworkAttachmentConfig::default()
+                }];
             assert_eq!(made(&config).networking, networking);
         }
     }
@@ -417,7 +418,8 @@ mod tests {
     fn what_cannot_be_given_is_refused_and_named() {
         let mut config = config(ContainerSpec::default());
         Arc::make_mut(&mut config.spec).task_template.runtime = Some("plugin".to_owned());
-        let refused = desired_container(&config, &NodeDescription::default(), u32::MAX).unwrap_err();
+        let refused =
+            desired_container(&config, &NodeDescription::default(), u32::MAX).unwrap_err();
         assert!(refused.to_string().contains("runtime"), "{refused}");
     }
 }

@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 use super::Worker;
 use crate::images::Images;
-use crate::task::config::{TaskConfig, DesiredTask};
+use crate::task::config::{DesiredTask, TaskConfig};
 use crate::task::step::StatusUpdate;
 
 impl Worker {

@@ -30,10 +30,13 @@ impl Worker {
 
     /// Marks a container that has exited with 0 as failed if the engine's shutdown stopped it.
     pub(super) async fn check_exit(&mut self, config: &TaskConfig) {
-        let is_undecided = matches!(self.observed, ObservedState::Present(Phase::Exited { code: 0, .. }))
-            && !matches!(config.want, DesiredPhase::Stopped | DesiredPhase::Removed)
-            && !self.record.has_ended()
-            && self.record.fate.is_none();
+        let is_undecided =
+            matches!(
+                self.observed,
+                ObservedState::Present(Phase::Exited { code: 0, .. })
+            ) && !matches!(config.want, DesiredPhase::Stopped | DesiredPhase::Removed)
+                && !self.record.has_ended()
+                && self.record.fate.is_none();
         let Some(container) = self.container.clone().filter(|_| is_undecided) else {
             return;
         };

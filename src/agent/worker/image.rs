@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use super::Worker;
 use crate::images::registry::{self, Login};
 use crate::images::{DesiredImage, ObtainedImage};
-use crate::task::config::{TaskConfig, DesiredTask};
+use crate::task::config::{DesiredTask, TaskConfig};
 
 /// The state of the current container's image.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -40,10 +40,12 @@ use crate::images::Images;
 use crate::images::registry::CredentialCache;
 use crate::network::progress::{Progress, Signals};
 use crate::node::engine::EngineState;
-use crate::task::config::{TaskConfig, DesiredTask, stage_of};
+use crate::task::config::{DesiredTask, TaskConfig, stage_of};
 use crate::task::fence::{Fence, Permit};
 use crate::task::status_table::TaskStatusTable;
-use crate::task::step::{TaskRecord, Init, NetworksReady, StatusUpdate, ObservedState, StepInput, Step, step};
+use crate::task::step::{
+    Init, NetworksReady, ObservedState, StatusUpdate, Step, StepInput, TaskRecord, step,
+};
 
 /// Initial and maximum backoff after a transient failure.
 const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
@@ -367,7 +369,8 @@ impl Worker {
     async fn retry_later(&mut self, error: &RuntimeError) {
         tracing::warn!(task = %self.task, %error, "transient task error; retrying");
         // An unavailable engine is reported for the node, not for each running task.
-        if self.record.state < TaskState::Running || !matches!(error, RuntimeError::Unavailable(_)) {
+        if self.record.state < TaskState::Running || !matches!(error, RuntimeError::Unavailable(_))
+        {
             self.explain(error.to_string());
         }
         self.observed = ObservedState::Unknown;

@@ -107,7 +107,9 @@ impl ReadinessCheck {
         let closed = published.iter().find(|port| !listened.all.contains(port));
         match closed.filter(|_| since.elapsed() < within) {
             Some(port) => Readiness::Closed {
-                reason: format!("waiting for the application to listen on its published port {port}"),
+                reason: format!(
+                    "waiting for the application to listen on its published port {port}"
+                ),
                 until: Instant::now() + self.poll.pause(),
             },
             None => {

@@ -34,7 +34,9 @@ impl Worker {
             let_accept(&*self.shared.runtime, running.pid).await;
         }
         match self.shared.runtime.stop(&container, grace).await {
-            Ok(()) | Err(RuntimeError::NoSuchContainer(_)) => self.observed = ObservedState::Unknown,
+            Ok(()) | Err(RuntimeError::NoSuchContainer(_)) => {
+                self.observed = ObservedState::Unknown
+            }
             Err(error) => self.retry_later(&error).await,
         }
     }

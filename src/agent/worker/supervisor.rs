@@ -13,8 +13,8 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::{Shared, Worker};
-use crate::node::engine::{EngineUpdate, EngineState};
-use crate::task::config::{TaskConfig, DesiredTask, task_configs};
+use crate::node::engine::{EngineState, EngineUpdate};
+use crate::task::config::{DesiredTask, TaskConfig, task_configs};
 use crate::task::step::TaskRecord;
 
 pub(crate) struct Supervisor {
@@ -79,7 +79,9 @@ impl Supervisor {
         match updates {
             EngineUpdate::Event(event) => match (event.task, event.kind) {
                 (Some(task), EventKind::Signalled) => {
-                    self.shared.statuses.note_signal(task, self.shared.clock.now());
+                    self.shared
+                        .statuses
+                        .note_signal(task, self.shared.clock.now());
                 }
                 (Some(task), _) => workers.nudge(task),
                 (None, _) => {}
@@ -107,7 +109,8 @@ impl Supervisor {
         let records = self.shared.statuses.records();
         let differs = |task: &TaskId| {
             let reported = records.get(task).map(|record| record.state);
-            let reported_running = matches!(reported, Some(TaskState::Starting | TaskState::Running));
+            let reported_running =
+                matches!(reported, Some(TaskState::Starting | TaskState::Running));
             let runs = listed
                 .get(task)
                 .is_some_and(|containers| containers.iter().any(|container| container.running));

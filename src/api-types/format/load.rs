@@ -8,7 +8,7 @@ pub const IDLE_CORES: f64 = 0.1;
 
 /// A metric with a history.
 #[derive(Debug)]
-pub struct Remembered {
+pub struct HistoryMetric {
     /// The column heading.
     pub name: &'static str,
     /// The chart title.
@@ -20,36 +20,36 @@ pub struct Remembered {
 }
 
 /// All metrics with a history.
-pub const REMEMBERED: [Remembered; 5] = [
-    Remembered {
+pub const HISTORY_METRICS: [HistoryMetric; 5] = [
+    HistoryMetric {
         name: "Cores",
         title: "Cores",
         read: |usage| usage.cores,
         write: number,
         least: IDLE_CORES,
     },
-    Remembered {
+    HistoryMetric {
         name: "Memory",
         title: "Memory",
         read: |usage| usage.memory_bytes.map(|it| it as f64),
         write: rough_bytes,
         least: 1.0,
     },
-    Remembered {
+    HistoryMetric {
         name: "Net in/s",
         title: "Received per second",
         read: |usage| usage.received_bytes_per_s.map(|it| it as f64),
         write: rough_bytes,
         least: 1024.0,
     },
-    Remembered {
+    HistoryMetric {
         name: "Net out/s",
         title: "Sent per second",
         read: |usage| usage.sent_bytes_per_s.map(|it| it as f64),
         write: rough_bytes,
         least: 1024.0,
     },
-    Remembered {
+    HistoryMetric {
         name: "Conn/s",
         title: "New connections per second",
         read: |usage| usage.connections_per_s,

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use crate::planning::{DryRun, Explanation, Step};
 
 /// Formats why a service's tasks are waiting, node by node, with suggested fixes.
-pub fn explained(explanation: &Explanation) -> String {
+pub fn format_explanation(explanation: &Explanation) -> String {
     let name = &explanation.service;
     let mut text = String::new();
     if explanation.waiting.is_empty() && explanation.rollout.is_empty() {
@@ -58,7 +58,7 @@ pub fn explained(explanation: &Explanation) -> String {
 }
 
 /// Formats a dry run, one line per step.
-pub fn rehearsed(rehearsal: &DryRun) -> String {
+pub fn format_dry_run(rehearsal: &DryRun) -> String {
     let mut text = String::new();
     for step in &rehearsal.steps {
         let seconds = step.after.0 / 1_000_000_000;
@@ -134,7 +134,7 @@ mod tests {
             scaling: Vec::new(),
         };
         assert_eq!(
-            explained(&explanation),
+            format_explanation(&explanation),
             "web: rollout: waiting for 1 task to run\n\
              web.1, web.2 (web:1): no suitable node (…)\n  \
              n1     one; two\n  \
@@ -145,10 +145,10 @@ mod tests {
             service: "web".to_owned(),
             ..Explanation::default()
         };
-        assert_eq!(explained(&nothing), "web has no pending tasks\n");
+        assert_eq!(format_explanation(&nothing), "web has no pending tasks\n");
         nothing.scaling = vec!["stays at 3 (2-20)".to_owned()];
         let told = "web has no pending tasks\nweb is autoscaled:\n  stays at 3 (2-20)\n";
-        assert_eq!(explained(&nothing), told);
+        assert_eq!(format_explanation(&nothing), told);
     }
 
     #[test]
@@ -175,13 +175,13 @@ mod tests {
             warnings: Vec::new(),
         };
         assert_eq!(
-            rehearsed(&rehearsal),
+            format_dry_run(&rehearsal),
             "+0     web.1    create web:2\n\
              +0     web.1    place  web:2 on n1\n\
              +12    update completed\n\
              web.2 would remain pending: no suitable node\n"
         );
-        let nothing = rehearsed(&DryRun::default());
+        let nothing = format_dry_run(&DryRun::default());
         assert_eq!(nothing, "no tasks would be started or stopped\n");
     }
 }

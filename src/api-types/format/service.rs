@@ -23,7 +23,7 @@ pub fn replicas(service: &Service) -> String {
         counts.push_str(" (stopped)");
     }
     if status.crash_looping > 0 {
-        counts.push_str(&format!(" ({} in a crash loop)", status.crash_looping));
+        counts.push_str(&format!(" ({} in restart backoff)", status.crash_looping));
     }
     if let Some(autoscale) = service.spec.autoscale() {
         counts.push_str(&format!(" (autoscaled {})", autoscale.widest()));

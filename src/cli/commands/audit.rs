@@ -6,7 +6,7 @@ use swarmr_api_types::audit::{AuditCheck, AuditRecord};
 use crate::connect::context::Context;
 use crate::output::data::Data;
 use crate::output::failure::{Exit, Failure};
-use crate::output::format::{self, Columns, Wanted};
+use crate::output::format::{self, Columns, ListOptions};
 
 const PATH: [&str; 3] = ["swarmr", "v1", "audit"];
 
@@ -70,7 +70,7 @@ pub(crate) async fn run(context: &Context, args: AuditArgs) -> Result<(), Failur
     }
     let records: Vec<AuditRecord> = context.get(&PATH, &query).await?;
     let rows: Vec<Data> = records.iter().map(row).collect();
-    let wanted = Wanted {
+    let wanted = ListOptions {
         format: args.format.as_deref(),
         quiet: false,
     };
@@ -112,9 +112,7 @@ async fn verify(context: &Context) -> Result<(), Failure> {
     }
     context.print(&match last {
         0 => "There are no records yet.\n".to_owned(),
-        _ => format!(
-            "Records {first} to {last} are intact. Hash of the last record:\n{hash}\n"
-        ),
+        _ => format!("Records {first} to {last} are intact. Hash of the last record:\n{hash}\n"),
     })
 }
 
@@ -140,7 +138,7 @@ mod tests {
             refused: refused.map(ToOwned::to_owned),
         };
         let rows = [row(&record(None)), row(&record(Some("no")))];
-        let table = format::list(COLUMNS, &rows, Wanted::default()).unwrap();
+        let table = format::list(COLUMNS, &rows, ListOptions::default()).unwrap();
         let lines: Vec<Vec<&str>> = table
             .lines()
             .map(|line| {

@@ -173,12 +173,21 @@ mod tests {
     #[test]
     fn what_is_left_or_unknown_is_a_failure() {
         let error = verdict(&nodes()).unwrap_err().message;
-        assert!(error.contains("1 items differ from the desired state; 1 of 3"), "{error}");
+        assert!(
+            error.contains("1 items differ from the desired state; 1 of 3"),
+            "{error}"
+        );
         let error = verdict(&nodes()[..1]).unwrap_err().message;
-        assert!(error.contains("1 items differ from the desired state; 0 of 1"), "{error}");
+        assert!(
+            error.contains("1 items differ from the desired state; 0 of 1"),
+            "{error}"
+        );
         assert!(verdict(&nodes()[1..2]).is_ok());
         let error = verdict(&nodes()[2..]).unwrap_err().message;
-        assert!(error.contains("0 items differ from the desired state; 1 of 1"), "{error}");
+        assert!(
+            error.contains("0 items differ from the desired state; 1 of 1"),
+            "{error}"
+        );
     }
 
     #[test]

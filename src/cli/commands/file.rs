@@ -345,7 +345,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::output::format::Wanted;
+    use crate::output::format::ListOptions;
 
     fn config() -> File {
         serde_json::from_value(json!({
@@ -363,7 +363,7 @@ mod tests {
         let now = "2026-11-23T02:30:52Z".parse().unwrap();
         let rows = rows(vec![config()], now);
         assert_eq!(
-            format::list(Kind::Config.columns(), &rows, Wanted::default()).unwrap(),
+            format::list(Kind::Config.columns(), &rows, ListOptions::default()).unwrap(),
             "ID                          NAME      CREATED              UPDATED\n\
              5z311640rt0bf3ahg7k6zec2d   site      About a minute ago   About a minute ago\n"
         );

@@ -111,8 +111,9 @@ async fn load(context: &Context, args: &LoadArgs) -> Result<(), Failure> {
 fn loaded(reply: &[u8]) -> Result<String, Failure> {
     let mut text = String::new();
     for progress in serde_json::Deserializer::from_slice(reply).into_iter::<Progress>() {
-        let progress = progress
-            .map_err(|error| Failure::error(format!("cannot decode the engine's response: {error}")))?;
+        let progress = progress.map_err(|error| {
+            Failure::error(format!("cannot decode the engine's response: {error}"))
+        })?;
         if !progress.error.is_empty() {
             return Err(Failure::error(progress.error)
                 .next("The file must be an archive from \"docker save\"."));

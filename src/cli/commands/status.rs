@@ -215,7 +215,10 @@ mod tests {
         for state in ["down", "unreachable", "shut down", "unknown"] {
             let mut report = healthy.clone();
             report.managers.push(node("h2", state));
-            assert!(!screen(&report).contains("The cluster is healthy"), "{state}");
+            assert!(
+                !screen(&report).contains("The cluster is healthy"),
+                "{state}"
+            );
         }
         let mut report = healthy;
         report.alerts.push(Alert {

@@ -192,7 +192,9 @@ fn row(task: &Task, name: String, names: &Names, whole: bool, now: Timestamp) ->
 /// Moves the cause of a crash loop before the time of the next restart, which would fill the column.
 fn cause_first(error: &str) -> String {
     match error.split_once(", last exit: ") {
-        Some((restart, cause)) if restart.starts_with("restarting at ") => format!("{cause}; {restart}"),
+        Some((restart, cause)) if restart.starts_with("restarting at ") => {
+            format!("{cause}; {restart}")
+        }
         _ => error.to_owned(),
     }
 }
@@ -214,7 +216,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::output::format::Wanted;
+    use crate::output::format::ListOptions;
 
     const SERVICE: &str = "c9p59oes2f3wjhdmms15ynh99";
     const NODE: &str = "d84zq49y3q1bkq6fne00uydd8";
@@ -254,7 +256,7 @@ mod tests {
             indented: true,
         };
         let rows = rows(tasks, names, shape, now);
-        format::list(COLUMNS, &rows, Wanted::default()).unwrap()
+        format::list(COLUMNS, &rows, ListOptions::default()).unwrap()
     }
 
     #[test]
@@ -297,13 +299,34 @@ mod tests {
     #[test]
     fn errors_are_truncated_between_words() {
         for (error, expected) in [
-            ("exactly thirty characters long", "exactly thirty characters long"),
-            ("twenty-nine characters, right here", "twenty-nine characters, right…"),
-            ("no suitable node (insufficient memory on 3 nodes)", "no suitable node…"),
-            ("No such image: registry.example.com/app:1", "No such image…"),
-            ("größe überschritten für größere Dateien", "größe überschritten für…"),
-            ("registry.example.com/team/application:1 not found", "registry.example.com/team/application:1…"),
-            ("registry.example.com/team/application:1", "registry.example.com/team/application:1"),
+            (
+                "exactly thirty characters long",
+                "exactly thirty characters long",
+            ),
+            (
+                "twenty-nine characters, right here",
+                "twenty-nine characters, right…",
+            ),
+            (
+                "no suitable node (insufficient memory on 3 nodes)",
+                "no suitable node…",
+            ),
+            (
+                "No such image: registry.example.com/app:1",
+                "No such image…",
+            ),
+            (
+                "größe überschritten für größere Dateien",
+                "größe überschritten für…",
+            ),
+            (
+                "registry.example.com/team/application:1 not found",
+                "registry.example.com/team/application:1…",
+            ),
+            (
+                "registry.example.com/team/application:1",
+                "registry.example.com/team/application:1",
+            ),
         ] {
             assert_eq!(quoted(error, false), format!("\"{expected}\""));
         }

@@ -11,7 +11,7 @@ use crate::connect::context::Context;
 use crate::output::failure::Failure;
 
 #[derive(Debug, Args)]
-pub(crate) struct PageArgs {
+pub(crate) struct UiArgs {
     /// Role that the link grants: viewer (read only), operator (run services) or admin (full
     /// access) [default: your own role]
     #[arg(long)]
@@ -21,7 +21,7 @@ pub(crate) struct PageArgs {
     expires: Nanos,
 }
 
-pub(crate) async fn run(context: &Context, args: PageArgs) -> Result<(), Failure> {
+pub(crate) async fn run(context: &Context, args: UiArgs) -> Result<(), Failure> {
     let request = PageOpen {
         role: args.role.map(Into::into),
         lifetime: Some(args.expires),

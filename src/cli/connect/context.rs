@@ -6,9 +6,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use serde::de::DeserializeOwned;
 
 use crate::output::data::Data;
+use crate::output::escape_controls;
 use crate::output::failure::{Exit, Failure};
 use crate::output::format::ListOptions;
-use crate::output::escape_controls;
 use swarmr_api_types::SwarmInfo;
 use swarmr_client::deploy::Reporter;
 pub(crate) use swarmr_client::filters;

@@ -147,7 +147,10 @@ mod tests {
             "tcp://a:b",
         ] {
             let error = wrong.parse::<Host>().unwrap_err();
-            assert!(error.contains("expected unix://PATH or tcp://"), "{wrong}: {error}");
+            assert!(
+                error.contains("expected unix://PATH or tcp://"),
+                "{wrong}: {error}"
+            );
         }
     }
 }

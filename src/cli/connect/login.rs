@@ -58,7 +58,11 @@ impl std::fmt::Debug for Entry {
 pub(crate) async fn for_image(image: &str) -> Result<String, Failure> {
     known_for_image(image).await?.ok_or_else(|| {
         let host = registry(image);
-        Failure::error(format!("{} has no credentials for {host}", path().display())).next(format!(
+        Failure::error(format!(
+            "{} has no credentials for {host}",
+            path().display()
+        ))
+        .next(format!(
             "Run \"docker login {host}\", or omit --with-registry-auth."
         ))
     })

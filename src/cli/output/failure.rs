@@ -11,7 +11,7 @@ use swarmr_client::ClientError;
 use swarmr_client::deploy::DeployError;
 use swarmr_spec::parse::ParseError;
 
-use super::harmless;
+use super::escape_controls;
 use super::template::TemplateError;
 
 /// Exit codes. Scripts rely on them, so they must stay stable.
@@ -106,7 +106,7 @@ impl Failure {
     }
 
     /// Converts an error from writing to standard output.
-    pub(crate) fn unheard(error: &io::Error) -> Self {
+    pub(crate) fn from_stdout_error(error: &io::Error) -> Self {
         match error.kind() {
             // The reader closed the pipe, as `head` does. That is not an error.
             io::ErrorKind::BrokenPipe => Self::new(Exit::Done, ""),
@@ -135,7 +135,7 @@ impl Failure {
             text.push_str(next);
             text.push('\n');
         }
-        harmless(&text).into_owned()
+        escape_controls(&text).into_owned()
     }
 
     /// Combines the failures of a command that continues after errors. The exit code is theirs if
@@ -206,8 +206,8 @@ impl From<DeployError> for Failure {
     fn from(error: DeployError) -> Self {
         let message = error.to_string();
         match error {
-            DeployError::Asked(error) => error.into(),
-            DeployError::Unheard(error) => Self::unheard(&error),
+            DeployError::Client(error) => error.into(),
+            DeployError::Output(error) => Self::from_stdout_error(&error),
             DeployError::Missing { noun, name } => {
                 let create = match noun {
                     "network" => {
@@ -217,7 +217,7 @@ impl From<DeployError> for Failure {
                 };
                 Self::new(Exit::NotFound, message).next(format!("Create it with \"{create}\"."))
             }
-            DeployError::Slow { .. } => Self::new(Exit::TimedOut, message)
+            DeployError::TimedOut { .. } => Self::new(Exit::TimedOut, message)
                 .next("The tasks are stopping in the background; run the command again to finish."),
         }
     }
@@ -335,7 +335,7 @@ mod tests {
         assert_eq!(Failure::from(timed_out(false)).exit, Exit::TimedOut);
         assert_eq!(
             Failure::from(broken(false)).report(),
-            "swarmr: the connection to /s broke: reset\n"
+            "swarmr: the connection to /s failed: reset\n"
         );
     }
 

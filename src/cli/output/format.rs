@@ -17,7 +17,7 @@ pub(crate) struct Columns {
 
 /// The output options of a list command.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Wanted<'a> {
+pub(crate) struct ListOptions<'a> {
     /// The value of `--format`, or `None` for the default.
     pub(crate) format: Option<&'a str>,
     pub(crate) quiet: bool,
@@ -27,7 +27,7 @@ pub(crate) struct Wanted<'a> {
 pub(crate) fn list(
     columns: Columns,
     rows: &[Data],
-    options: Wanted<'_>,
+    options: ListOptions<'_>,
 ) -> Result<String, TemplateError> {
     let format = options.format.unwrap_or("table").trim();
     if let Some(template) = format.strip_prefix("table") {
@@ -93,7 +93,7 @@ mod tests {
                 ("Labels", "".into()),
             ])
         });
-        list(COLUMNS, &rows, Wanted { format, quiet }).unwrap()
+        list(COLUMNS, &rows, ListOptions { format, quiet }).unwrap()
     }
 
     #[test]
@@ -117,7 +117,7 @@ mod tests {
     #[test]
     fn an_unknown_field_is_reported_for_an_empty_list() {
         for format in ["{{.Nmae}}", "table {{.Nmae}}"] {
-            let options = Wanted {
+            let options = ListOptions {
                 format: Some(format),
                 quiet: false,
             };

@@ -31,17 +31,23 @@ pub(crate) fn truncate_words(text: &str, width: usize) -> Cow<'_, str> {
     if text.chars().count() <= width {
         return Cow::Borrowed(text);
     }
-    let spaces = text.char_indices().take(width).filter(|(_, char)| char.is_whitespace());
+    let spaces = text
+        .char_indices()
+        .take(width)
+        .filter(|(_, char)| char.is_whitespace());
     let end = spaces.last().map(|(index, _)| index);
     match end.or_else(|| text.find(char::is_whitespace)) {
-        Some(end) => Cow::Owned(format!("{}…", text[..end].trim_end_matches([' ', ',', ';', ':']))),
+        Some(end) => Cow::Owned(format!(
+            "{}…",
+            text[..end].trim_end_matches([' ', ',', ';', ':'])
+        )),
         None => Cow::Borrowed(text),
     }
 }
 
 /// Escapes control characters other than newline and tab, so that untrusted text in a message
 /// cannot inject terminal escape sequences.
-pub(crate) fn harmless(text: &str) -> Cow<'_, str> {
+pub(crate) fn escape_controls(text: &str) -> Cow<'_, str> {
     let is_control = |char: char| char.is_control() && !matches!(char, '\n' | '\t');
     if !text.contains(is_control) {
         return Cow::Borrowed(text);
@@ -62,7 +68,7 @@ mod tests {
 
     #[test]
     fn control_characters_are_escaped() {
-        assert_eq!(harmless("a\tb\nç"), "a\tb\nç");
-        assert_eq!(harmless("\u{1b}[2Jweb\r"), r"\u{1b}[2Jweb\r");
+        assert_eq!(escape_controls("a\tb\nç"), "a\tb\nç");
+        assert_eq!(escape_controls("\u{1b}[2Jweb\r"), r"\u{1b}[2Jweb\r");
     }
 }

@@ -44,7 +44,7 @@ impl Drop for TermiosGuard {
 }
 
 /// Prompts for a line with echo off. Returns `None` if interrupted.
-pub(crate) async fn ask_in_secret(question: &str) -> io::Result<Option<String>> {
+pub(crate) async fn prompt_hidden(question: &str) -> io::Result<Option<String>> {
     eprint!("{question}");
     let _guard = TermiosGuard::no_echo()?;
     let mut typed = input();

@@ -13,7 +13,7 @@ const STATE_WIDTH: usize = 9;
 
 /// Redraws the progress lines in place after each poll.
 #[derive(Debug)]
-pub(crate) struct Painter {
+pub(crate) struct ProgressRenderer {
     mode: Mode,
     /// Number of lines on the screen.
     painted: usize,
@@ -28,7 +28,7 @@ enum Mode {
     Plain,
 }
 
-impl Painter {
+impl ProgressRenderer {
     pub(crate) fn new(quiet: bool) -> Self {
         Self {
             mode: match (quiet, std::io::stderr().is_terminal()) {
@@ -110,7 +110,10 @@ fn written(line: &Line) -> String {
 
 fn cut(text: &str) -> String {
     // A single overlong word must still be cut, or the line would wrap.
-    crate::output::truncate_words(text, LINE_WIDTH).chars().take(LINE_WIDTH).collect()
+    crate::output::truncate_words(text, LINE_WIDTH)
+        .chars()
+        .take(LINE_WIDTH)
+        .collect()
 }
 
 #[cfg(test)]
@@ -125,8 +128,8 @@ mod tests {
         }
     }
 
-    fn painter(mode: Mode) -> Painter {
-        Painter {
+    fn painter(mode: Mode) -> ProgressRenderer {
+        ProgressRenderer {
             mode,
             painted: 0,
             printed: BTreeMap::new(),

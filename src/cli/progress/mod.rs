@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
-use swarmr_api_types::service::{HoldWord, UpdateStatus};
+use swarmr_api_types::service::{HoldReason, UpdateStatus};
 use swarmr_api_types::{Node, Service, Task};
 use swarmr_spec::{Mode, Nanos, Schedule, parse};
 use tokio::signal::unix::{SignalKind, signal};
@@ -20,7 +20,7 @@ use crate::connect::context::{Context, filters};
 use crate::output::failure::{Exit, Failure};
 use crate::output::word;
 pub(crate) use decide::Line;
-pub(crate) use draw::Painter;
+pub(crate) use draw::ProgressRenderer;
 
 use decide::{Goal, RunView, Snapshot, TaskView, Tracker, Update, Verdict};
 
@@ -52,7 +52,7 @@ impl ProgressFlags {
     }
 
     /// Returns the flags for a caller that waits for several services and reports progress itself.
-    pub(crate) const fn unseen(wait_timeout: Option<Nanos>) -> Self {
+    pub(crate) const fn silent(wait_timeout: Option<Nanos>) -> Self {
         Self {
             detach: None,
             quiet: true,
@@ -131,7 +131,7 @@ pub(crate) async fn wait(
         service,
         tracker: Tracker::new(operation.wants_rollback),
         operation,
-        painter: Painter::new(flags.quiet),
+        painter: ProgressRenderer::new(flags.quiet),
         started: Instant::now(),
         last_response: Instant::now(),
     };
@@ -170,7 +170,7 @@ struct Watcher<'a> {
     service: &'a str,
     operation: Operation,
     tracker: Tracker,
-    painter: Painter,
+    painter: ProgressRenderer,
     started: Instant,
     /// When the daemon last responded.
     last_response: Instant,
@@ -353,7 +353,7 @@ fn snapshot(service: &Service, tasks: &[Task], nodes: &[Node], operation: &Opera
             .filter(|_| !service.swarmr.stopped)
             .map(|update| Update {
                 state: word(&update.state),
-                awaits_promotion: service.swarmr.hold == Some(HoldWord::Promotion),
+                awaits_promotion: service.swarmr.hold == Some(HoldReason::Promotion),
                 message: update.message.clone(),
             }),
         paused_before: paused_before(service, operation).map(|it| it.message.clone()),

@@ -3,9 +3,9 @@
 use std::{fmt, io};
 
 /// Receives the progress of a deployment.
-pub trait Audience: fmt::Debug + Send + Sync {
+pub trait Reporter: fmt::Debug + Send + Sync {
     /// Reports a change before it is applied. An error aborts the deployment.
-    fn hear(&self, line: &str) -> io::Result<()>;
+    fn report_change(&self, line: &str) -> io::Result<()>;
 
     /// Reports a warning or a notice.
     fn say(&self, text: &str);
@@ -13,9 +13,9 @@ pub trait Audience: fmt::Debug + Send + Sync {
 
 /// Whether changes are applied or only reported.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Doing {
-    Make,
-    Tell,
+pub enum DeployMode {
+    Apply,
+    DryRun,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,15 +27,15 @@ pub enum Verb {
 
 /// Reports and counts changes.
 #[derive(Debug)]
-pub struct Journal<'a> {
-    reporter: &'a dyn Audience,
-    pub mode: Doing,
+pub struct ChangeLog<'a> {
+    reporter: &'a dyn Reporter,
+    pub mode: DeployMode,
     quiet: bool,
     pub changes: usize,
 }
 
-impl<'a> Journal<'a> {
-    pub const fn new(reporter: &'a dyn Audience, mode: Doing, quiet: bool) -> Self {
+impl<'a> ChangeLog<'a> {
+    pub const fn new(reporter: &'a dyn Reporter, mode: DeployMode, quiet: bool) -> Self {
         Self {
             reporter,
             mode,
@@ -48,9 +48,10 @@ impl<'a> Journal<'a> {
     pub fn begin(&mut self, verb: Verb, what: &str, detail: &str) -> io::Result<bool> {
         self.changes += 1;
         if !self.quiet {
-            self.reporter.hear(&line(self.mode, verb, what, detail))?;
+            self.reporter
+                .report_change(&line(self.mode, verb, what, detail))?;
         }
-        Ok(self.mode == Doing::Make)
+        Ok(self.mode == DeployMode::Apply)
     }
 
     pub fn say(&self, text: &str) {
@@ -59,14 +60,14 @@ impl<'a> Journal<'a> {
 }
 
 /// Formats a change as Docker does (`Creating service s_web`), or as `+ service s_web` in a dry run.
-fn line(mode: Doing, verb: Verb, what: &str, detail: &str) -> String {
+fn line(mode: DeployMode, verb: Verb, what: &str, detail: &str) -> String {
     let verb = match (mode, verb) {
-        (Doing::Make, Verb::Create) => "Creating",
-        (Doing::Make, Verb::Update) => "Updating",
-        (Doing::Make, Verb::Remove) => "Removing",
-        (Doing::Tell, Verb::Create) => "+",
-        (Doing::Tell, Verb::Update) => "~",
-        (Doing::Tell, Verb::Remove) => "-",
+        (DeployMode::Apply, Verb::Create) => "Creating",
+        (DeployMode::Apply, Verb::Update) => "Updating",
+        (DeployMode::Apply, Verb::Remove) => "Removing",
+        (DeployMode::DryRun, Verb::Create) => "+",
+        (DeployMode::DryRun, Verb::Update) => "~",
+        (DeployMode::DryRun, Verb::Remove) => "-",
     };
     let colon = if detail.is_empty() { "" } else { ": " };
     format!("{verb} {what}{colon}{detail}\n")
@@ -78,9 +79,14 @@ mod tests {
 
     #[test]
     fn changes_are_told_as_docker_tells_them() {
-        let made = line(Doing::Make, Verb::Create, "network s_default", "");
+        let made = line(DeployMode::Apply, Verb::Create, "network s_default", "");
         assert_eq!(made, "Creating network s_default\n");
-        let told = line(Doing::Tell, Verb::Update, "service s_web", "image a to b");
+        let told = line(
+            DeployMode::DryRun,
+            Verb::Update,
+            "service s_web",
+            "image a to b",
+        );
         assert_eq!(told, "~ service s_web: image a to b\n");
     }
 }

@@ -7,12 +7,12 @@ use crate::ClientError;
 #[derive(Debug, thiserror::Error)]
 pub enum DeployError {
     #[error(transparent)]
-    Asked(#[from] ClientError),
+    Client(#[from] ClientError),
     #[error("{noun} {name} is declared as external, but the cluster has no such {noun}")]
     Missing { noun: &'static str, name: String },
     #[error("timed out: {left} tasks of removed services have not stopped")]
-    Slow { left: usize },
+    TimedOut { left: usize },
     /// Progress could not be reported, for example because standard output is closed.
     #[error(transparent)]
-    Unheard(#[from] io::Error),
+    Output(#[from] io::Error),
 }

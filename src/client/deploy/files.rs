@@ -12,7 +12,7 @@ use swarmr_spec::nullable::nullable;
 use swarmr_spec::service::Labels;
 
 use super::DeployError;
-use super::change::{Doing, Journal, Verb};
+use super::change::{ChangeLog, DeployMode, Verb};
 use crate::{Client, ClientError, filters, target};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,7 +79,7 @@ pub(super) async fn ensure(
     client: &Client,
     kind: Kind,
     files: &[StackFile],
-    journal: &mut Journal<'_>,
+    journal: &mut ChangeLog<'_>,
 ) -> Result<BTreeMap<String, FileRef>, DeployError> {
     let mut placed = BTreeMap::new();
     for file in files {
@@ -143,7 +143,7 @@ async fn create(
     kind: Kind,
     file: &StackFile,
     name: &str,
-    journal: &mut Journal<'_>,
+    journal: &mut ChangeLog<'_>,
 ) -> Result<FileRef, DeployError> {
     let mut id = String::new();
     if journal.begin(Verb::Create, &format!("{} {name}", kind.noun()), "")? {
@@ -164,14 +164,14 @@ async fn renew(
     file: &StackFile,
     generation: u64,
     listed: ListedFile,
-    journal: &mut Journal<'_>,
+    journal: &mut ChangeLog<'_>,
 ) -> Result<FileRef, DeployError> {
     let next = format!("{}.{}", file.name, generation + 1);
     let (id, name) = (listed.id, listed.spec.name);
     let is_same = match kind {
         Kind::Config => file.data.as_ref() == Some(&listed.spec.data),
         // Secrets cannot be read back. The daemon accepts an update of the labels, and rejects changed content.
-        Kind::Secret if journal.mode == Doing::Tell => {
+        Kind::Secret if journal.mode == DeployMode::DryRun => {
             journal.say(&format!(
                 "secret {name}: a dry run cannot detect whether its content changed"
             ));
@@ -205,7 +205,11 @@ async fn renew(
 }
 
 /// Rewrites a service's references from the names in the Compose file to the objects' names and IDs.
-pub(super) fn resolve_references(references: &mut [Value], kind: Kind, placed: &BTreeMap<String, FileRef>) {
+pub(super) fn resolve_references(
+    references: &mut [Value],
+    kind: Kind,
+    placed: &BTreeMap<String, FileRef>,
+) {
     let (name, id) = (format!("{}Name", kind.word()), format!("{}ID", kind.word()));
     for reference in references {
         if let Some(object) = reference[&name].as_str().and_then(|name| placed.get(name)) {

@@ -9,12 +9,12 @@ use swarmr_compose::IMAGE;
 use swarmr_spec::{ServiceSpec, image};
 use tokio::time::timeout;
 
-use super::{Journal, Order};
+use super::{ChangeLog, DeployOptions};
 use crate::{Client, target};
 
 /// The policy for resolving image tags.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum When {
+pub enum ResolvePolicy {
     Always,
     /// Only if the image in the Compose file has changed.
     Changed,
@@ -73,14 +73,16 @@ pub fn unpinned_warning(why: &str) -> String {
 /// Pins the images of `services` concurrently. Returns one client per service, which sends that service's
 /// registry credentials. `existing` holds the stack's deployed services.
 pub(super) async fn pin_all(
-    order: &Order<'_>,
+    order: &DeployOptions<'_>,
     services: &mut [ServiceSpec],
     existing: &[Service],
-    journal: &Journal<'_>,
+    journal: &ChangeLog<'_>,
 ) -> Vec<Client> {
     let each = services.iter_mut().enumerate();
     let each = each.map(|(place, spec)| async move {
-        let previous = existing.iter().find(|service| service.spec.name == spec.name);
+        let previous = existing
+            .iter()
+            .find(|service| service.spec.name == spec.name);
         let client = match order.logins.get(place).and_then(Option::as_ref) {
             Some(login) => order.client.with_login(login),
             None => order.client.clone(),
@@ -93,12 +95,14 @@ pub(super) async fn pin_all(
     join_all(each).await
 }
 
-impl When {
+impl ResolvePolicy {
     fn should_resolve(self, spec: &ServiceSpec, previous: Option<&Service>) -> bool {
         let written = |spec: &ServiceSpec| spec.labels.get(IMAGE).cloned();
         match self {
             Self::Always => true,
-            Self::Changed => previous.is_none_or(|previous| written(&previous.spec) != written(spec)),
+            Self::Changed => {
+                previous.is_none_or(|previous| written(&previous.spec) != written(spec))
+            }
             Self::Never => false,
         }
     }
@@ -109,7 +113,7 @@ async fn pin_member(
     client: &Client,
     spec: &mut ServiceSpec,
     previous: Option<&Service>,
-    journal: &Journal<'_>,
+    journal: &ChangeLog<'_>,
 ) {
     let name = spec.task_template.container_spec.image.clone();
     let written = spec.task_template.placement.clone();

@@ -14,10 +14,10 @@ mod services;
 
 use std::collections::BTreeSet;
 
-pub use self::change::{Audience, Doing, Journal};
+pub use self::change::{ChangeLog, DeployMode, Reporter};
 pub use self::error::DeployError;
-pub use self::files::{ListedFile, Kind, referenced_names};
-pub use self::images::{RESOLVE_DEADLINE, When, pin, unpinned_warning};
+pub use self::files::{Kind, ListedFile, referenced_names};
+pub use self::images::{RESOLVE_DEADLINE, ResolvePolicy, pin, unpinned_warning};
 pub use self::remove::{remove_object, remove_services};
 pub use self::services::{DeployedService, place as deploy_service};
 use swarmr_api_types::Service;
@@ -27,10 +27,10 @@ use crate::{Client, ClientError, filters, target};
 
 /// The options of a deployment.
 #[derive(Debug)]
-pub struct Order<'a> {
+pub struct DeployOptions<'a> {
     pub client: &'a Client,
     /// When to resolve image tags.
-    pub resolve: When,
+    pub resolve: ResolvePolicy,
     /// The registry credentials for each service's image, if any.
     pub logins: Vec<Option<String>>,
     /// Whether to remove services that are no longer in the Compose files.
@@ -60,18 +60,19 @@ pub async fn stack_services(client: &Client, stack: &str) -> Result<Vec<Service>
 }
 
 /// Deploys the stack. In a dry run, only reports the changes.
-pub async fn place(
-    order: &Order<'_>,
+pub async fn deploy(
+    order: &DeployOptions<'_>,
     mut stack: Stack,
-    journal: &mut Journal<'_>,
+    journal: &mut ChangeLog<'_>,
 ) -> Result<Deployment, DeployError> {
     let client = order.client;
     let existing = stack_services(client, &stack.name).await?;
+    // Sort first, because each client carries the credentials of the service at its position.
+    order::volume_owners_first(&mut stack.services);
     let clients = images::pin_all(order, &mut stack.services, &existing, journal).await;
     let networks = networks::ensure(client, &stack.networks, journal).await?;
     let secrets = files::ensure(client, Kind::Secret, &stack.secrets, journal).await?;
     let configs = files::ensure(client, Kind::Config, &stack.configs, journal).await?;
-    order::volume_owners_first(&mut stack.services);
     let mut deployed = Vec::new();
     let mut names = BTreeSet::new();
     for (mut spec, client) in stack.services.into_iter().zip(&clients) {
@@ -79,7 +80,9 @@ pub async fn place(
         files::resolve_references(&mut container.secrets, Kind::Secret, &secrets);
         files::resolve_references(&mut container.configs, Kind::Config, &configs);
         names.insert(spec.name.clone());
-        let previous = existing.iter().find(|service| service.spec.name == spec.name);
+        let previous = existing
+            .iter()
+            .find(|service| service.spec.name == spec.name);
         deployed.push(deploy_service(client, spec, previous, &networks, journal).await?);
     }
     if order.prunes {

@@ -8,14 +8,14 @@ use swarmr_compose::StackNetwork;
 use swarmr_spec::network::is_nodes_own;
 
 use super::DeployError;
-use super::change::{Journal, Verb};
+use super::change::{ChangeLog, Verb};
 use crate::{Client, target};
 
 /// Creates the missing networks. Returns the names of all networks by ID.
 pub(super) async fn ensure(
     client: &Client,
     networks: &[StackNetwork],
-    journal: &mut Journal<'_>,
+    journal: &mut ChangeLog<'_>,
 ) -> Result<BTreeMap<String, String>, DeployError> {
     let known: Vec<Network> = client.get(&target(&["networks"], &[])).await?;
     let mut names: BTreeMap<String, String> = known
@@ -93,7 +93,10 @@ fn difference(desired: &StackNetwork, existing: &Network) -> Option<&'static str
     [
         ("internal", desired.spec.internal != existing.internal),
         ("attachable", desired.spec.attachable != existing.attachable),
-        ("enable_ipv6", desired.spec.enable_ipv6 != existing.enable_ipv6),
+        (
+            "enable_ipv6",
+            desired.spec.enable_ipv6 != existing.enable_ipv6,
+        ),
         ("driver_opts", desired.spec.options.keys().any(options)),
         ("ipam", subnets),
     ]

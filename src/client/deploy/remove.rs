@@ -6,7 +6,7 @@ use std::time::Duration;
 use swarmr_api_types::{Node, Service, Task};
 
 use super::DeployError;
-use super::change::{Journal, Verb};
+use super::change::{ChangeLog, Verb};
 use crate::{Client, ClientError, target};
 
 const POLL_PERIOD: Duration = Duration::from_millis(200);
@@ -17,7 +17,7 @@ pub async fn remove_object(
     kind: &str,
     id: &str,
     name: &str,
-    journal: &mut Journal<'_>,
+    journal: &mut ChangeLog<'_>,
 ) -> Result<(), DeployError> {
     if journal.begin(
         Verb::Remove,
@@ -42,7 +42,7 @@ pub async fn remove_services(
     client: &Client,
     mut services: Vec<Service>,
     timeout: Option<Duration>,
-    journal: &mut Journal<'_>,
+    journal: &mut ChangeLog<'_>,
 ) -> Result<(), DeployError> {
     while !services.is_empty() {
         let (now, later) = split_removable(services);
@@ -101,7 +101,7 @@ async fn wait_for_tasks(
             break;
         }
         if started.elapsed() >= timeout {
-            return Err(DeployError::Slow { left });
+            return Err(DeployError::TimedOut { left });
         }
         tokio::time::sleep(POLL_PERIOD).await;
     }

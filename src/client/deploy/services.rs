@@ -10,7 +10,7 @@ use swarmr_spec::difference::differences;
 use swarmr_spec::{Mode, ServiceSpec, validate};
 
 use super::DeployError;
-use super::change::{Journal, Verb};
+use super::change::{ChangeLog, Verb};
 use crate::{Client, target};
 
 /// Maximum attempts at an update that conflicts with concurrent updates.
@@ -33,7 +33,7 @@ pub async fn place(
     spec: ServiceSpec,
     existing: Option<&Service>,
     networks: &BTreeMap<String, String>,
-    journal: &mut Journal<'_>,
+    journal: &mut ChangeLog<'_>,
 ) -> Result<DeployedService, DeployError> {
     let name = spec.name.clone();
     let what = format!("service {name}");
@@ -63,7 +63,9 @@ pub async fn place(
         let (old, new) = comparable(&spec, &service, networks);
         if same(&old, &new) {
             // An update in progress was started by another client. Its outcome still counts.
-            deployed.before = deployed.before.filter(|before| !is_in_progress(before.as_ref()));
+            deployed.before = deployed
+                .before
+                .filter(|before| !is_in_progress(before.as_ref()));
             deployed.is_converged = is_converged(existing);
             return Ok(deployed);
         }
@@ -111,7 +113,7 @@ fn summarize_changes(old: &ServiceSpec, new: &ServiceSpec) -> String {
     differences(&old, &new).join(", ")
 }
 
-fn warn(journal: &Journal<'_>, spec: &ServiceSpec, warnings: &[String]) {
+fn warn(journal: &ChangeLog<'_>, spec: &ServiceSpec, warnings: &[String]) {
     // The loader has already reported these, with their file and line.
     let known: Vec<String> = validate::warnings(spec)
         .iter()

@@ -178,7 +178,8 @@ fn healthcheck(mut fields: Fields<'_>) -> Healthcheck {
     }
     let kind = health.test.first().map(String::as_str);
     if !matches!(kind, None | Some("NONE" | "CMD" | "CMD-SHELL")) {
-        fields.error("\"test\" must be a string, or a list that starts with NONE, CMD or CMD-SHELL");
+        fields
+            .error("\"test\" must be a string, or a list that starts with NONE, CMD or CMD-SHELL");
     }
     fields.end();
     health

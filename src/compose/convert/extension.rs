@@ -41,9 +41,7 @@ pub(super) fn extension(
     }
     extension.device_requests = gpus(service);
     if extension.host_config.is_some() {
-        service.error(
-            "x-swarmr.host_config: use the service-level keys instead, such as shm_size",
-        );
+        service.error("x-swarmr.host_config: use the service-level keys instead, such as shm_size");
     }
     extension.host_config = host_config(scope, service);
     let reserved = resources.and_then(|resources| {
@@ -272,7 +270,10 @@ fn to_api_json(node: &Node, key: &str) -> Json {
                 if TEXTS.contains(&key) {
                     (entry.key.clone(), to_api_json(&entry.node, key))
                 } else {
-                    (pascal_case(&entry.key), to_api_json(&entry.node, &entry.key))
+                    (
+                        pascal_case(&entry.key),
+                        to_api_json(&entry.node, &entry.key),
+                    )
                 }
             };
             Json::Object(entries.iter().map(entry).collect::<Map<_, _>>())

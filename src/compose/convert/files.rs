@@ -47,7 +47,8 @@ pub(super) fn definition(scope: &Scope<'_>, name: &str, mut fields: Fields<'_>) 
     };
     let many = sources.len() + usize::from(external) + usize::from(file.driver.is_some());
     if many != 1 {
-        let message = "expected exactly one of file, content, environment, external: true and driver";
+        let message =
+            "expected exactly one of file, content, environment, external: true and driver";
         fields.error(format!("{message}, got {many}"));
     }
     fields.end();

@@ -185,10 +185,7 @@ pub(crate) fn convert(
         .map(|(name, fields)| service::service(&scope, &name, fields, &mut used))
         .collect();
     if let Some(cycle) = extension::cycle(&services) {
-        let message = format!(
-            "dependency cycle between services: {}",
-            cycle.join(", ")
-        );
+        let message = format!("dependency cycle between services: {}", cycle.join(", "));
         findings.error(&place, "services", message);
     }
     top.end();

@@ -77,9 +77,8 @@ pub(super) fn attachments(
     let mut attachments = Vec::new();
     for (name, mut network) in fields.named("networks") {
         if name != DEFAULT && !scope.networks.contains_key(&name) {
-            network.error(
-                "the network is not defined in the top-level \"networks\": define it there",
-            );
+            network
+                .error("the network is not defined in the top-level \"networks\": define it there");
             continue;
         }
         let mut aliases = network.texts("aliases");
@@ -134,7 +133,8 @@ fn mode(scope: &Scope<'_>, fields: &mut Fields<'_>, is_alone: bool) -> Option<St
         return None;
     }
     if !is_alone {
-        fields.error("\"network_mode\" and \"networks\" are mutually exclusive: remove one of them");
+        fields
+            .error("\"network_mode\" and \"networks\" are mutually exclusive: remove one of them");
     }
     is_alone.then_some(mode)
 }

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::extension::{PortExtension, overlap};
-use swarmr_spec::parse::PortAsked;
+use swarmr_spec::parse::PortRequest;
 use swarmr_spec::service::{PortConfig, Protocol, PublishMode};
 
 use crate::fields::Fields;
@@ -44,7 +44,7 @@ pub(super) fn publish(spec: &mut ServiceSpec, service: &mut Fields<'_>) {
 }
 
 /// Adds another entry for the same port. Compose keeps addresses that overlap, and then cannot bind them.
-fn add_address(known: &mut PortAsked, request: PortAsked, service: &Fields<'_>) {
+fn add_address(known: &mut PortRequest, request: PortRequest, service: &Fields<'_>) {
     let addresses = &mut known.extension.host_ips;
     let new = request.extension.host_ips.first().copied();
     let before = addresses.len();
@@ -70,7 +70,7 @@ fn add_address(known: &mut PortAsked, request: PortAsked, service: &Fields<'_>) 
     }
 }
 
-fn port(mut fields: Fields<'_>) -> PortAsked {
+fn port(mut fields: Fields<'_>) -> PortRequest {
     let allowed = "a port from 1 to 65535";
     let protocols = [
         ("tcp", Protocol::Tcp),
@@ -98,5 +98,5 @@ fn port(mut fields: Fields<'_>) -> PortAsked {
     };
     fields.warn_ignored(&[("app_protocol", "swarmr does not use it")]);
     fields.end();
-    PortAsked { port, extension }
+    PortRequest { port, extension }
 }

@@ -136,7 +136,9 @@ fn apply_autoscale_labels(spec: &mut ServiceSpec, deploy: &Fields<'_>) {
         deploy.error(format!("labels: {error}"));
     }
     if own.is_some() && spec.autoscale() != own.as_ref() {
-        deploy.error("labels: the autoscaling labels conflict with x-swarmr.autoscale: remove one of them");
+        deploy.error(
+            "labels: the autoscaling labels conflict with x-swarmr.autoscale: remove one of them",
+        );
     }
 }
 

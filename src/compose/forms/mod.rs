@@ -209,8 +209,7 @@ fn device(node: &mut Node, at: &str, findings: &Findings) {
         [source, permissions] => (*source, *source, *permissions),
         [source, target, permissions] => (*source, *target, *permissions),
         _ => {
-            let message =
-                format!("invalid device {text:?}: expected PATH[:TARGET][:PERMISSIONS]");
+            let message = format!("invalid device {text:?}: expected PATH[:TARGET][:PERMISSIONS]");
             findings.error(&node.place, at, message);
             (parts[0], parts[0], "rwm")
         }

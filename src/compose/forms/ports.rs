@@ -2,7 +2,7 @@
 
 use std::net::Ipv6Addr;
 
-use swarmr_spec::parse::{self, PortAsked};
+use swarmr_spec::parse::{self, PortRequest};
 use swarmr_spec::service::Protocol;
 
 use crate::finding::Findings;
@@ -19,7 +19,8 @@ pub(super) fn normalize(node: &mut Node, at: &str, left: &mut usize, findings: &
     let mut ports = Vec::new();
     for item in std::mem::take(items) {
         if *left == 0 {
-            let message = format!("the file has more than {MAX_PORTS} ports after expanding ranges");
+            let message =
+                format!("the file has more than {MAX_PORTS} ports after expanding ranges");
             findings.error(&node.place, at, message);
             break;
         }
@@ -71,7 +72,11 @@ fn short(text: &str, node: &Node, at: &str, findings: &Findings) -> Vec<Node> {
         _ => text.to_owned(),
     };
     match parse::port(&usual) {
-        Ok(ports) => ports.0.iter().map(|request| written(request, node)).collect(),
+        Ok(ports) => ports
+            .0
+            .iter()
+            .map(|request| written(request, node))
+            .collect(),
         Err(error) => {
             let message = format!("invalid port {text:?}: expected {}", error.allowed);
             findings.error(&node.place, at, message);
@@ -80,7 +85,7 @@ fn short(text: &str, node: &Node, at: &str, findings: &Findings) -> Vec<Node> {
     }
 }
 
-fn written(PortAsked { port, extension }: &PortAsked, node: &Node) -> Node {
+fn written(PortRequest { port, extension }: &PortRequest, node: &Node) -> Node {
     let number = |port: u16| Node::plain(&node.place, port.to_string());
     let protocol = match port.protocol {
         Protocol::Tcp => "tcp",

@@ -105,8 +105,7 @@ fn short(
                 settings = Some(group("bind", entry("propagation", option)))
             }
             _ if is_propagation || IGNORED.contains(&option) => {
-                let message =
-                    format!("option {option} of volume {text:?} is ignored");
+                let message = format!("option {option} of volume {text:?} is ignored");
                 findings.warn(&node.place, at, message);
             }
             _ => {

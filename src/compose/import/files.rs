@@ -2,14 +2,18 @@
 
 use serde_json::{Value, json};
 
-use super::plan::{Fate, Item, Kind, Note, EXISTS, Wishes};
+use super::plan::{EXISTS, ImportAction, ImportOptions, Item, Kind, Note};
 use super::swarm::{File, Swarm};
 
 pub(super) fn configs(old: &Swarm, here: &Swarm) -> Vec<Item> {
     let fate = |config: &File| match find(&here.configs, config) {
-        Some(existing) if existing.spec.data == config.spec.data => Fate::Stays(EXISTS.to_owned()),
-        Some(_) => Fate::Stays("already exists with different content; not changed".to_owned()),
-        None => Fate::Made(body(config)),
+        Some(existing) if existing.spec.data == config.spec.data => {
+            ImportAction::Stays(EXISTS.to_owned())
+        }
+        Some(_) => {
+            ImportAction::Stays("already exists with different content; not changed".to_owned())
+        }
+        None => ImportAction::Made(body(config)),
     };
     let item = |config: &File| Item {
         kind: Kind::Config,
@@ -20,26 +24,26 @@ pub(super) fn configs(old: &Swarm, here: &Swarm) -> Vec<Item> {
     sorted(&old.configs).into_iter().map(item).collect()
 }
 
-pub(super) fn secrets(old: &Swarm, here: &Swarm, settings: &Wishes) -> Vec<Item> {
+pub(super) fn secrets(old: &Swarm, here: &Swarm, settings: &ImportOptions) -> Vec<Item> {
     let item = |secret: &File| {
         let name = secret.spec.name.clone();
         let mut notes = Vec::new();
         let fate = if find(&here.secrets, secret).is_some() {
-            Fate::Stays(EXISTS.to_owned())
+            ImportAction::Stays(EXISTS.to_owned())
         } else if settings.contents.contains(&name) {
             if let Some(driver) = driver(secret) {
                 notes.push(Note::Dropped(format!(
                     "secret driver {driver}: swarmr stores the current content itself"
                 )));
             }
-            Fate::Made(body(secret))
+            ImportAction::Made(body(secret))
         } else if let Some(driver) = driver(secret) {
-            Fate::LeftOut(format!(
+            ImportAction::LeftOut(format!(
                 "its content comes from the driver {driver}, and swarmr does not support secret drivers; use \
                  --secret {name}=FILE to store it in swarmr"
             ))
         } else {
-            Fate::Lacks([name.clone()].into())
+            ImportAction::Lacks([name.clone()].into())
         };
         Item {
             kind: Kind::Secret,

@@ -16,5 +16,12 @@ mod services;
 mod swarm;
 
 pub use moving::{Move, chosen, constrained_to, is_parked, moves, parked, unparked};
-pub use plan::{Fate, Item, Kind, Note, Plan, Wishes, plan};
+pub use plan::{ImportAction, ImportOptions, Item, Kind, Note, Plan, plan};
 pub use swarm::{Swarm, Task};
+
+#[deprecated(note = "use `ImportOptions`")]
+pub type Wishes = ImportOptions;
+
+/// Deprecated name of [`ImportAction`].
+#[doc(hidden)]
+pub use self::ImportAction as Fate;

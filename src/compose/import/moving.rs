@@ -82,7 +82,12 @@ fn reason_to_stop(spec: &ServiceSpec, is_alongside: bool) -> Option<String> {
     }
     let mut ports = spec.ports().iter();
     let port = ports.find(|it| it.publish_mode == PublishMode::Host && it.published_port != 0)?;
-    is_alongside.then(|| format!("only one of them can bind host port {}", port.published_port))
+    is_alongside.then(|| {
+        format!(
+            "only one of them can bind host port {}",
+            port.published_port
+        )
+    })
 }
 
 fn ports(service: &Service) -> Vec<u16> {

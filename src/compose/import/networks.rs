@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use swarmr_spec::NetworkSpec;
 use swarmr_spec::network::Subnet;
 
-use super::plan::{Fate, Item, Kind, Note, EXISTS, Wishes, listed};
+use super::plan::{EXISTS, ImportAction, ImportOptions, Item, Kind, Note, listed};
 use super::swarm::{IpamConfig, Network, Swarm};
 
 const SWARM: &str = "swarm";
@@ -14,7 +14,12 @@ const OVERLAY: &str = "overlay";
 /// The option in which Docker stores a network's VXLAN ID. Each cluster assigns its own.
 const NUMBER: &str = "com.docker.network.driver.overlay.vxlanid_list";
 
-pub(super) fn items(old: &Swarm, here: &Swarm, settings: &Wishes, is_alongside: bool) -> Vec<Item> {
+pub(super) fn items(
+    old: &Swarm,
+    here: &Swarm,
+    settings: &ImportOptions,
+    is_alongside: bool,
+) -> Vec<Item> {
     let keeps = |subnet: &str| -> Result<(), &'static str> {
         if is_alongside {
             return Err("which Docker Swarm uses on these hosts");
@@ -37,9 +42,9 @@ pub(super) fn items(old: &Swarm, here: &Swarm, settings: &Wishes, is_alongside: 
     let item = |network: &Network| {
         let mut notes = Vec::new();
         let fate = match refusal(network) {
-            _ if there(&network.name) => Fate::Stays(EXISTS.to_owned()),
-            Some(why) => Fate::LeftOut(why),
-            None => Fate::Made(body(network, keeps, &mut notes)),
+            _ if there(&network.name) => ImportAction::Stays(EXISTS.to_owned()),
+            Some(why) => ImportAction::LeftOut(why),
+            None => ImportAction::Made(body(network, keeps, &mut notes)),
         };
         Item {
             kind: Kind::Network,

@@ -3,7 +3,7 @@
 use serde_json::json;
 use swarmr_spec::{Availability, NodeSpec};
 
-use super::plan::{Fate, Item, Kind, Note, EXISTS, listed};
+use super::plan::{EXISTS, ImportAction, Item, Kind, Note, listed};
 use super::swarm::{Node, Swarm};
 
 /// Returns one item for each node that has labels or is not active, sorted by host name.
@@ -37,14 +37,14 @@ fn item(node: &Node, here: &Swarm) -> Option<Item> {
     })
 }
 
-fn fate(node: &Node, here: &Swarm, notes: &mut Vec<Note>) -> Fate {
+fn fate(node: &Node, here: &Swarm, notes: &mut Vec<Note>) -> ImportAction {
     let name = &node.description.hostname;
     let Some(existing) = here
         .nodes
         .iter()
         .find(|it| it.description.hostname == *name)
     else {
-        return Fate::LeftOut(
+        return ImportAction::LeftOut(
             "the cluster has no node with that name yet: join it and import again".to_owned(),
         );
     };
@@ -60,7 +60,7 @@ fn fate(node: &Node, here: &Swarm, notes: &mut Vec<Note>) -> Fate {
         )));
     }
     if old.keys().all(|key| now.contains_key(key)) {
-        return Fate::Stays(EXISTS.to_owned());
+        return ImportAction::Stays(EXISTS.to_owned());
     }
     let mut labels = old.clone();
     labels.extend(now.clone());
@@ -68,5 +68,5 @@ fn fate(node: &Node, here: &Swarm, notes: &mut Vec<Note>) -> Fate {
         labels,
         ..existing.spec.clone()
     };
-    Fate::Made(json!({"ID": existing.id, "Version": existing.version.index, "Spec": spec}))
+    ImportAction::Made(json!({"ID": existing.id, "Version": existing.version.index, "Spec": spec}))
 }

@@ -10,7 +10,7 @@ use super::{files, networks, nodes, services};
 
 /// The user's options for an import.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Wishes {
+pub struct ImportOptions {
     /// Secrets whose content was supplied.
     pub contents: BTreeSet<String>,
     /// Services to move individually. If empty, all are imported, unless the clusters share hosts.
@@ -35,7 +35,7 @@ pub struct Plan {
 pub struct Item {
     pub kind: Kind,
     pub name: String,
-    pub fate: Fate,
+    pub fate: ImportAction,
     /// Differences from the original object.
     pub notes: Vec<Note>,
 }
@@ -52,7 +52,7 @@ pub enum Kind {
 
 /// The action for one object.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Fate {
+pub enum ImportAction {
     /// Create it with this request body. A secret's body lacks its data, and references to secrets
     /// and configs have no IDs yet.
     Made(Value),
@@ -80,7 +80,7 @@ pub enum Note {
 
 /// Plans how to import the objects of `old` into `here`. Existing objects are never changed, except
 /// that missing node labels are added.
-pub fn plan(old: &Swarm, here: &Swarm, settings: &Wishes) -> Plan {
+pub fn plan(old: &Swarm, here: &Swarm, settings: &ImportOptions) -> Plan {
     let is_alongside = old.shares_machines(here);
     let mut items = networks::items(old, here, settings, is_alongside);
     items.extend(files::configs(old, here));
@@ -100,7 +100,7 @@ impl Plan {
     pub fn lacking(&self) -> BTreeSet<&str> {
         let services = self.items.iter().filter(|it| it.kind == Kind::Service);
         let lacking = services.filter_map(|it| match &it.fate {
-            Fate::Lacks(secrets) => Some(secrets),
+            ImportAction::Lacks(secrets) => Some(secrets),
             _ => None,
         });
         lacking.flatten().map(String::as_str).collect()
@@ -108,7 +108,7 @@ impl Plan {
 
     /// Returns the number of objects to create.
     pub fn changes(&self) -> usize {
-        let made = |item: &&Item| matches!(item.fate, Fate::Made(_));
+        let made = |item: &&Item| matches!(item.fate, ImportAction::Made(_));
         self.items.iter().filter(made).count()
     }
 }
@@ -142,10 +142,10 @@ impl fmt::Display for Item {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { kind, name, .. } = self;
         match &self.fate {
-            Fate::Made(_) => writeln!(f, "+ {kind} {name}")?,
-            Fate::Stays(why) => writeln!(f, "= {kind} {name}: {why}")?,
-            Fate::LeftOut(why) => writeln!(f, "! {kind} {name} skipped: {why}")?,
-            Fate::Lacks(secrets) => {
+            ImportAction::Made(_) => writeln!(f, "+ {kind} {name}")?,
+            ImportAction::Stays(why) => writeln!(f, "= {kind} {name}: {why}")?,
+            ImportAction::LeftOut(why) => writeln!(f, "! {kind} {name} skipped: {why}")?,
+            ImportAction::Lacks(secrets) => {
                 let secrets: Vec<&str> = secrets.iter().map(String::as_str).collect();
                 let of = match kind {
                     Kind::Secret => "Docker does not expose secret content".to_owned(),

@@ -12,7 +12,7 @@ use swarmr_spec::validate::validate;
 
 use super::data::{self, volumes};
 use super::moving::restored;
-use super::plan::{Fate, Item, Kind, Note, EXISTS, Wishes, listed};
+use super::plan::{EXISTS, ImportAction, ImportOptions, Item, Kind, Note, listed};
 use super::swarm::{Service, Swarm};
 use super::{networks, refusal};
 use crate::{filled, same};
@@ -21,7 +21,7 @@ use crate::{filled, same};
 struct ImportContext<'a> {
     old: &'a Swarm,
     here: &'a Swarm,
-    settings: &'a Wishes,
+    settings: &'a ImportOptions,
     is_alongside: bool,
     /// The planned networks, secrets and configs.
     others: &'a [Item],
@@ -32,7 +32,7 @@ struct ImportContext<'a> {
 pub(super) fn items(
     old: &Swarm,
     here: &Swarm,
-    settings: &Wishes,
+    settings: &ImportOptions,
     is_alongside: bool,
     others: &[Item],
 ) -> Vec<Item> {
@@ -53,7 +53,7 @@ impl ImportContext<'_> {
     fn item(&self, service: &Service) -> Item {
         let mut notes = Vec::new();
         let fate = self.fate(service, &mut notes);
-        if !matches!(fate, Fate::Made(_)) {
+        if !matches!(fate, ImportAction::Made(_)) {
             notes.clear();
         }
         Item {
@@ -64,7 +64,7 @@ impl ImportContext<'_> {
         }
     }
 
-    fn fate(&self, service: &Service, notes: &mut Vec<Note>) -> Fate {
+    fn fate(&self, service: &Service, notes: &mut Vec<Note>) -> ImportAction {
         let (original, was_moved) = match restored(&service.spec) {
             Some(original) => (original, true),
             None => (service.spec.clone(), false),
@@ -72,38 +72,40 @@ impl ImportContext<'_> {
         let name = &original.name;
         let existing = self.here.service(name);
         if was_moved && existing.is_some() {
-            return Fate::Stays("already moved".to_owned());
+            return ImportAction::Stays("already moved".to_owned());
         }
         if let Some(why) = refusal::of(&original).or_else(|| self.missing(&original)) {
-            return Fate::LeftOut(why);
+            return ImportAction::LeftOut(why);
         }
         let spec = self.converted(service, original, notes);
         if let Some(existing) = existing {
-            return Fate::Stays(self.compared(&spec, &existing.spec));
+            return ImportAction::Stays(self.compared(&spec, &existing.spec));
         }
         if spec.mode.is_job() && !self.settings.with_jobs {
-            return Fate::LeftOut("it is a job, and creating it would run it; use --jobs to import it".to_owned());
+            return ImportAction::LeftOut(
+                "it is a job, and creating it would run it; use --jobs to import it".to_owned(),
+            );
         }
         let mut presumed = spec.clone();
         presumed.task_template.container_spec.presume_files();
         if let Some(problem) = validate(&presumed).first() {
-            return Fate::LeftOut(problem.to_string());
+            return ImportAction::LeftOut(problem.to_string());
         }
         let moved = &self.settings.moved;
         let one_by_one = self.is_alongside || !moved.is_empty();
         if one_by_one && !spec.mode.is_job() && !moved.contains(&spec.name) {
-            return Fate::Stays(format!(
+            return ImportAction::Stays(format!(
                 "keeps running in Docker Swarm until \"--move {}\"",
                 spec.name
             ));
         }
         let lacking = self.lacking(&spec);
         if !lacking.is_empty() {
-            return Fate::Lacks(lacking);
+            return ImportAction::Lacks(lacking);
         }
         match serde_json::to_value(&spec) {
-            Ok(body) => Fate::Made(body),
-            Err(error) => Fate::LeftOut(error.to_string()),
+            Ok(body) => ImportAction::Made(body),
+            Err(error) => ImportAction::LeftOut(error.to_string()),
         }
     }
 
@@ -245,7 +247,9 @@ impl ImportContext<'_> {
             match item.map(|it| &it.fate) {
                 None if is_nodes_own(name) => None,
                 None => Some(format!("its network {name} is not a cluster network")),
-                Some(Fate::LeftOut(why)) => Some(format!("its network {name} is skipped: {why}")),
+                Some(ImportAction::LeftOut(why)) => {
+                    Some(format!("its network {name} is skipped: {why}"))
+                }
                 Some(_) => None,
             }
         })
@@ -259,7 +263,7 @@ impl ImportContext<'_> {
             let item = self.other(Kind::Secret, name);
             !matches!(
                 item.map(|it| &it.fate),
-                Some(Fate::Made(_) | Fate::Stays(_))
+                Some(ImportAction::Made(_) | ImportAction::Stays(_))
             )
         };
         names.filter(lacks).map(str::to_owned).collect()

@@ -4,7 +4,7 @@ use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use super::{Loader, LoadContext};
+use super::{LoadContext, Loader};
 use crate::fields::Fields;
 use crate::merge::{SERVICE, merge};
 use crate::node::{Entry, Node, Place};
@@ -77,9 +77,7 @@ impl Loader<'_> {
             let base = if stack.contains(&step) {
                 let names: Vec<&str> = stack.iter().map(|(_, name)| name.as_str()).collect();
                 let names = names.join(", ");
-                Err(format!(
-                    "extends cycle between services: {names}, {name}"
-                ))
+                Err(format!("extends cycle between services: {names}, {name}"))
             } else if stack.len() > MAX_DEPTH {
                 Err(format!(
                     "services extend each other more than {MAX_DEPTH} levels deep"
@@ -105,7 +103,8 @@ impl Loader<'_> {
             return Some((name.to_owned(), None));
         }
         if extends.get("service").and_then(Node::as_text).is_none() {
-            let message = "expected a service name, or a map with \"service\" and an optional \"file\"";
+            let message =
+                "expected a service name, or a map with \"service\" and an optional \"file\"";
             self.findings.error(&extends.place, at, message);
             return None;
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Loader, SECTIONS, LoadContext};
+use super::{LoadContext, Loader, SECTIONS};
 use crate::fields::Fields;
 use crate::forms::{one_to_list, text_to_map};
 use crate::merge::{FILE, merge};

@@ -96,7 +96,11 @@ pub(crate) fn load(request: &Request, file_set: &FileSet<'_>, findings: &Finding
 }
 
 /// The variables that the request's Compose files are interpolated with.
-pub(crate) fn variables(request: &Request, file_set: &FileSet<'_>, findings: &Findings) -> Variables {
+pub(crate) fn variables(
+    request: &Request,
+    file_set: &FileSet<'_>,
+    findings: &Findings,
+) -> Variables {
     Loader::new(request, file_set, findings).variables()
 }
 

@@ -56,7 +56,9 @@ pub fn replica_notice(service: &Service, spec: &ServiceSpec, read: u64) -> Optio
     Some(match from == asked {
         true => format!("{name} is autoscaled ({bounds} tasks): autoscaling continues from {from}"),
         false => {
-            format!("{name} is autoscaled ({bounds} tasks): autoscaling continues from {from}, not {asked}")
+            format!(
+                "{name} is autoscaled ({bounds} tasks): autoscaling continues from {from}, not {asked}"
+            )
         }
     })
 }

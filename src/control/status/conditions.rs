@@ -1,6 +1,6 @@
 //! Host problems that nodes report, for the status report and for inspecting a node.
 
-use swarmr_api_types::host_problem::{HostProblem, network_remarks, clock_skew, others};
+use swarmr_api_types::host_problem::{HostProblem, clock_skew, network_remarks, others};
 use swarmr_api_types::status::{StatusProblem, StatusReport};
 use swarmr_protocol::status::Consensus;
 use swarmr_state::State;
@@ -23,7 +23,9 @@ pub(crate) fn describe(state: &State, consensus: &Consensus, report: &mut Status
         let condition = &node.description.condition;
         let clock = condition.clock_ahead.filter(|_| blamed.is_none());
         let name = name(node);
-        for HostProblem { kind, what, next } in clock.map(clock_skew).into_iter().chain(others(node)) {
+        for HostProblem { kind, what, next } in
+            clock.map(clock_skew).into_iter().chain(others(node))
+        {
             report.warning(kind, name, &format!("node {name}: {what}"), next);
         }
         for HostProblem { kind, what, next } in network_remarks(node) {
@@ -131,7 +133,10 @@ mod tests {
         let [key, clock] = warnings.as_slice() else {
             panic!("{warnings:?}");
         };
-        assert!(key.starts_with("node n2: /k contains an encryption key"), "{key}");
+        assert!(
+            key.starts_with("node n2: /k contains an encryption key"),
+            "{key}"
+        );
         assert!(
             clock.starts_with("node n3: its clock is 1h1s behind the leader's"),
             "{clock}"

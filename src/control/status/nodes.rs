@@ -109,9 +109,9 @@ pub(super) fn missing_managers(
         report.problem(
             QUORUM_AT_RISK,
             ("", None),
-            "the cluster cannot tolerate another manager failure: it would lose its quorum".to_owned(),
-            "start the missing managers, or promote another node: swarmr node promote"
+            "the cluster cannot tolerate another manager failure: it would lose its quorum"
                 .to_owned(),
+            "start the missing managers, or promote another node: swarmr node promote".to_owned(),
         );
     }
 }

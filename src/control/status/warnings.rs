@@ -48,8 +48,9 @@ pub(crate) fn add(state: &State, consensus: &Consensus, report: &mut StatusRepor
             "cannot deliver events to webhook {name}: {}",
             webhook.progress.trouble
         );
-        let next =
-            format!("check it with swarmr webhook test {name}; pending events are sent once it responds");
+        let next = format!(
+            "check it with swarmr webhook test {name}; pending events are sent once it responds"
+        );
         report.warning(WEBHOOK_FAILING, name, &what, &next);
     }
 }
@@ -81,8 +82,7 @@ fn warn_of_missing_managers(state: &State, report: &mut StatusReport) {
     let has = managers.count();
     if has < wanted {
         let what = format!("the cluster has {has} of {wanted} desired managers");
-        let next =
-            "add a node, or start those that are down; swarmr status shows the cause";
+        let next = "add a node, or start those that are down; swarmr status shows the cause";
         report.alert(MANAGERS_MISSING, ("", None), &what, next);
     }
 }
@@ -105,10 +105,7 @@ fn warn_of_old_backup(state: &State, report: &mut StatusReport) {
     let (since, what) = match state.backed_up_at() {
         Some(at) => (
             at,
-            format!(
-                "the cluster was last backed up at {}",
-                at.whole_seconds()
-            ),
+            format!("the cluster was last backed up at {}", at.whole_seconds()),
         ),
         None => (
             cluster.meta.created_at,
@@ -163,7 +160,8 @@ fn warn_of_versions(state: &State, report: &mut StatusReport) {
         let versions: Vec<String> = releases
             .iter()
             .map(|(release, nodes)| {
-                let version = release.map_or("an older version", |release| release.version.as_str());
+                let version =
+                    release.map_or("an older version", |release| release.version.as_str());
                 match nodes.as_slice() {
                     [.., last] if nodes.len() > MAX_LISTED => {
                         format!("{version} on {} nodes, including {last}", nodes.len())
@@ -172,8 +170,16 @@ fn warn_of_versions(state: &State, report: &mut StatusReport) {
                 }
             })
             .collect();
-        let what = format!("nodes run different versions of swarmr: {}", versions.join("; "));
-        report.alert(VERSIONS_DIFFER, ("", None), &what, "upgrade the remaining nodes");
+        let what = format!(
+            "nodes run different versions of swarmr: {}",
+            versions.join("; ")
+        );
+        report.alert(
+            VERSIONS_DIFFER,
+            ("", None),
+            &what,
+            "upgrade the remaining nodes",
+        );
         report.warnings.push(what);
     }
     if state.cluster().is_some_and(|it| it.spec.holds_level())

@@ -68,7 +68,11 @@ async fn deliver(context: &RequestContext) {
 }
 
 /// Starts and stops workers so that each webhook has exactly one.
-fn reconcile_workers(context: &RequestContext, state: &State, workers: &mut BTreeMap<String, DeliveryWorker>) {
+fn reconcile_workers(
+    context: &RequestContext,
+    state: &State,
+    workers: &mut BTreeMap<String, DeliveryWorker>,
+) {
     workers.retain(|name, worker| {
         let webhook = state.webhook(name);
         webhook.is_some_and(|it| it.meta.created_at == worker.made_at)

@@ -266,7 +266,7 @@ impl Control for Daemon {
         op: Op,
         service: (ServiceId, &str),
     ) -> Result<DryRun, Rejected> {
-        swarmr_preview::rehearse(state, op, service, self.now())
+        swarmr_preview::dry_run(state, op, service, self.now())
     }
 
     async fn examine(&self, node: NodeId, addr: &str, mend: bool) -> Result<DriftReport, String> {

@@ -17,7 +17,9 @@ pub(crate) struct Interface {
 /// An invalid address option. Messages name the flag, the value, what is allowed and what to do.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum AddressError {
-    #[error("{flag}: {got:?} is neither an IP address nor an interface of this host (available: {has})")]
+    #[error(
+        "{flag}: {got:?} is neither an IP address nor an interface of this host (available: {has})"
+    )]
     Unknown {
         flag: &'static str,
         got: String,
@@ -33,9 +35,7 @@ pub(crate) enum AddressError {
         count: usize,
         has: String,
     },
-    #[error(
-        "{flag}: other nodes cannot connect to {got}; specify an address of this host: {has}"
-    )]
+    #[error("{flag}: other nodes cannot connect to {got}; specify an address of this host: {has}")]
     Unspecified {
         flag: &'static str,
         got: String,

@@ -61,8 +61,9 @@ impl Engine {
                 let launch =
                     dataplane::launch(disk.root(), &options.log_level, options.log_format)?;
                 // The agent passes the upstream name servers with each table.
-                let path = DataPath::start_beside(&[], launch)
-                    .context("cannot access the kernel's network configuration: swarmr must run as root")?;
+                let path = DataPath::start_beside(&[], launch).context(
+                    "cannot access the kernel's network configuration: swarmr must run as root",
+                )?;
                 let runtime = Docker::new(&socket.to_string_lossy());
                 images = Some(Arc::new(runtime.clone()));
                 (Arc::new(runtime), Arc::new(NetDriver::new(Arc::new(path))))

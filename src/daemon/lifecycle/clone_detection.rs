@@ -71,9 +71,13 @@ impl Daemon {
             "this host is a clone of another node (it runs with a copy of that node's disk) and is excluded from \
              the cluster: run swarmr leave, then swarmr join, to add it as a new node"
         );
-        if let Err(error) = node.update_settings(|settings| settings.twin_of = Some(of.to_owned())) {
+        if let Err(error) = node.update_settings(|settings| settings.twin_of = Some(of.to_owned()))
+        {
             // The next start detects the clone again.
-            tracing::warn!(error = format!("{error:#}"), "cannot record that this host is a clone");
+            tracing::warn!(
+                error = format!("{error:#}"),
+                "cannot record that this host is a clone"
+            );
         }
         self.retire(node).await;
     }

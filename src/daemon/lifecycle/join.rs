@@ -104,7 +104,8 @@ impl Daemon {
         let data_path_addr =
             address::data_path(&request.data_path_addr, advertise, &address::interfaces())
                 .map_err(invalid)?;
-        endpoint.adopt(identity.clone())
+        endpoint
+            .adopt(identity.clone())
             .map_err(|error| failed(in_words(&error)))?;
         let settings = Settings {
             listen: addresses.listen,

@@ -105,7 +105,12 @@ async fn notify_managers(node: &Node) -> Result<(), String> {
                 }
                 return Ok(());
             }
-            Ok(other) => why = format!("unexpected response from manager {}: {other:?}", manager.node),
+            Ok(other) => {
+                why = format!(
+                    "unexpected response from manager {}: {other:?}",
+                    manager.node
+                )
+            }
             Err(error) => why = error.to_string(),
         }
     }

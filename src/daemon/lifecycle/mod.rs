@@ -80,7 +80,9 @@ impl Daemon {
             Credentials::new(identity.clone()).context("unusable certificate")?,
         )
         .map_err(|error| anyhow::anyhow!(port_busy(&error)))?;
-        let node = self.start_node(endpoint, Arc::new(identity), settings).await?;
+        let node = self
+            .start_node(endpoint, Arc::new(identity), settings)
+            .await?;
         self.node.send_replace(Some(node));
         Ok(())
     }

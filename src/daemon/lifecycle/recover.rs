@@ -60,10 +60,7 @@ impl Daemon {
             let in_place = swarmr_raft::member_of(&self.disk.raft()).or(node.settings().raft_id);
             let raft_id = in_place.unwrap_or(former);
             if let Err(error) = node.start_manager(raft_id).await {
-                tracing::error!(
-                    error = format!("{error:#}"),
-                    "cannot restart the manager"
-                );
+                tracing::error!(error = format!("{error:#}"), "cannot restart the manager");
             }
             return Err(failed(why));
         }
@@ -151,7 +148,8 @@ fn refuse_changes(
         )?;
     }
     if !request.data_path_addr.is_empty() {
-        let requested = address::data_path(&request.data_path_addr, settings.advertise, &interfaces);
+        let requested =
+            address::data_path(&request.data_path_addr, settings.advertise, &interfaces);
         keep(
             "--data-path-addr",
             settings.data_path_addr,

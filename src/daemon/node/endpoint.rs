@@ -156,7 +156,8 @@ impl Node {
                         let answer = match (node, &peer.identity) {
                             (Some(node), Some(_)) if node.has_wrong_key(&peer, &request) => {
                                 ControlResponse::Refused(
-                                    "the peer's key does not match the key recorded for that node".to_owned(),
+                                    "the peer's key does not match the key recorded for that node"
+                                        .to_owned(),
                                 )
                             }
                             (Some(node), Some(peer)) => {

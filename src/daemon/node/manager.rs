@@ -63,8 +63,8 @@ impl Node {
         .context("cannot start the replicated store")?;
         // The whole log is encrypted with the newest key at this point.
         let settled = self.disk.settle();
-        let kept =
-            settled.and_then(|()| self.update_settings(|settings| settings.raft_id = Some(raft_id)));
+        let kept = settled
+            .and_then(|()| self.update_settings(|settings| settings.raft_id = Some(raft_id)));
         if let Err(error) = kept {
             // The manager is not published yet, so nothing else would stop it.
             manager.stop().await;
@@ -103,7 +103,9 @@ impl Node {
             return Err(NotUnderstood(level).to_string());
         }
         let node = self.clone();
-        let preparing = self.tracker.spawn(async move { node.upgrade_disk(level).await });
+        let preparing = self
+            .tracker
+            .spawn(async move { node.upgrade_disk(level).await });
         match preparing.await {
             Ok(taken_up) => taken_up.map_err(|error| format!("{error:#}")),
             Err(error) => Err(error.to_string()),

@@ -53,7 +53,8 @@ pub(crate) async fn follow(
                             "cannot reconcile this node's role, certificate or cluster version; retrying"
                         );
                         failures += 1;
-                        if failures >= REPORT_AFTER && certificate_is_due(&node, wanted.as_deref()) {
+                        if failures >= REPORT_AFTER && certificate_is_due(&node, wanted.as_deref())
+                        {
                             certificate::report(&node, &error);
                         }
                         (RETRY * 2_u32.saturating_pow(failures - 1)).min(RETRY_MAX)

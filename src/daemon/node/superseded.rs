@@ -39,9 +39,12 @@ impl Node {
             let retired = retiring.await.map_err(|error| error.to_string())?;
             retired.map_err(|error| format!("{error:#}"))?;
         } else if self.settings().raft_id.is_some() {
-            return Err("this node's manager is starting or stopping: retry the request".to_owned());
+            return Err(
+                "this node's manager is starting or stopping: retry the request".to_owned(),
+            );
         }
-        self.set_managers(managers).map_err(|error| format!("{error:#}"))
+        self.set_managers(managers)
+            .map_err(|error| format!("{error:#}"))
     }
 }
 

@@ -103,5 +103,7 @@ fn outcome(answer: ControlResponse) -> Result<(), AttachError> {
 
 fn unavailable(why: impl ToString) -> AttachError {
     let why = why.to_string();
-    AttachError::Unavailable(format!("cannot attach a container without a manager: {why}"))
+    AttachError::Unavailable(format!(
+        "cannot attach a container without a manager: {why}"
+    ))
 }

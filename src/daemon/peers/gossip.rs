@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use swarmr_agent::{Agent, GossipHealth, Silence, to_be_told};
+use swarmr_agent::{Agent, GossipHealth, PeerFailure, tasks_to_announce};
 use swarmr_net::gossip::{self, Phase, Timing};
 use swarmr_net::membership::{Absence, LocalFacts, Member, Members, Membership, Settings, View};
 use swarmr_net::quic::Pool;
@@ -48,7 +48,11 @@ pub(crate) fn start(
         tracker,
         stopping,
     ));
-    tracker.spawn(forward_view(agent.clone(), membership.view(), stopping.clone()));
+    tracker.spawn(forward_view(
+        agent.clone(),
+        membership.view(),
+        stopping.clone(),
+    ));
     let announcer = Announcer {
         agent: agent.clone(),
         listed: ClusterMembers::default(),
@@ -84,8 +88,8 @@ async fn forward_view(
 
 fn health_of(view: &View) -> GossipHealth {
     let silence = |absence| match absence {
-        Absence::Suspected => Silence::Suspected,
-        Absence::Silent | Absence::Unresponsive => Silence::Gone,
+        Absence::Suspected => PeerFailure::Suspected,
+        Absence::Silent | Absence::Unresponsive => PeerFailure::Gone,
     };
     // The containers of a live host keep their traffic until the leader declares the node down.
     let absent = view
@@ -125,7 +129,7 @@ impl Announcer {
             changes.mark_unchanged();
             if let Some(assignment) = assignment {
                 self.list(&assignment);
-                let dead = to_be_told(&assignment, &self.agent.dead());
+                let dead = tasks_to_announce(&assignment, &self.agent.dead());
                 self.announce(&dead, Instant::now());
             }
             let next = self.dead.values().flatten().min().copied();

@@ -13,15 +13,21 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
+use super::log_targets::translate;
 use super::options::LogFormat;
 
 /// Starts logging for the whole process. `RUST_LOG` overrides `--log-level`.
 pub(crate) fn start(level: &str, format: LogFormat) -> anyhow::Result<()> {
     let filter = match std::env::var("RUST_LOG") {
-        Ok(levels) if !levels.is_empty() => EnvFilter::try_new(levels).context("RUST_LOG")?,
-        _ => EnvFilter::try_new(levels(level))
-            .with_context(|| format!("--log-level {:?}: want a level, or MODULE=LEVEL,…", level))?,
+        Ok(levels) if !levels.is_empty() => {
+            EnvFilter::try_new(translate(&levels)).context("RUST_LOG")?
+        }
+        _ => EnvFilter::try_new(translate(&levels(level))).with_context(|| {
+            format!("invalid --log-level {level:?}: expected a level, or MODULE=LEVEL,…")
+        })?,
     };
+    // tungstenite logs payloads, which include passwords typed into the web shell.
+    let filter = filter.add_directive("tungstenite=off".parse()?);
     let registry = tracing_subscriber::registry().with(filter);
     let started = match format {
         LogFormat::Json => registry
@@ -46,7 +52,7 @@ pub(crate) fn start(level: &str, format: LogFormat) -> anyhow::Result<()> {
             registry.with(layer).try_init()
         }
     };
-    started.context("logging cannot be started")
+    started.context("cannot start logging")
 }
 
 /// Returns whether standard error is the journal. The device and inode are compared, because
@@ -92,6 +98,7 @@ fn levels(text: &str) -> String {
     match text {
         "info" => "info,openraft=error,hickory_server=warn".to_owned(),
         "debug" => "debug,openraft=info,hickory_server=warn".to_owned(),
+
         _ => text.to_owned(),
     }
 }

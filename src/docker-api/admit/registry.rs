@@ -109,7 +109,10 @@ mod tests {
         }
         for wrong in ["", "alpine", "a b.c", "/", "host:99999", "a.b:x"] {
             let error = registry_name(wrong).unwrap_err().allowed;
-            assert!(error.contains("expected a registry host"), "{wrong}: {error}");
+            assert!(
+                error.contains("expected a registry host"),
+                "{wrong}: {error}"
+            );
         }
     }
 

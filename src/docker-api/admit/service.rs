@@ -93,10 +93,7 @@ fn refuse_unbuilt_service(value: &Value) -> Result<(), ApiError> {
             .is_some_and(|value| !is_trivial(value))
     };
     for (pointer, name) in [
-        (
-            "/TaskTemplate/PluginSpec",
-            "plugin services (PluginSpec)",
-        ),
+        ("/TaskTemplate/PluginSpec", "plugin services (PluginSpec)"),
         (
             "/TaskTemplate/NetworkAttachmentSpec",
             "attachment tasks (NetworkAttachmentSpec)",
@@ -113,9 +110,7 @@ fn refuse_unbuilt_service(value: &Value) -> Result<(), ApiError> {
     let configs = value.pointer("/TaskTemplate/ContainerSpec/Configs");
     let mut configs = configs.and_then(Value::as_array).into_iter().flatten();
     if configs.any(|config| config.get("Runtime").is_some()) {
-        return Err(ApiError::not_built(
-            "runtime configs (Configs.Runtime)",
-        ));
+        return Err(ApiError::not_built("runtime configs (Configs.Runtime)"));
     }
     match value
         .pointer("/TaskTemplate/Runtime")

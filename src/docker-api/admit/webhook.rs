@@ -37,17 +37,14 @@ pub(crate) fn webhook(body: &[u8]) -> Result<(String, WebhookSpec), ApiError> {
         Some(text) => {
             let key = text.and_then(key);
             if key.is_none() {
-                let allowed = "expected whsec_ followed by 24 to 64 base64-encoded bytes, or no secret";
+                let allowed =
+                    "expected whsec_ followed by 24 to 64 base64-encoded bytes, or no secret";
                 problems.push(problem("Secret", "an invalid value", allowed));
             }
             key
         }
     };
-    for kind in req
-        .events
-        .iter()
-        .filter(|it| !OURS.contains(&it.as_str()))
-    {
+    for kind in req.events.iter().filter(|it| !OURS.contains(&it.as_str())) {
         let allowed = format!("expected {}", OURS.join(", "));
         problems.push(problem("Events", &format!("{kind:?}"), &allowed));
     }

@@ -6,9 +6,9 @@ pub(crate) mod connect;
 mod hop;
 pub(crate) mod proxy;
 mod translate;
+mod transport;
 pub(crate) mod usage;
 pub(crate) mod versions;
-mod transport;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,8 +34,8 @@ use swarmr_control::daemon::Control;
 use swarmr_control::status::name;
 use swarmr_state::Node;
 
-use self::versions::{Endpoint, Gap};
 use self::transport::{CONNECT_DEADLINE, Transport};
+use self::versions::{Endpoint, Gap};
 use crate::Body;
 use crate::http::error::ApiError;
 use crate::http::query::ApiVersion;

@@ -144,7 +144,9 @@ impl EngineProxy {
 
     /// Returns a container's ID if it belongs to a task of this cluster.
     async fn ours(&self, container: &str) -> Result<String, ApiError> {
-        let found = self.inspect(&format!("/containers/{container}/json")).await?;
+        let found = self
+            .inspect(&format!("/containers/{container}/json"))
+            .await?;
         let labels = &found["Config"]["Labels"];
         let is_ours = labels[LABEL_CLUSTER] == self.cluster.to_string().as_str()
             && labels[LABEL_TASK].is_string();

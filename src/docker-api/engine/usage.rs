@@ -114,6 +114,9 @@ mod tests {
         let history = load_history_of(door(true), want).await;
         assert_eq!(history, Ok(Example.load_history(want)));
         let refused = load_of(door(false)).await.unwrap_err();
-        assert!(refused.contains("does not collect resource usage"), "{refused}");
+        assert!(
+            refused.contains("does not collect resource usage"),
+            "{refused}"
+        );
     }
 }

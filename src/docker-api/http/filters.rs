@@ -219,7 +219,10 @@ mod tests {
         }
         let error = Filters::parse(Some(r#"{"bad":["x"]}"#), &["id"]).unwrap_err();
         assert!(error.body.message.starts_with("invalid filter 'bad'"));
-        let error = Filters::parse(Some("[1]"), &["id"]).unwrap_err().body.message;
+        let error = Filters::parse(Some("[1]"), &["id"])
+            .unwrap_err()
+            .body
+            .message;
         assert!(error.contains("expected a JSON object"), "{error}");
         let error = Filters::parse(Some("{"), &["id"]).unwrap_err().body.message;
         assert!(error.contains("expected a JSON object"), "{error}");

@@ -410,7 +410,9 @@ pub(super) fn describe(route: &Route) -> Operation {
 fn steer(verb: Verb) -> Operation {
     let new = Operation::new;
     match verb {
-        Verb::Promote => new("Advances an update to its next step.").flag("full", "Skip all remaining steps."),
+        Verb::Promote => {
+            new("Advances an update to its next step.").flag("full", "Skip all remaining steps.")
+        }
         Verb::Pause => new("Pauses an update."),
         Verb::Resume => new("Resumes a paused update."),
         Verb::Rollback => new("Rolls a service back to an earlier revision.")
@@ -433,13 +435,25 @@ fn renew() -> Operation {
 
 fn logs(summary: &'static str) -> Operation {
     Operation::new(summary)
-        .flag("stdout", "Include standard output. At least one of stdout and stderr is required.")
-        .flag("stderr", "Include standard error. At least one of stdout and stderr is required.")
+        .flag(
+            "stdout",
+            "Include standard output. At least one of stdout and stderr is required.",
+        )
+        .flag(
+            "stderr",
+            "Include standard error. At least one of stdout and stderr is required.",
+        )
         .flag("follow", "Keep the stream open and send new lines.")
         .text("since", "Start time, in the same format as for events.")
         .text("until", "End time.")
-        .text("tail", "Number of lines to return from the end of the logs, or all.")
+        .text(
+            "tail",
+            "Number of lines to return from the end of the logs, or all.",
+        )
         .flag("timestamps", "Prefix each line with its timestamp.")
-        .flag("details", "Prefix each line with the IDs of its node, service and task.")
+        .flag(
+            "details",
+            "Prefix each line with the IDs of its node, service and task.",
+        )
         .streams(LOGS)
 }

@@ -154,8 +154,11 @@ impl Operation {
 
     /// Adds the `version` parameter that updates require.
     pub(super) fn version(self) -> Self {
-        self.number("version", "The object's Version.Index as last read, to detect conflicting writes.")
-            .required()
+        self.number(
+            "version",
+            "The object's Version.Index as last read, to detect conflicting writes.",
+        )
+        .required()
     }
 
     /// Marks the last query parameter as required.
@@ -261,8 +264,7 @@ impl Operation {
             done["content"] = content;
         }
         if request.route().proposes() {
-            let name =
-                json!({"description": "The write's idempotency key or operation ID.", "schema": {"type": "string"}});
+            let name = json!({"description": "The write's idempotency key or operation ID.", "schema": {"type": "string"}});
             done["headers"] = json!({(OPERATION_HEADER): name});
         }
         responses.insert(self.status.as_str().to_owned(), done);

@@ -70,8 +70,7 @@ fn authorize_route(caller: &Caller, method: &Method, path: &str) -> Result<BodyC
 
 async fn respond(api: &Server, req: &BufferedRequest, route: Route) -> HandlerResult {
     if let Some(write) = &api.write {
-        return idempotency::once(write, api, req, &route, handle(api, req, route.clone()))
-            .await;
+        return idempotency::once(write, api, req, &route, handle(api, req, route.clone())).await;
     }
     if !stale::is_wanted(req, &route)? {
         return handle(api, req, route).await;

@@ -51,12 +51,7 @@ pub(crate) async fn once(
         Err(rejected) => Some(Err(rejected.into())),
     };
     if write.has_key() {
-        write.bind(
-            req.method.as_str(),
-            &req.target,
-            &api.caller,
-            &req.body,
-        );
+        write.bind(req.method.as_str(), &req.target, &api.caller, &req.body);
         match api.read().await {
             Ok(state) => {
                 if let Some(answer) = replay(&state) {
@@ -120,7 +115,10 @@ mod tests {
         let long = "x".repeat(129);
         for wrong in ["", "a b", "\"\"", "ä", &long] {
             let error = read(wrong).unwrap_err().body.message;
-            assert!(error.contains("invalid Idempotency-Key"), "{wrong:?}: {error}");
+            assert!(
+                error.contains("invalid Idempotency-Key"),
+                "{wrong:?}: {error}"
+            );
         }
     }
 }

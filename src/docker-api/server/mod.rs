@@ -39,7 +39,7 @@ use crate::context::Api;
 use crate::engine::Engine;
 use crate::handlers::metrics;
 use crate::http::error::ApiError;
-use crate::http::half_close::{InFlight, HalfCloseStream};
+use crate::http::half_close::{HalfCloseStream, InFlight};
 use crate::http::headers::{add_headers, request_id};
 use crate::http::request::ACCEPT_PAUSE;
 use crate::http::upload::Upload;

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use swarmr_plan::{Outlook, Voters, choose_managers};
+use swarmr_plan::{AutopilotStatus, Voters, choose_managers};
 use swarmr_spec::{NodeId, NodeSpec};
 use swarmr_state::command::Op;
 use swarmr_state::{Reply, State};
@@ -50,7 +50,7 @@ async fn reconcile(store: &Store, state: &State) -> Duration {
     RETRY_AFTER
 }
 
-fn outlook(store: &Store, state: &State) -> Option<Outlook> {
+fn outlook(store: &Store, state: &State) -> Option<AutopilotStatus> {
     let status = store.status();
     let id_of = |member: &swarmr_raft::Member| member.label.parse::<NodeId>().ok();
     let voters = Voters {
@@ -61,7 +61,7 @@ fn outlook(store: &Store, state: &State) -> Option<Outlook> {
 }
 
 async fn change(store: &Store, state: &State) {
-    let Some(Outlook { change, why, .. }) = outlook(store, state) else {
+    let Some(AutopilotStatus { change, why, .. }) = outlook(store, state) else {
         return;
     };
     let Some((id, role)) = change else { return };
@@ -80,6 +80,8 @@ async fn change(store: &Store, state: &State) {
             tracing::warn!(node = %id, %role, why, %refusal, "autopilot role change rejected");
         }
         Ok(_) => tracing::info!(node = %id, %role, why, "autopilot changed a node's role"),
-        Err(error) => tracing::debug!(node = %id, %role, why, ?error, "autopilot role change failed"),
+        Err(error) => {
+            tracing::debug!(node = %id, %role, why, ?error, "autopilot role change failed")
+        }
     }
 }

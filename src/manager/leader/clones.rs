@@ -21,7 +21,12 @@ impl CloneTracker {
     }
 
     /// Returns the status message for a node that has a clone.
-    pub(super) fn status_message(&self, state: &State, node: NodeId, now: Instant) -> Option<String> {
+    pub(super) fn status_message(
+        &self,
+        state: &State,
+        node: NodeId,
+        now: Instant,
+    ) -> Option<String> {
         let (twin, heard) = self.0.get(&node)?;
         let addr = &state.node(node)?.addr;
         (now - *heard < CLONE_TTL).then(|| {

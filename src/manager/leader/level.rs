@@ -77,7 +77,12 @@ async fn raise(
             Ok(ControlResponse::Refused(why)) => {
                 return Err(format!("manager {}: {why}", manager.name_text()));
             }
-            Ok(other) => return Err(format!("manager {}: unexpected response: {other:?}", manager.name_text())),
+            Ok(other) => {
+                return Err(format!(
+                    "manager {}: unexpected response: {other:?}",
+                    manager.name_text()
+                ));
+            }
             Err(error) => return Err(error.to_string()),
         }
     }

@@ -237,7 +237,9 @@ impl Liveness {
             }
             // Messages from a node that has left were sent before it left.
             Verdict::Ready
-                if (is != NodeState::Ready || known.given_up || node.status.message != status_message)
+                if (is != NodeState::Ready
+                    || known.given_up
+                    || node.status.message != status_message)
                     && !node.status.has_left() =>
             {
                 Some((NodeState::Ready, status_message))

@@ -8,11 +8,11 @@ mod autopilot;
 mod clones;
 mod disk_pressure;
 mod draining;
-mod previous_managers;
 mod events;
 mod level;
 mod liveness;
 mod members;
+mod previous_managers;
 mod reporter;
 mod rotation;
 mod scaling;
@@ -228,7 +228,9 @@ impl Leader {
                     return Some(Instant::now() + RETRY_AFTER);
                 }
             }
-            self.store.counters().worked(Stage::Propose, begun.elapsed());
+            self.store
+                .counters()
+                .worked(Stage::Propose, begun.elapsed());
             // The next pass sees the result, but assignments are sent right away.
         }
         let (state, begun) = (self.store.state(), Instant::now());
@@ -256,7 +258,11 @@ impl Leader {
             }
         }
         let now = Instant::now();
-        let status_message = |node| self.clones.status_message(state, node, now).unwrap_or_default();
+        let status_message = |node| {
+            self.clones
+                .status_message(state, node, now)
+                .unwrap_or_default()
+        };
         let news: Vec<NodeObservation> = self.liveness.check(state, status_message);
         if news.is_empty() {
             return;
@@ -277,14 +283,18 @@ impl Leader {
                     self.liveness.taken(&news);
                     self.note_silences(state, &news).await;
                 }
-                Ok((Reply::Rejected(why), _)) => tracing::warn!(%why, "node status update rejected"),
+                Ok((Reply::Rejected(why), _)) => {
+                    tracing::warn!(%why, "node status update rejected")
+                }
                 // Too large for one log entry.
                 Err(LocalProposeError::TooLarge(_)) if news.len() > 1 => {
                     let rest = news.split_off(news.len() / 2);
                     waiting.extend([rest, news]);
                 }
                 Err(
-                    LocalProposeError::Unknown(why) | LocalProposeError::Refused(why) | LocalProposeError::TooLarge(why),
+                    LocalProposeError::Unknown(why)
+                    | LocalProposeError::Refused(why)
+                    | LocalProposeError::TooLarge(why),
                 ) => {
                     tracing::debug!(why, "cannot commit a node status update");
                     self.liveness.requeue(news);

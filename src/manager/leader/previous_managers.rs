@@ -48,7 +48,9 @@ async fn notify(store: &Store, former: &FormerManager, request: &ControlRequest)
                 tracing::debug!(?error, "cannot record the notification; will retry");
             }
         }
-        Ok(other) => tracing::warn!(%node, ?other, "a manager from before the recovery did not step down"),
+        Ok(other) => {
+            tracing::warn!(%node, ?other, "a manager from before the recovery did not step down")
+        }
         Err(error) => tracing::debug!(%node, %error, "previous manager is still unreachable"),
     }
 }

@@ -28,7 +28,9 @@ pub(super) async fn run(store: Store, over: CancellationToken) {
                 proposed = store.propose_here(end) => proposed,
             };
             match proposed {
-                Ok(_) => tracing::info!("root CA rotation completed; the previous root is no longer trusted"),
+                Ok(_) => tracing::info!(
+                    "root CA rotation completed; the previous root is no longer trusted"
+                ),
                 Err(error) => {
                     tracing::debug!(?error, "cannot commit the end of the root CA rotation");
                     tokio::select! {

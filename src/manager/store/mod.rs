@@ -122,8 +122,12 @@ impl Store {
 
     /// Returns whether a request made at `requested_at` may keep waiting.
     fn may_wait(&self, requested_at: Instant, timeout_after: Duration) -> bool {
-        let refuse_at = self.missing.borrow().refuse_at(requested_at, || self.voters());
-        let is_in_vain = refuse_at.is_some_and(|at| at <= Instant::now()) && !self.has_majority_contact();
+        let refuse_at = self
+            .missing
+            .borrow()
+            .refuse_at(requested_at, || self.voters());
+        let is_in_vain =
+            refuse_at.is_some_and(|at| at <= Instant::now()) && !self.has_majority_contact();
         requested_at.elapsed() < timeout_after && !is_in_vain
     }
 
@@ -211,7 +215,9 @@ impl Store {
     /// Returns the fatal error that stopped this manager, if any.
     fn failure(&self) -> Option<String> {
         let failed = self.status().failed?;
-        Some(format!("this manager has stopped after a fatal error: {failed}"))
+        Some(format!(
+            "this manager has stopped after a fatal error: {failed}"
+        ))
     }
 
     /// Performs a linearizable read: the state includes every write acknowledged before the call.
@@ -256,7 +262,9 @@ impl Store {
                 match ask(&self.pool, leader.node, &leader.addr, &question, left).await {
                     Ok(ControlResponse::Done) => Ok(()),
                     Ok(ControlResponse::Refused(why)) => Err(failed(why)),
-                    Ok(other) => Err(failed(format!("unexpected response from the leader: {other:?}"))),
+                    Ok(other) => Err(failed(format!(
+                        "unexpected response from the leader: {other:?}"
+                    ))),
                     Err(error) => Err(failed(error.to_string())),
                 }
             }

@@ -115,7 +115,11 @@ impl Store {
     }
 
     /// Proposes locally. Returns `None` if this manager is not the leader.
-    async fn propose_as_leader(&self, proposal: &Proposal, requested_at: Instant) -> Option<Attempt> {
+    async fn propose_as_leader(
+        &self,
+        proposal: &Proposal,
+        requested_at: Instant,
+    ) -> Option<Attempt> {
         let begun = Instant::now();
         let in_vain = async {
             sleep_until(begun + ASSUME_APPENDED_AFTER).await;
@@ -133,10 +137,12 @@ impl Store {
             Ok((reply, _)) => Attempt::Replied(reply),
             Err(LocalProposeError::TooLarge(why)) => Attempt::Failed(ProposeError::TooLarge(why)),
             Err(LocalProposeError::Unknown(why)) => Attempt::Lost(why),
-            Err(LocalProposeError::Refused(why)) => Attempt::Failed(Unavailable::NoQuorum(why).into()),
-            Err(LocalProposeError::NoQuorum) => {
-                Attempt::NotTaken("This manager is the leader but cannot reach a majority of managers".to_owned())
+            Err(LocalProposeError::Refused(why)) => {
+                Attempt::Failed(Unavailable::NoQuorum(why).into())
             }
+            Err(LocalProposeError::NoQuorum) => Attempt::NotTaken(
+                "This manager is the leader but cannot reach a majority of managers".to_owned(),
+            ),
             Err(LocalProposeError::NotLeader) => return None,
         })
     }
@@ -149,7 +155,10 @@ impl Store {
         };
         // A stale connection would accept the request without delivering it.
         if self.is_silent(leader.node) {
-            return Err(format!("the leader, node {}, is not responding", leader.node));
+            return Err(format!(
+                "the leader, node {}, is not responding",
+                leader.node
+            ));
         }
         let left = deadline.saturating_duration_since(Instant::now());
         let connected = tokio::select! {
@@ -161,7 +170,12 @@ impl Store {
             .map_err(|error| error.to_string())
     }
 
-    async fn propose_remote(&self, leader: &Leader, proposal: &Proposal, requested_at: Instant) -> Attempt {
+    async fn propose_remote(
+        &self,
+        leader: &Leader,
+        proposal: &Proposal,
+        requested_at: Instant,
+    ) -> Attempt {
         let Proposal { op, origin } = proposal.clone();
         let op = Box::new(op);
         let question = match origin {
@@ -245,8 +259,8 @@ impl Store {
             op: proposal.op,
             origin: proposal.origin,
         };
-        let bytes =
-            codec::encode(&command).map_err(|error| LocalProposeError::Refused(error.to_string()))?;
+        let bytes = codec::encode(&command)
+            .map_err(|error| LocalProposeError::Refused(error.to_string()))?;
         let begun = Instant::now();
         let proposed = self.raft.propose(Bytes::from(bytes)).await;
         self.counters.proposed(begun.elapsed(), &proposed);
@@ -258,9 +272,9 @@ impl Store {
                 Raft::Busy => LocalProposeError::Refused(
                     "too many pending writes: slow down and retry".to_owned(),
                 ),
-                Raft::Unknown => {
-                    LocalProposeError::Unknown("timed out waiting for a majority of managers".to_owned())
-                }
+                Raft::Unknown => LocalProposeError::Unknown(
+                    "timed out waiting for a majority of managers".to_owned(),
+                ),
                 Raft::TooLarge { .. } => LocalProposeError::TooLarge(error.to_string()),
                 Raft::Stopped => LocalProposeError::Refused(
                     self.failure()
@@ -269,7 +283,9 @@ impl Store {
             }
         })?;
         let reply = codec::decode(&applied.reply).map_err(|error| {
-            LocalProposeError::Unknown(format!("the write was applied, but its reply cannot be decoded: {error}"))
+            LocalProposeError::Unknown(format!(
+                "the write was applied, but its reply cannot be decoded: {error}"
+            ))
         })?;
         Ok((reply, applied.index))
     }

@@ -119,11 +119,7 @@ fn host_config(want: &DesiredContainer, minor: usize) -> Result<HostConfig, Runt
 /// Converts the `HostConfig` that the user specified in the engine's own format.
 fn asked(host_config: &HostConfigAsked) -> Result<HostConfig, RuntimeError> {
     let words = serde_json::to_value(host_config).and_then(serde_json::from_value);
-    words.map_err(|error| {
-        RuntimeError::Refused(format!(
-            "invalid HostConfig: {error}"
-        ))
-    })
+    words.map_err(|error| RuntimeError::Refused(format!("invalid HostConfig: {error}")))
 }
 
 /// Returns the engine's `MemorySwap`, which is the total of memory and swap.

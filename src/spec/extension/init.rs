@@ -105,7 +105,11 @@ mod tests {
         assert_eq!(init.args, ["rake", "db:migrate"]);
         assert_eq!(init.to_string(), "migrate=app:2,rake,db:migrate");
         for wrong in ["", "migrate", "=app:2", "migrate=", "migrate=,x"] {
-            assert_eq!(wrong.parse::<InitContainer>().unwrap_err().what, "init container", "{wrong}");
+            assert_eq!(
+                wrong.parse::<InitContainer>().unwrap_err().what,
+                "init container",
+                "{wrong}"
+            );
         }
     }
 

@@ -80,7 +80,13 @@ mod tests {
                 value
             );
         }
-        assert_eq!("-1s".parse::<ReplaceAfter>().unwrap_err().what, "replace-after");
-        assert_eq!("soon".parse::<ReplaceAfter>().unwrap_err().what, "replace-after");
+        assert_eq!(
+            "-1s".parse::<ReplaceAfter>().unwrap_err().what,
+            "replace-after"
+        );
+        assert_eq!(
+            "soon".parse::<ReplaceAfter>().unwrap_err().what,
+            "replace-after"
+        );
     }
 }

@@ -68,7 +68,10 @@ pub fn autoscale_schedule(text: &str) -> Result<ScheduledBounds, ParseError> {
         )
     })?;
     if schedule.min.or(schedule.max).is_none() {
-        return Err(wrong(text, "min=COUNT, max=COUNT or both after the cron expression"));
+        return Err(wrong(
+            text,
+            "min=COUNT, max=COUNT or both after the cron expression",
+        ));
     }
     Ok(schedule)
 }
@@ -77,7 +80,8 @@ impl ServiceSpec {
     /// Sets the autoscaling settings from the service's labels, if those differ from the labels in
     /// `previous`.
     pub fn heed_autoscale_labels(&mut self, previous: &Labels) -> Result<(), ParseError> {
-        let settings_of = |labels: &Labels| [LABEL, SCHEDULE_LABEL].map(|key| labels.get(key).cloned());
+        let settings_of =
+            |labels: &Labels| [LABEL, SCHEDULE_LABEL].map(|key| labels.get(key).cloned());
         let [settings, schedules] = settings_of(&self.labels);
         if settings_of(previous) == [settings.clone(), schedules.clone()] {
             return Ok(());

@@ -86,7 +86,8 @@ pub fn gpus(text: &str) -> Result<DeviceRequest, ParseError> {
 /// Parses `KIND=PATTERN[,driver=NAME][,shared]`, such as `gpu=/dev/nvidia*,driver=nvidia`.
 pub fn device_kind(text: &str) -> Result<DeviceKind, ParseError> {
     let wrong = || {
-        let allowed = "KIND=/PATH[,driver=NAME][,shared]; the last path component may contain one *";
+        let allowed =
+            "KIND=/PATH[,driver=NAME][,shared]; the last path component may contain one *";
         ParseError::new("device kind", text, allowed)
     };
     let mut pieces = text.split(',');
@@ -182,7 +183,11 @@ mod tests {
             "gpu=/dev/a*b*",
             "gpu=/dev/a,x",
         ] {
-            assert_eq!(device_kind(wrong).unwrap_err().what, "device kind", "{wrong}");
+            assert_eq!(
+                device_kind(wrong).unwrap_err().what,
+                "device kind",
+                "{wrong}"
+            );
         }
     }
 }

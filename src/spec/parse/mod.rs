@@ -133,7 +133,6 @@ pub fn truth(what: &'static str, text: &str) -> Result<bool, ParseError> {
     }
 }
 
-
 #[deprecated(note = "use `PortRequest`")]
 pub type PortAsked = PortRequest;
 
@@ -149,7 +148,10 @@ mod tests {
             ["type=volume", "volume-opt=o=addr=1,2", "x="]
         );
         assert_eq!(fields(r#""a ""b""",c"#).unwrap(), [r#"a "b""#, "c"]);
-        assert_eq!(fields(r#""open"#).unwrap_err().allowed, "a closing double quote");
+        assert_eq!(
+            fields(r#""open"#).unwrap_err().allowed,
+            "a closing double quote"
+        );
         let error = fields(r#""a"b"#).unwrap_err().allowed;
         assert!(error.contains("a comma after"), "{error}");
     }

@@ -211,7 +211,9 @@ fn as_object(value: &mut Value) -> &mut Map<String, Value> {
     if !value.is_object() {
         *value = json!({});
     }
-    value.as_object_mut().expect("the value was just replaced with an object")
+    value
+        .as_object_mut()
+        .expect("the value was just replaced with an object")
 }
 
 #[cfg(test)]
@@ -275,8 +277,14 @@ mod tests {
             ("type=floppy,target=/b", "a type of"),
             ("source=a", "a target"),
             ("type=tmpfs,source=/a,target=/b", "no source"),
-            ("type=bind,source=/a,target=/b,volume-nocopy", "no VolumeOptions"),
-            ("type=bind,source=/a,target=/b,bind-propagation=loud", "a bind-propagation of"),
+            (
+                "type=bind,source=/a,target=/b,volume-nocopy",
+                "no VolumeOptions",
+            ),
+            (
+                "type=bind,source=/a,target=/b,bind-propagation=loud",
+                "a bind-propagation of",
+            ),
             ("target=/a,tmpfs-mode=9", "octal digits"),
             ("target=/a,sauce=x", "got sauce"),
             ("target=/a,readonly=maybe", "true or false"),

@@ -217,7 +217,10 @@ mod tests {
         assert_eq!(key_value("a=b=c").unwrap(), ("a".into(), "b=c".into()));
         assert_eq!(key_value("a").unwrap(), ("a".into(), String::new()));
         assert_eq!(key_value("=b").unwrap_err().allowed, "KEY or KEY=VALUE");
-        assert_eq!(sysctl("net.core.somaxconn").unwrap_err().allowed, "NAME=VALUE");
+        assert_eq!(
+            sysctl("net.core.somaxconn").unwrap_err().allowed,
+            "NAME=VALUE"
+        );
         assert_eq!(scale("web=3"), Ok(("web".into(), 3)));
         for text in ["web", "web=", "web=-1", "web=x", "=3"] {
             assert_eq!(scale(text).unwrap_err().what, "scale", "{text}");
@@ -275,7 +278,11 @@ mod tests {
         assert_eq!(capability("net admin").unwrap_err().what, "capability");
         assert!(placement_preference("spread=node.labels.zone").is_ok());
         for text in ["binpack=node.labels.zone", "spread=", "spread"] {
-            assert_eq!(placement_preference(text).unwrap_err().what, "placement preference", "{text}");
+            assert_eq!(
+                placement_preference(text).unwrap_err().what,
+                "placement preference",
+                "{text}"
+            );
         }
     }
 

@@ -286,7 +286,10 @@ mod tests {
             ("82-80", ALLOWED),
             ("80/icmp", ALLOWED),
             ("published=80", "a target port"),
-            ("published=8000-8002,target=80-81", "as many published ports"),
+            (
+                "published=8000-8002,target=80-81",
+                "as many published ports",
+            ),
             ("target=80,mode=both", "mode=ingress or mode=host"),
             ("target=80,color=red", "the keys"),
             ("target=80,udp", ALLOWED),

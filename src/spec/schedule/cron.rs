@@ -41,7 +41,9 @@ pub enum CronError {
         "unknown shorthand {0:?}: expected @hourly, @daily, @midnight, @weekly, @monthly, @yearly or @annually"
     )]
     Word(String),
-    #[error("invalid {field} {part:?}: expected {low} to {high}, a range, a list or a step such as */5")]
+    #[error(
+        "invalid {field} {part:?}: expected {low} to {high}, a range, a list or a step such as */5"
+    )]
     Part {
         part: String,
         field: &'static str,

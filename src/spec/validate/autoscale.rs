@@ -78,10 +78,7 @@ fn check_pair(at: &str, bounds: Bounds, found: &mut Findings) {
         found.add(
             format!("{at}.Min"),
             bounds.min.to_string(),
-            &format!(
-                "must not exceed the maximum of {}",
-                bounds.max
-            ),
+            &format!("must not exceed the maximum of {}", bounds.max),
             "lower min, or raise max",
         );
     }
@@ -204,7 +201,10 @@ mod tests {
             "Schedules": [{"Cron": "0 8 * * 1-5", "Min": 10}]});
         assert_eq!(problems(&whole, json!({})), [""; 0]);
         for (autoscale, part) in [
-            (json!({"CpuPercent": 60}), "Max: got 0: expected 1 to 100000"),
+            (
+                json!({"CpuPercent": 60}),
+                "Max: got 0: expected 1 to 100000",
+            ),
             (json!({"Max": 5}), "got no target or schedule"),
             (json!({"Min": 6, "Max": 5, "CpuPercent": 60}), "Min: got 6"),
             (

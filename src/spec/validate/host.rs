@@ -32,7 +32,10 @@ fn check_tmpfs(spec: &ServiceSpec, host: &HostConfig, found: &mut Findings) {
     let mut targets: BTreeSet<&str> = mounts.map(|it| it.target.trim_end_matches('/')).collect();
     for target in host.tmpfs.keys() {
         let (allowed, fix) = if !target.starts_with('/') {
-            ("expected an absolute path inside the container", "start it with /")
+            (
+                "expected an absolute path inside the container",
+                "start it with /",
+            )
         } else if !targets.insert(target.trim_end_matches('/')) {
             (
                 "duplicate mount point: each path can be mounted once",

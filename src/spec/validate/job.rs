@@ -153,7 +153,10 @@ mod tests {
         let found = [validate(&spec), warnings(&spec)].concat();
         let messages: Vec<String> = found.iter().map(ToString::to_string).collect();
         assert_eq!(messages.len(), 2, "{messages:?}");
-        assert!(messages[0].contains("not supported for jobs"), "{messages:?}");
+        assert!(
+            messages[0].contains("not supported for jobs"),
+            "{messages:?}"
+        );
         assert!(messages[1].contains("MaxConcurrent: got 0"), "{messages:?}");
     }
 }

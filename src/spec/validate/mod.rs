@@ -15,8 +15,8 @@ mod launch;
 mod mounts;
 mod objects;
 mod ports;
-mod service;
 mod quote;
+mod service;
 mod start;
 
 use std::fmt;
@@ -29,9 +29,9 @@ use crate::Nanos;
 pub use files::{template_warnings, validate_config, validate_secret};
 pub use launch::allow_stored;
 pub use objects::{network_warnings, validate_local_network, validate_network, validate_node};
-pub use service::{validate, warnings};
 pub(crate) use quote::quoted;
 pub use quote::quoted_with;
+pub use service::{validate, warnings};
 
 /// Docker's minimum. A container with less memory does not start.
 pub const MIN_MEMORY_BYTES: i64 = 4 << 20;

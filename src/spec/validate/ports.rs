@@ -153,13 +153,19 @@ mod tests {
         };
         assert_eq!(problems(&[entry(80, &["192.0.2.5", "::1"])]), [""; 0]);
         assert!(problems(&[entry(82, &["::1"])])[0].starts_with("expected a port from"));
-        assert_eq!(problems(&[entry(0, &["::1"])]), ["expected exactly one entry per port"]);
+        assert_eq!(
+            problems(&[entry(0, &["::1"])]),
+            ["expected exactly one entry per port"]
+        );
         let twice = [entry(80, &["::1"]), entry(80, &["192.0.2.5"])];
         assert_eq!(problems(&twice).len(), 2);
         for (ips, allowed) in [
             (["fe80::1"].as_slice(), "multicast and link-local"),
             (&["224.0.0.1"], "multicast and link-local"),
-            (&["0.0.0.0", "192.0.2.5"], "addresses must not repeat or overlap"),
+            (
+                &["0.0.0.0", "192.0.2.5"],
+                "addresses must not repeat or overlap",
+            ),
         ] {
             let found = problems(&[entry(80, ips)]);
             assert!(

@@ -350,7 +350,12 @@ fn check_networks(spec: &ServiceSpec, found: &mut Findings) {
     for (place, network) in spec.networks().iter().enumerate() {
         let field = format!("TaskTemplate.Networks[{place}].Target");
         if network.target.is_empty() {
-            found.add(field, "\"\"".to_owned(), "expected a network name or ID", "");
+            found.add(
+                field,
+                "\"\"".to_owned(),
+                "expected a network name or ID",
+                "",
+            );
         } else if !targets.insert(&network.target) {
             found.warn(
                 field,

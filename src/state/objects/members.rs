@@ -136,6 +136,9 @@ mod tests {
         short.pop();
         assert_eq!(ClusterMembers::from_bytes(&short), None);
         let error = codec::decode::<ClusterMembers>(&cut[..cut.len() - 1]).unwrap_err();
-        assert!(matches!(error, codec::DecodeError::Malformed(_)), "{error:?}");
+        assert!(
+            matches!(error, codec::DecodeError::Malformed(_)),
+            "{error:?}"
+        );
     }
 }

@@ -2,13 +2,13 @@
 
 use hyper::{Method, Response, StatusCode};
 use maud::{Markup, html};
-use swarmr_api_types::format::planning::rehearsed;
+use swarmr_api_types::format::planning::format_dry_run;
 use swarmr_api_types::planning::DryRun;
 use swarmr_docker_api::{Body, InProcessClient, Refusal, UiRequest};
 
 use super::PendingChange;
-use crate::frame::Frame;
-use crate::gate::Visitor;
+use crate::auth::UiUser;
+use crate::layout::Layout;
 use crate::reply;
 
 /// Maximum number of dry-run steps shown. There may be thousands.
@@ -27,7 +27,7 @@ impl PendingChange {
 }
 
 /// Renders the effects of a change, with a button to confirm it.
-pub(crate) async fn show_confirmation(visitor: &Visitor, plan: &PendingChange) -> Response<Body> {
+pub(crate) async fn show_confirmation(visitor: &UiUser, plan: &PendingChange) -> Response<Body> {
     let outcome = preview(&visitor.insider, plan).await;
     let status = outcome
         .as_ref()
@@ -36,7 +36,11 @@ pub(crate) async fn show_confirmation(visitor: &Visitor, plan: &PendingChange) -
 }
 
 /// Applies a change and redirects to the result.
-pub(crate) async fn apply(visitor: &Visitor, visit: &UiRequest, plan: PendingChange) -> Response<Body> {
+pub(crate) async fn apply(
+    visitor: &UiUser,
+    visit: &UiRequest,
+    plan: PendingChange,
+) -> Response<Body> {
     if plan.is_open() {
         return confirmation_page(visitor, &plan, StatusCode::BAD_REQUEST, Ok(String::new()));
     }
@@ -62,11 +66,11 @@ async fn preview(insider: &InProcessClient, plan: &PendingChange) -> Result<Stri
         dry_run.cut_short = true;
     }
     dry_run.waiting.truncate(STEPS);
-    Ok(rehearsed(&dry_run))
+    Ok(format_dry_run(&dry_run))
 }
 
 fn confirmation_page(
-    visitor: &Visitor,
+    visitor: &UiUser,
     plan: &PendingChange,
     status: StatusCode,
     outcome: Result<String, Refusal>,
@@ -92,7 +96,7 @@ fn confirmation_page(
         }
         p { a href=(plan.back) { "Cancel" } }
     };
-    Frame::of(visitor, &plan.title).answer(status, body)
+    Layout::of(visitor, &plan.title).answer(status, body)
 }
 
 fn chooser(now: u64) -> Markup {

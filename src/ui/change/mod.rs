@@ -10,7 +10,7 @@ mod service;
 use hyper::Method;
 use maud::{Markup, html};
 
-pub(crate) use self::confirm::{show_confirmation, apply};
+pub(crate) use self::confirm::{apply, show_confirmation};
 pub(crate) use self::node::NodeChange;
 pub(crate) use self::removal::Removal;
 pub(crate) use self::rotation::Rotation;

@@ -84,13 +84,17 @@ impl Removal {
             Self::Service => {
                 "All tasks of the service will stop. Its spec and revision history will be deleted."
             }
-            Self::Node => "The node will be removed from the cluster. It must be down or have left.",
+            Self::Node => {
+                "The node will be removed from the cluster. It must be down or have left."
+            }
             Self::Network => "A network can be removed only if no service uses it.",
             Self::Secret | Self::Config => {
                 "It can be removed only if no service uses it. Its content will be lost."
             }
             Self::Image => "The image will be removed from every node where no container uses it.",
-            Self::Token => "The token will be revoked. Nodes that have already joined are not affected.",
+            Self::Token => {
+                "The token will be revoked. Nodes that have already joined are not affected."
+            }
             Self::Client => "The client's certificate will be revoked immediately.",
         }
     }

@@ -169,7 +169,10 @@ impl ServiceChange {
                 format!("Stop {name}"),
                 "All tasks will stop. The service keeps its spec, ports and addresses.",
             ),
-            Self::Start => plan(format!("Start {name}"), "The service's tasks will start again."),
+            Self::Start => plan(
+                format!("Start {name}"),
+                "The service's tasks will start again.",
+            ),
             Self::Run => PendingChange {
                 target: target(&["services", &id, "run"], &[]),
                 dry_run: None,

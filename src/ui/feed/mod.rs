@@ -20,7 +20,7 @@ use serde_json::json;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::sleep;
 
-pub(crate) use self::events::{KINDS, EventFilter};
+pub(crate) use self::events::{EventFilter, KINDS};
 pub(crate) use self::sources::LogSources;
 use swarmr_api_types::Event;
 use swarmr_api_types::uri::encode;
@@ -28,7 +28,7 @@ use swarmr_docker_api::{Body, InProcessClient, LogLine, LogQuery, LogSubject, Qu
 use swarmr_spec::{Nanos, Timestamp};
 use swarmr_state::State;
 
-use crate::gate::{Gate, Visitor};
+use crate::auth::{Authenticator, UiUser};
 use crate::live::{event, over};
 use crate::parts::path;
 use crate::reply;
@@ -117,7 +117,7 @@ struct Line {
 
 /// The state of one browser's feed.
 struct FeedStream {
-    gate: Arc<Gate>,
+    gate: Arc<Authenticator>,
     visit: UiRequest,
     lines: BoxStream<'static, Vec<Line>>,
     /// Time of the newest line sent. A reconnecting browser resumes from there.
@@ -128,8 +128,8 @@ struct FeedStream {
 
 /// Streams lines until the browser disconnects, the session ends or the server shuts down.
 pub(crate) fn follow(
-    gate: Arc<Gate>,
-    visitor: &Visitor,
+    gate: Arc<Authenticator>,
+    visitor: &UiUser,
     visit: UiRequest,
     feed: &Feed,
     place: OwnedSemaphorePermit,
@@ -184,7 +184,7 @@ impl FeedStream {
 
 /// Responds with the complete selected logs as a file.
 pub(crate) async fn download(
-    visitor: &Visitor,
+    visitor: &UiUser,
     query: &Query,
     place: OwnedSemaphorePermit,
 ) -> Response<Body> {
@@ -199,7 +199,7 @@ pub(crate) async fn download(
 
 /// Returns a body that ends at server shutdown at the latest, and holds the permit until it ends.
 fn streamed(
-    visitor: &Visitor,
+    visitor: &UiUser,
     pieces: impl Stream<Item = Bytes> + Send + 'static,
     place: OwnedSemaphorePermit,
 ) -> Body {

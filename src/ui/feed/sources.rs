@@ -3,7 +3,7 @@
 use swarmr_docker_api::{LogSubject, Query};
 use swarmr_state::State;
 
-use crate::parts::{stack_of, find_task_by_slot};
+use crate::parts::{find_task_by_slot, stack_of};
 
 /// Selected log sources: services, including those of stacks, nodes and tasks.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -20,8 +20,8 @@ use swarmr_state::objects::alert::Severity;
 use swarmr_state::{Alert, State};
 
 use self::made_up::{SECOND, WEB, cluster, furnished};
-use crate::frame::parts;
 use crate::context::{ViewContext, ViewData};
+use crate::layout::parts;
 use crate::view::View;
 
 /// Two hours after the cluster was created.

@@ -9,8 +9,10 @@ use swarmr_state::objects::token::JoinToken;
 use swarmr_state::{Client, Cluster, Node};
 
 use crate::change::{Removal, Rotation, button};
-use crate::parts::{RenderedView, Tone, Part, ago, facts, paginate, node_link, none_yet, state, until};
 use crate::context::ViewContext;
+use crate::parts::{
+    Part, RenderedView, Tone, ago, facts, node_link, none_yet, paginate, state, until,
+};
 
 /// Rows per page.
 const ROWS: usize = 50;

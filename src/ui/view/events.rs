@@ -2,9 +2,9 @@
 
 use maud::html;
 
+use crate::context::ViewContext;
 use crate::feed::{KINDS, line};
 use crate::parts::{RenderedView, feed_list, path};
-use crate::context::ViewContext;
 
 pub(super) fn render(ctx: &ViewContext) -> RenderedView {
     let param = |name: &str| ctx.query.get(name).unwrap_or_default();

@@ -8,8 +8,8 @@ use swarmr_state::{Config, Secret};
 
 use super::files::Users;
 use crate::change::{Removal, button};
-use crate::parts::{RenderedView, Part, ago, facts, links};
 use crate::context::ViewContext;
+use crate::parts::{Part, RenderedView, ago, facts, links};
 
 /// Maximum number of characters shown of a config.
 const MAX_CHARACTERS: usize = 100_000;

@@ -9,8 +9,8 @@ use swarmr_spec::Timestamp;
 use swarmr_spec::file::FileKind;
 use swarmr_state::State;
 
-use crate::parts::{RenderedView, Part, ago, count, paginate, links, none_yet, path};
 use crate::context::ViewContext;
+use crate::parts::{Part, RenderedView, ago, count, links, none_yet, paginate, path};
 
 /// Rows per page.
 const ROWS: usize = 50;

@@ -6,8 +6,8 @@ use swarmr_api_types::format::{natural, short_id};
 use swarmr_api_types::image::{Image, ImageList, NodeError};
 
 use crate::change::{Removal, button};
-use crate::parts::{RenderedView, Part, ago, count, short_list, paginate, path};
 use crate::context::ViewContext;
+use crate::parts::{Part, RenderedView, ago, count, paginate, path, short_list};
 
 /// Rows per page.
 const ROWS: usize = 50;

@@ -2,14 +2,14 @@
 
 use maud::{Markup, html};
 use swarmr_api_types::format::age;
-use swarmr_api_types::format::load::{REMEMBERED, Remembered};
+use swarmr_api_types::format::load::{HISTORY_METRICS, HistoryMetric};
 use swarmr_api_types::image::NodeError;
 use swarmr_api_types::load::{LoadHistory, LoadReport, Usage};
 use swarmr_spec::Nanos;
 
 use crate::chart::Chart;
+use crate::context::{MIN_CHART_RANGE, Span, ViewContext};
 use crate::parts::{Part, short_list};
-use crate::context::{MIN_CHART_RANGE, ViewContext, Span};
 
 pub(super) fn part(ctx: &ViewContext) -> Part {
     let body = ctx.data.load.as_ref().map(|load| match &**load {
@@ -32,7 +32,7 @@ fn charts(ctx: &ViewContext, report: &LoadReport) -> Markup {
         }
         @if is_known {
             div.charts {
-                @for (place, figure) in REMEMBERED.iter().enumerate() { (chart(place, figure, now, steps)) }
+                @for (place, figure) in HISTORY_METRICS.iter().enumerate() { (chart(place, figure, now, steps)) }
             }
         }
         @if let Some(missing) = short_list(&report.errors, silent) { (missing) }
@@ -40,7 +40,7 @@ fn charts(ctx: &ViewContext, report: &LoadReport) -> Markup {
 }
 
 fn is_measured(usage: &Usage) -> bool {
-    REMEMBERED
+    HISTORY_METRICS
         .iter()
         .any(|figure| (figure.read)(usage).is_some())
 }
@@ -75,7 +75,7 @@ fn silent(node: &NodeError) -> Markup {
     html! { "Cannot get the resource usage of node " (node.hostname) ": " (node.error) }
 }
 
-fn chart(place: usize, figure: &Remembered, now: Option<&Usage>, steps: &[Usage]) -> Markup {
+fn chart(place: usize, figure: &HistoryMetric, now: Option<&Usage>, steps: &[Usage]) -> Markup {
     let figures: Vec<Option<f64>> = steps.iter().map(figure.read).collect();
     let chart = Chart {
         id: &format!("chart{place}"),

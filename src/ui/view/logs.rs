@@ -4,9 +4,9 @@ use maud::{Markup, html};
 use swarmr_api_types::format::natural;
 use swarmr_api_types::uri::encode;
 
-use crate::feed::{LogSources, line};
-use crate::parts::{RenderedView, Part, short_list, feed_list, path, stack_of};
 use crate::context::ViewContext;
+use crate::feed::{LogSources, line};
+use crate::parts::{Part, RenderedView, feed_list, path, short_list, stack_of};
 
 pub(super) fn render(ctx: &ViewContext) -> RenderedView {
     let whose = LogSources::requested(&ctx.state, &ctx.query);

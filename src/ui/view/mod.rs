@@ -2,8 +2,8 @@
 //! navigation are shared by all of them.
 
 mod access;
-mod nodes;
 mod events;
+mod failure_points;
 mod file;
 mod files;
 mod images;
@@ -12,6 +12,7 @@ mod logs;
 mod network;
 mod networks;
 mod node;
+mod nodes;
 mod overview;
 mod scaling;
 mod service;
@@ -20,12 +21,11 @@ mod stacks;
 mod task;
 mod volumes;
 mod waiting;
-mod failure_points;
 
 use swarmr_state::FindError;
 
-use crate::parts::RenderedView;
 use crate::context::ViewContext;
+use crate::parts::RenderedView;
 
 /// A view. Names and IDs are as they appear in the path.
 #[derive(Debug, Clone, PartialEq, Eq)]

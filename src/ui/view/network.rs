@@ -9,8 +9,11 @@ use swarmr_state::assignment::{NetworkEndpoint, NetworkService};
 
 use super::networks::{in_use, kind};
 use crate::change::{Removal, button};
-use crate::parts::{RenderedView, Part, ago, count, facts, short_list, paginate, node_link, service_link, task_link, unbroken};
 use crate::context::ViewContext;
+use crate::parts::{
+    Part, RenderedView, ago, count, facts, node_link, paginate, service_link, short_list,
+    task_link, unbroken,
+};
 
 /// Services per page.
 const ROWS: usize = 50;

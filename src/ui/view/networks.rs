@@ -4,8 +4,8 @@ use maud::{Markup, html};
 use swarmr_api_types::format::natural;
 use swarmr_state::{Cluster, Network};
 
-use crate::parts::{RenderedView, Tone, Part, count, paginate, network_link, none_yet, state};
 use crate::context::ViewContext;
+use crate::parts::{Part, RenderedView, Tone, count, network_link, none_yet, paginate, state};
 
 /// Rows per page.
 const ROWS: usize = 50;

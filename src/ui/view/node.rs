@@ -6,11 +6,14 @@ use swarmr_api_types::format::{natural, size};
 use swarmr_api_types::trust::Roots;
 use swarmr_state::{Named as _, Node, Task};
 
-use super::nodes::{condition, in_use};
 use super::load;
+use super::nodes::{condition, in_use};
 use crate::change::{NodeChange, Removal, button, buttons};
-use crate::parts::{RenderedView, Part, ago, count, facts, short_list, paginate, path, task_link, task_name, task_state};
 use crate::context::ViewContext;
+use crate::parts::{
+    Part, RenderedView, ago, count, facts, paginate, path, short_list, task_link, task_name,
+    task_state,
+};
 
 /// Tasks per page.
 const TASKS: usize = 50;

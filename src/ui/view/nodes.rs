@@ -7,8 +7,10 @@ use swarmr_state::objects::node::NodeState;
 use swarmr_state::objects::task::{DesiredState, TaskState};
 use swarmr_state::{Named as _, Node, Task};
 
-use crate::parts::{RenderedView, Tone, Part, count, paginate, node_link, state, task_link, task_name};
 use crate::context::ViewContext;
+use crate::parts::{
+    Part, RenderedView, Tone, count, node_link, paginate, state, task_link, task_name,
+};
 
 /// Nodes per page.
 const NODES: usize = 24;

@@ -7,8 +7,10 @@ use swarmr_protocol::status::Consensus;
 use swarmr_state::{Alert, Service};
 
 use super::failure_points::failure_points;
-use crate::parts::{RenderedView, Tone, Part, ago, count, facts, short_list, node_link, path, service_link, state};
 use crate::context::ViewContext;
+use crate::parts::{
+    Part, RenderedView, Tone, ago, count, facts, node_link, path, service_link, short_list, state,
+};
 
 /// IDs of the alerts about tasks that are not running.
 const WAITING: [&str; 2] = ["tasks-pending", "crash-loop"];

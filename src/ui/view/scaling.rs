@@ -9,8 +9,8 @@ use swarmr_state::objects::scaling::Scaling;
 
 use super::load::reach;
 use crate::chart::Chart;
+use crate::context::{Span, ViewContext};
 use crate::parts::Part;
-use crate::context::{ViewContext, Span};
 
 /// Number of steps in the chart.
 const STEPS: i64 = 120;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use maud::{Markup, html};
 use swarmr_api_types as wire;
-use swarmr_api_types::format::planning::explained;
+use swarmr_api_types::format::planning::format_explanation;
 use swarmr_api_types::format::service::{mode, replicas};
 use swarmr_api_types::format::{ports, word};
 use swarmr_api_types::planning::Explanation;
@@ -21,8 +21,11 @@ use swarmr_state::{AnyNetwork, Service, Task};
 use super::overview::progress;
 use super::{load, scaling};
 use crate::change::{Removal, ServiceChange, button, buttons};
-use crate::parts::{RenderedView, Tone, Part, ago, count, facts, short_list, paginate, links, network_link, node_link, path, stack_of, state, task_link, task_state, unbroken};
 use crate::context::ViewContext;
+use crate::parts::{
+    Part, RenderedView, Tone, ago, count, facts, links, network_link, node_link, paginate, path,
+    short_list, stack_of, state, task_link, task_state, unbroken,
+};
 
 /// Slots per page.
 const SLOTS: usize = 50;
@@ -125,7 +128,7 @@ fn waits(ctx: &ViewContext) -> Part {
             scaling: Vec::new(),
             ..explanation.clone()
         };
-        html! { pre tabindex="0" { (explained(&explanation)) } }
+        html! { pre tabindex="0" { (format_explanation(&explanation)) } }
     });
     Part::section("why", "Waiting for", body)
 }

@@ -11,8 +11,11 @@ use swarmr_spec::service::PublishMode;
 use swarmr_state::Service;
 
 use super::overview::progress;
-use crate::parts::{RenderedView, Tone, Part, ago, count, paginate, none_yet, path, service_link, stack_of, state, unbroken};
 use crate::context::ViewContext;
+use crate::parts::{
+    Part, RenderedView, Tone, ago, count, none_yet, paginate, path, service_link, stack_of, state,
+    unbroken,
+};
 
 /// Rows per page.
 const ROWS: usize = 50;

@@ -9,8 +9,8 @@ use swarmr_api_types::uri::encode;
 use swarmr_spec::remote::ClientRole;
 use swarmr_state::Service;
 
-use crate::parts::{RenderedView, Tone, Part, count, paginate, none_yet, path, stack_of, state};
 use crate::context::ViewContext;
+use crate::parts::{Part, RenderedView, Tone, count, none_yet, paginate, path, stack_of, state};
 
 /// Rows per page.
 const ROWS: usize = 50;

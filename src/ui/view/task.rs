@@ -10,9 +10,11 @@ use swarmr_state::{Service, Task};
 
 use super::load;
 use super::service::place;
-use crate::feed::line;
-use crate::parts::{RenderedView, Part, ago, facts, feed_list, path, service_link, task_name, task_state};
 use crate::context::ViewContext;
+use crate::feed::line;
+use crate::parts::{
+    Part, RenderedView, ago, facts, feed_list, path, service_link, task_name, task_state,
+};
 
 pub(super) fn render(ctx: &ViewContext, task: &Task) -> RenderedView {
     let service = ctx.state.service(task.service);

@@ -5,8 +5,8 @@ use swarmr_api_types::format::load::bytes;
 use swarmr_api_types::format::{natural, word};
 use swarmr_api_types::volume::{self, CopyStatus, Volume, VolumeCopy};
 
-use crate::parts::{RenderedView, Part, count, paginate, node_link, service_link};
 use crate::context::ViewContext;
+use crate::parts::{Part, RenderedView, count, node_link, paginate, service_link};
 
 /// Volumes per page.
 const ROWS: usize = 50;

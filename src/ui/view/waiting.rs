@@ -1,16 +1,16 @@
 //! All waiting services, with the reasons, the result for each node and suggested fixes.
 
 use maud::html;
-use swarmr_api_types::format::planning::explained;
+use swarmr_api_types::format::planning::format_explanation;
 
-use crate::parts::{RenderedView, Part, short_list, service_link};
 use crate::context::ViewContext;
+use crate::parts::{Part, RenderedView, service_link, short_list};
 
 pub(super) fn render(ctx: &ViewContext) -> RenderedView {
     let waiting = short_list(&ctx.data.explanations, |explanation| {
         html! {
             (service_link(&explanation.service))
-            pre tabindex="0" { (explained(explanation)) }
+            pre tabindex="0" { (format_explanation(explanation)) }
         }
     });
     let none = html! { p { "No tasks are pending." } };

@@ -135,7 +135,7 @@ async fn bad_requests_about_everything_else_are_refused() {
         ("POST", format!("/swarm/update?version={swarm_version}"), json!({"EncryptionConfig": {"AutoLockManagers": "perhaps"}}).to_string(), 400, "AutoLockManagers"),
         ("GET", "/events?since=yesterday".into(), String::new(), 400, "invalid time"),
         ("GET", "/v1.23/info".into(), String::new(), 400, "client version 1.23 is too old"),
-        ("PUT", "/services/web".into(), String::new(), 404, "no PUT for this path, only GET and DELETE"),
+        ("PUT", "/services/web".into(), String::new(), 404, "does not support PUT, only GET and DELETE"),
         ("GET", "/services/web/what".into(), String::new(), 404, "page not found"),
         ("GET", "/swarmr/v1/what".into(), String::new(), 404, "page not found"),
         ("GET", "/containers/json".into(), String::new(), 503, "--engine fake"),

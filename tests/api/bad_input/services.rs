@@ -41,7 +41,7 @@ async fn bad_services_are_refused_with_what_is_allowed() {
     let rows: Vec<(String, u16, &str)> = vec![
         (String::new(), 400, "no body"),
         ("{".to_owned(), 400, "invalid JSON"),
-        ("[]".to_owned(), 400, "want an object"),
+        ("[]".to_owned(), 400, "expected an object"),
         (
             web_with("/Name", json!("we b")),
             400,
@@ -66,7 +66,7 @@ async fn bad_services_are_refused_with_what_is_allowed() {
         (
             web_with("/TaskTemplate/ContainerSpec/Image", json!("nginx:a b")),
             400,
-            "the tag",
+            "invalid tag",
         ),
         (
             web_with("/Mode", json!({"Replicated": {"Replicas": -1}})),
@@ -110,7 +110,7 @@ async fn bad_services_are_refused_with_what_is_allowed() {
                 json!({"GenericResources": [{"DiscreteResourceSpec": {"Kind": "gpu", "Value": -1}}]}),
             ),
             400,
-            "a number above 0 or a name",
+            "a count greater than 0 or a name",
         ),
         (
             web_with(
@@ -146,7 +146,7 @@ async fn bad_services_are_refused_with_what_is_allowed() {
         (
             web_with("/UpdateConfig/MaxFailureRatio", json!(1.5)),
             400,
-            "between 0 and 1",
+            "from 0 to 1",
         ),
         (
             web_with("/UpdateConfig/Delay", json!(-5)),
@@ -321,7 +321,7 @@ async fn bad_services_are_refused_with_what_is_allowed() {
                 r#""Swarmr":{"Connections":{"Sticky":true}}"#,
             ),
             400,
-            "connections of a dnsrr service",
+            "a load-balancing policy on a dnsrr service",
         ),
         (
             web_with("/Swarmr", json!({"Connections": {"Stuck": true}})),

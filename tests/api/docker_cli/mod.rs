@@ -8,8 +8,7 @@ use std::path::{Path, PathBuf};
 use super::fake_control::FakeControl;
 use super::harness::{Recorded, Server, run};
 
-/// Returns the installed docker CLIs. Finding none is a failure only if `SWARMR_REQUIRE_ENGINE` is
-/// set.
+/// Returns the installed docker CLIs. Panics if there is none.
 pub(crate) fn clients() -> Vec<PathBuf> {
     let found: Vec<PathBuf> = ["/usr/local/bin/docker", "/usr/bin/docker"]
         .into_iter()
@@ -17,12 +16,9 @@ pub(crate) fn clients() -> Vec<PathBuf> {
         .filter(|path| path.is_file())
         .collect();
     assert!(
-        !found.is_empty() || std::env::var_os("SWARMR_REQUIRE_ENGINE").is_none(),
-        "SWARMR_REQUIRE_ENGINE is set and there is no docker CLI in /usr/bin or /usr/local/bin"
+        !found.is_empty(),
+        "no docker CLI in /usr/bin or /usr/local/bin; run scripts/prepare"
     );
-    if found.is_empty() {
-        println!("nothing tried: there is no docker CLI in /usr/bin or /usr/local/bin");
-    }
     found
 }
 

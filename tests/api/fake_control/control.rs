@@ -293,7 +293,7 @@ impl Control for FakeControl {
         op: Op,
         service: (ServiceId, &str),
     ) -> Result<DryRun, Rejected> {
-        planning::rehearse(state, op, service, self.now())
+        planning::dry_run(state, op, service, self.now())
     }
 
     fn consensus(&self) -> Consensus {

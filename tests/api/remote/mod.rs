@@ -142,7 +142,7 @@ async fn whoever_is_removed_is_locked_out_at_once() {
     timeout(PATIENCE, end).await.unwrap();
     let (status, message) = refused(client.ping().await);
     assert_eq!(status, 403, "{message}");
-    assert!(message.contains("not valid any more"), "{message}");
+    assert!(message.contains("no longer valid"), "{message}");
     other.ping().await.unwrap();
 }
 

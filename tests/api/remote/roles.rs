@@ -59,7 +59,12 @@ async fn each_role_may_do_what_it_is_for() {
             [OK, OK, OK],
         ),
         ("GET", "/secrets".to_owned(), nothing.clone(), [OK, OK, OK]),
-        ("GET", "/swarm/unlockkey".to_owned(), nothing.clone(), [403, 403, OK]),
+        (
+            "GET",
+            "/swarm/unlockkey".to_owned(),
+            nothing.clone(),
+            [403, 403, OK],
+        ),
         (
             "GET",
             "/swarmr/v1/clients".to_owned(),
@@ -134,7 +139,12 @@ async fn each_role_may_do_what_it_is_for() {
             exec.clone(),
             [403, 403, OK],
         ),
-        ("POST", "/containers/abcd/exec".to_owned(), exec, [403, 403, OK]),
+        (
+            "POST",
+            "/containers/abcd/exec".to_owned(),
+            exec,
+            [403, 403, OK],
+        ),
         (
             "POST",
             "/containers/create".to_owned(),
@@ -160,9 +170,24 @@ async fn each_role_may_do_what_it_is_for() {
             [403, 403, 404],
         ),
         ("POST", "/build".to_owned(), nothing.clone(), [403, 403, OK]),
-        ("POST", "/plugins/pull".to_owned(), nothing.clone(), [403, 403, 404]),
-        ("POST", "/session".to_owned(), nothing.clone(), [403, 403, 404]),
-        ("DELETE", "/services/made".to_owned(), nothing, [403, OK, OK]),
+        (
+            "POST",
+            "/plugins/pull".to_owned(),
+            nothing.clone(),
+            [403, 403, 404],
+        ),
+        (
+            "POST",
+            "/session".to_owned(),
+            nothing.clone(),
+            [403, 403, 404],
+        ),
+        (
+            "DELETE",
+            "/services/made".to_owned(),
+            nothing,
+            [403, OK, OK],
+        ),
     ];
     let mut mismatches = Vec::new();
     for (rank, role) in ["viewer", "operator", "admin"].into_iter().enumerate() {

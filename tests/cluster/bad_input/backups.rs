@@ -22,21 +22,21 @@ fn a_backup_that_cannot_be_used_says_why() {
     let whole = fs::read(&file).unwrap();
     let mut flipped = whole.clone();
     flipped[whole.len() / 2] ^= 1;
-    let damaged: &[&str] = &["the key is not the one", "damaged or cut off"];
+    let damaged: &[&str] = &["wrong backup key", "damaged or truncated"];
     let files: [(&str, &[u8], &[&str]); 5] = [
         ("cut off", &whole[..whole.len() - 7], damaged),
         ("one bit flipped", &flipped, damaged),
         (
             "cut off in its head",
             &whole[..20],
-            &["no backup of swarmr"],
+            &["not a swarmr backup"],
         ),
         (
             "something else",
             b"#!/bin/sh\nexit 0\n",
-            &["no backup of swarmr"],
+            &["not a swarmr backup"],
         ),
-        ("nothing", b"", &["no backup of swarmr"]),
+        ("nothing", b"", &["not a swarmr backup"]),
     ];
     judge_all(files.iter().map(|(what, bytes, says)| {
         let bad = path("bad");

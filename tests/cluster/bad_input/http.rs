@@ -61,7 +61,7 @@ fn requests_that_no_proper_client_sends_are_answered() {
             "a name twice",
             create(br#"{"Name":"one","Name":"two","Data":"eA=="}"#),
             400,
-            "is there twice",
+            "duplicate key",
         ),
     ];
     judge_all(table.iter().map(|(what, asked, status, says)| {

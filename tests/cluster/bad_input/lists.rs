@@ -105,11 +105,18 @@ fn every_list_says_which_filters_and_fields_it_has() {
     let filters = encoded(r#"{"nonsense":["x"]}"#);
     let by_command = FILTERED.iter().map(|list| {
         let words = format!("{list} --filter nonsense=x");
-        command(&words, 1, &["nonsense", "allowed are"]).judge(node)
+        command(&words, 1, &["nonsense", "expected one of"]).judge(node)
     });
     let by_request = LISTS.iter().map(|list| {
         let path = format!("{list}?filters={filters}");
-        request("GET", path, json!(null), 400, &["nonsense", "allowed are"]).judge(node)
+        request(
+            "GET",
+            path,
+            json!(null),
+            400,
+            &["nonsense", "expected one of"],
+        )
+        .judge(node)
     });
     let by_template = TABLES.iter().map(|list| {
         let words = format!("{list} --format {{{{.Nothing}}}}");

@@ -95,13 +95,13 @@ fn a_mistake_that_swarm_accepts_is_a_warning() {
     for (flags, expected) in [
         (
             "--limit-memory 64m --reserve-memory 128m",
-            "at most the limit",
+            "exceeds the limit",
         ),
         ("--limit-cpu 1000000", "8192 CPUs"),
         ("--constraint node.color==red", "node.labels.NAME"),
         (
             "--mount type=volume,source=data,target=../x",
-            "begins with /",
+            "expected an absolute path",
         ),
         (
             "--mount type=tmpfs,target=/x --mount type=tmpfs,target=/x/",

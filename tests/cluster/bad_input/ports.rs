@@ -33,7 +33,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
             command(
                 "service create --publish 80:90-91 web:1",
                 2,
-                &["1 are published, 2 are targets"],
+                &["got 1 published ports and 2 targets"],
             ),
             None,
         ),
@@ -80,11 +80,11 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
             command(
                 "service create --publish 4789:80/udp web:1",
                 1,
-                &["4789/udp", "nodes", "plain networks"],
+                &["4789/udp", "nodes", "unencrypted overlay networks"],
             ),
             publish(
                 json!({"TargetPort": 80, "PublishedPort": 2378, "Protocol": "udp"}),
-                &["2378/udp", "nodes", "encrypted networks"],
+                &["2378/udp", "nodes", "for encrypted overlay networks"],
             ),
         ),
         mistake(

@@ -91,7 +91,7 @@ fn requests_that_cannot_be_done_say_why() {
             "/UpdateConfig/MaxFailureRatio",
             json!(2),
             400,
-            &["MaxFailureRatio", "2", "between 0 and 1"],
+            &["MaxFailureRatio", "2", "from 0 to 1"],
         ),
         bad_service(
             "/UpdateConfig/FailureAction",

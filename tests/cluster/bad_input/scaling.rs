@@ -10,10 +10,14 @@ fn autoscale(settings: Value, says: &'static [&'static str]) -> BadRequest<'stat
 }
 
 pub(super) fn mistakes() -> Vec<Mistake<'static>> {
-    let of_nothing = &["CpuPercent", "60 % of nothing", "--limit-cpu"];
-    let turned = &["Autoscale.Min", "got 6", "which is 5"];
-    let aimless = &["nothing to go by", "cpu=60%"];
-    let deaf = &["Autoscale.Min", "nobody could wake", "min=1"];
+    let of_nothing = &[
+        "CpuPercent",
+        "60% without a limit or reservation",
+        "--limit-cpu",
+    ];
+    let turned = &["Autoscale.Min", "got 6", "the maximum of 5"];
+    let aimless = &["no target or schedule", "cpu=60%"];
+    let deaf = &["Autoscale.Min", "cannot be woken", "min=1"];
     vec![
         mistake(
             "a share of what has no limit",

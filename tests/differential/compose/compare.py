@@ -132,7 +132,7 @@ def compare_warnings(remaining: Json, theirs: Output, ours: Output, result: Resu
 
 def names_key(warning: str, key: str, is_leaf: bool) -> bool:
     """An outer key counts only if the warning says that all of it has no effect."""
-    whole = rf"\b{re.escape(key)}: without effect|without effect in a cluster: .*\b{re.escape(key)}\b"
+    whole = rf"\b{re.escape(key)}: (?:unknown key is )?ignored|ignored in a cluster: .*\b{re.escape(key)}\b"
     leaf = key == "selinux" and re.search(r"option [zZ] ", warning) or re.search(rf"\b{re.escape(key)}\b", warning)
     return bool(re.search(whole, warning) or is_leaf and leaf)
 

@@ -75,7 +75,7 @@ impl Browser {
         self.go(link)?;
         // The button has the focus.
         self.press(Self::ENTER)?;
-        self.shows("Here as admin")?;
+        self.shows("Signed in as admin")?;
         let (base, _) = link.split_once("/login").context("an odd link")?;
         Ok(base.to_owned())
     }

@@ -76,8 +76,8 @@ pub struct Hosts {
 impl Hosts {
     /// Creates the hosts, powered on, with no engine running yet.
     ///
-    /// Waits while another set of hosts from the same target directory exists, because tests run in
-    /// parallel and the machine is too small for two sets.
+    /// Waits while another set of hosts from the same target directory exists, because a second
+    /// set would disturb measurements. `SWARMR_TEST_SIDE_BY_SIDE` allows several sets.
     pub fn new(setup: &Setup) -> Result<Self> {
         ensure!(
             Uid::effective().is_root(),

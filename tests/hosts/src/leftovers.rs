@@ -92,12 +92,16 @@ fn is_abandoned(folder: &Path) -> bool {
 }
 
 /// Takes the lock that serializes the processes that run from one target directory, such as
-/// parallel tests. Dropping the file releases it.
+/// parallel tests. With `SWARMR_TEST_SIDE_BY_SIDE`, it is shared. Dropping the file releases it.
 pub(crate) fn turn() -> Result<File> {
     let program = std::env::current_exe()?;
     let folder = program.parent().context("folder of this program")?;
     let turn = File::create(folder.join("testhosts.lock"))?;
-    turn.lock().context("wait for our turn")?;
+    let locked = match std::env::var_os("SWARMR_TEST_SIDE_BY_SIDE") {
+        Some(_) => turn.lock_shared(),
+        None => turn.lock(),
+    };
+    locked.context("wait for the other test hosts")?;
     Ok(turn)
 }
 

@@ -46,7 +46,7 @@ fn cpus(stage: &Stage) -> Result<String> {
     let three = stage.spread("big", [1, 1, 1])?;
     let reason = "insufficient resources on 3 nodes";
     stage.says("big", reason)?;
-    let remedy = "to let one run: reserve";
+    let remedy = "suggestion: reserve";
     let explained = stage.swarmr("service explain big")?;
     ensure!(explained.contains(remedy), "{explained}");
     stage.swarmr(&format!(
@@ -181,7 +181,7 @@ fn device(stage: &Stage) -> Result<String> {
     stage.says("other", "device missing or in use on 3 nodes")?;
     let explained = stage.swarmr("service explain other")?;
     ensure!(
-        explained.contains("/run/made/modem is taken") && explained.contains("is not there"),
+        explained.contains("/run/made/modem is in use") && explained.contains("does not exist"),
         "{explained}"
     );
     stage.swarmr("service rm modem")?;

@@ -242,7 +242,7 @@ fn rehearsals(stage: &Stage) -> Result<String> {
     let made = stage.swarmr(made)?;
     ensure!(made.contains("never.2"), "{made}");
     let explained = stage.swarmr("service explain web")?;
-    ensure!(explained == "web waits for nothing", "{explained}");
+    ensure!(explained == "web has no pending tasks", "{explained}");
     stage.stays(Duration::from_secs(1), || {
         ensure!(stage.ids("web")? == before, "containers have changed");
         ensure!(stage.containers("never")?.is_empty(), "a service was made");

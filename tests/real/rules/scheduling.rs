@@ -173,7 +173,7 @@ fn binpack(stage: &Stage) -> Result<String> {
 fn affinity(stage: &Stage) -> Result<String> {
     let rule = "--replicas 3 --affinity app=cache,topology=node.hostname tools:latest";
     stage.create("near", rule)?;
-    let reason = "no task to be near to on 3 nodes";
+    let reason = "(affinity not satisfied on 3 nodes";
     stage.says("near", reason)?;
     let alone = stage.counts("near")?;
     ensure!(alone == [0, 0, 0], "{alone:?} run near to nobody");
@@ -196,7 +196,7 @@ fn anti_affinity(stage: &Stage) -> Result<String> {
     let zones = stage.counted("apart", "one in each zone", |[h1, h2, h3]| {
         h1 + h2 == 1 && h3 == 1
     })?;
-    let reason = "task to be apart from on 3 nodes";
+    let reason = "anti-affinity not satisfied on 3 nodes";
     stage.says("apart", reason)?;
     stage.swarmr("node update --label-add zone=c h2")?;
     let three = stage.spread("apart", [1, 1, 1])?;
@@ -253,7 +253,7 @@ fn advice(stage: &Stage) -> Result<String> {
     stage.says("lost", "scheduling constraints not satisfied on 3 nodes")?;
     let explained = stage.swarmr("service explain lost")?;
     let reasons = explained
-        .matches("constraint node.labels.rack==7 is not met")
+        .matches("constraint node.labels.rack==7 is not satisfied")
         .count();
     ensure!(reasons == 3, "{reasons} nodes have reasons: {explained}");
     let line = explained.lines().find(|line| line.contains("to h2: "));

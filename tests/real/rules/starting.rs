@@ -83,7 +83,7 @@ fn healthy(stage: &Stage) -> Result<String> {
     let db = only(stage, "db")?;
     let reason = stage.says(
         "app",
-        "waiting for service db to be healthy: 0 of 1 tasks are",
+        "waiting for service db to be healthy: 0 of 1 tasks so far",
     )?;
     stage.stays(Duration::from_secs(1), || has_not_begun(stage, "app"))?;
     stage.exec(&db, ": >/tmp/well")?;
@@ -102,7 +102,7 @@ fn completed(stage: &Stage) -> Result<String> {
     stage.exec(&running[0], ": >/tmp/go")?;
     let reason = stage.says(
         "app",
-        "waiting for service migrate to be completed: 1 of 2 tasks are",
+        "waiting for service migrate to be completed: 1 of 2 tasks so far",
     )?;
     has_not_begun(stage, "app")?;
     stage.exec(&running[1], ": >/tmp/go")?;
@@ -174,7 +174,10 @@ fn inits(stage: &Stage) -> Result<String> {
         ensure!(init.runs() && init.is_init(), "{init:?}");
         Ok(init.clone())
     })?;
-    let reason = stage.says("app", "waiting for init container first to end (1 of 2)")?;
+    let reason = stage.says(
+        "app",
+        "waiting for init container first to complete (1 of 2)",
+    )?;
     stage.stays(Duration::from_secs(1), || {
         let all = stage.containers("app")?;
         ensure!(all.len() == 1, "{all:?} are there while it runs");
@@ -225,10 +228,11 @@ fn crash_loop(stage: &Stage) -> Result<String> {
         ensure!(lives.len() >= 4, "{} times", lives.len());
         Ok(lives)
     })?;
-    let reason = stage.says(
-        "crash",
-        "th time in a row, last exit: task: non-zero exit (9)",
-    )?;
+    let reason = stage.says("crash", "th time in a row")?;
+    ensure!(
+        reason.contains("\"task: non-zero exit (9); restarting at "),
+        "{reason}"
+    );
     lives.sort();
     // The gaps from each exit to the next start, by the engines' timestamps.
     let gaps: Vec<f64> = lives

@@ -229,11 +229,15 @@ mod tests {
             let named = names.iter().map(|name| format!("DOCKER-USER {name}"));
             named.collect::<Vec<_>>()
         };
-        let compare = |observed: &[&str], desired: &[&str]| differences(&rules(observed), &rules(desired));
+        let compare =
+            |observed: &[&str], desired: &[&str]| differences(&rules(observed), &rules(desired));
         assert!(compare(&["a", "b"], &["a", "b"]).is_empty());
         assert_eq!(
             compare(&["a", "c"], &["a", "b"]),
-            ["restore rule in DOCKER-USER: b", "remove rule from DOCKER-USER: c"]
+            [
+                "restore rule in DOCKER-USER: b",
+                "remove rule from DOCKER-USER: c"
+            ]
         );
         assert_eq!(
             compare(&["b", "a"], &["a", "b"]),

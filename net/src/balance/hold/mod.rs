@@ -23,9 +23,9 @@ use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
 use self::socket::{addresses, bind, is_impossible};
+use super::activator::{ACTIVATION_PORT, original_port};
 use super::holder::holder_of;
 use super::relay::{Relays, serve};
-use super::activator::{ACTIVATION_PORT, original_port};
 use super::{DesiredActivation, DesiredRelay, Holder, PortBinding, Protocol};
 
 /// A port cannot be bound, so it is not published on this host.
@@ -115,7 +115,8 @@ impl Holds {
 
     /// Updates the listeners that hold connections for services that are scaled to zero.
     pub fn sleep(&mut self, desired: &DesiredActivation) {
-        let is_wanted = |at: &IpAddr, door: &ActivationListener| desired.doors.get(at) == Some(&door.service);
+        let is_wanted =
+            |at: &IpAddr, door: &ActivationListener| desired.doors.get(at) == Some(&door.service);
         self.doors.retain(|at, door| is_wanted(at, door));
         for (&at, &service) in &desired.doors {
             if let Entry::Vacant(place) = self.doors.entry(at) {
@@ -123,7 +124,9 @@ impl Holds {
                     Ok(door) => {
                         place.insert(door);
                     }
-                    Err(error) => tracing::warn!(%error, %service, "cannot open the scale-to-zero listener"),
+                    Err(error) => {
+                        tracing::warn!(%error, %service, "cannot open the scale-to-zero listener")
+                    }
                 }
             }
         }
@@ -151,7 +154,9 @@ impl Holds {
                 };
                 match socket.try_clone() {
                     Ok(copy) => copies.push((which, copy.into())),
-                    Err(error) => tracing::warn!(%error, %binding, "cannot duplicate the port's socket for handover"),
+                    Err(error) => {
+                        tracing::warn!(%error, %binding, "cannot duplicate the port's socket for handover")
+                    }
                 }
             }
         }
@@ -243,7 +248,9 @@ impl PortHold {
                         let serving = serve(listener, move |_| *relay.borrow(), relays.clone());
                         socket.task = Some(AbortOnDropHandle::new(tokio::spawn(serving)));
                     }
-                    Err(error) => tracing::warn!(%error, %binding, "cannot relay connections on the port"),
+                    Err(error) => {
+                        tracing::warn!(%error, %binding, "cannot relay connections on the port")
+                    }
                 }
             }
         }

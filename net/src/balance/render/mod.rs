@@ -2,13 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use super::activator::ACTIVATION_PORT;
 use super::element::{Class, Scope, Set};
 use super::guard::add_filters;
 use super::members::add_dispatch;
-use super::segment::{Segment, FamilyInputs};
-use super::activator::ACTIVATION_PORT;
+use super::return_path::{
+    add_hairpin_nat, add_masqueraded, add_mss_clamping, add_outbound_nat, add_return_path,
+};
+use super::segment::{FamilyInputs, Segment};
 use super::tunnel_guard::{add_tunnel_ports, add_tunnels};
-use super::return_path::{add_masqueraded, add_mss_clamping, add_return_path, add_hairpin_nat, add_outbound_nat};
 use super::{Address, Chain, Collection, Family, PortBinding, Ruleset};
 use crate::dns::LISTEN_PORT;
 
@@ -210,7 +212,8 @@ fn add_balancing<A: Address>(segments: &[Segment<A>], ruleset: &mut Ruleset) {
     ];
     // Do not balance another host's packet to a loopback address. The kernel drops it unless it is
     // translated.
-    let unexpected = (ruleset.family == Family::V4).then(|| "ip daddr 127.0.0.0/8 accept".to_owned());
+    let unexpected =
+        (ruleset.family == Family::V4).then(|| "ip daddr 127.0.0.0/8 accept".to_owned());
     let prerouting = unexpected.into_iter().chain([
         format!("{ip} daddr @vip_addresses goto overlay_nat"),
         format!("{ip} daddr @gateways goto overlay_nat"),

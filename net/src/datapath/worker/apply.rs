@@ -41,7 +41,8 @@ impl Worker {
             self.name(&desired, &mut problems).await;
             outcome
         };
-        self.engine_rules.follow(desired.restore_engine_rules, &ready);
+        self.engine_rules
+            .follow(desired.restore_engine_rules, &ready);
         if let Some(plan) = plan {
             let shrunk = self.overlay.shrink(&desired.overlay, &plan).await;
             problems.extend(shrunk.into_iter().map(Problem::from));
@@ -90,7 +91,11 @@ impl Worker {
     }
 
     /// Applies the additive half of the overlay changes.
-    async fn build(&mut self, desired: &DesiredOverlay, problems: &mut Vec<Problem>) -> Option<Plan> {
+    async fn build(
+        &mut self,
+        desired: &DesiredOverlay,
+        problems: &mut Vec<Problem>,
+    ) -> Option<Plan> {
         let mut found = Vec::new();
         let mut plan = self.overlay.plan(desired, &mut found).await?;
         let mut failed = self.overlay.grow(desired, &plan).await;

@@ -55,7 +55,8 @@ impl Worker {
         let repairs = plan.iter().flat_map(Plan::repairs);
         let repairs = repairs.chain(switches.into_iter().flatten());
         comparison.found.extend(drifts(Part::Overlay, repairs));
-        if plan.is_some() && desired.tunnel.is_some() && !self.overlay.knows_device(tunnel::DEVICE) {
+        if plan.is_some() && desired.tunnel.is_some() && !self.overlay.knows_device(tunnel::DEVICE)
+        {
             let what = format!("create the device {}", tunnel::DEVICE);
             comparison.found.push(Drift::new(Part::Tunnel, what));
         } else {

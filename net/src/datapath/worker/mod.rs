@@ -11,9 +11,9 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval, interval_at};
 
-use super::tunnel_backend::TunnelBackend;
-use super::drift::RepairHistory;
 use super::conntrack_cleanup::ConntrackCleanup;
+use super::drift::RepairHistory;
+use super::tunnel_backend::TunnelBackend;
 use super::{Comparison, DesiredState, Problem, StartError, Stats};
 use crate::balance::{EngineRules, Firewall, Tables};
 use crate::dataplane::Services;
@@ -127,7 +127,8 @@ impl Worker {
         let mut quiet = Instant::now() + IDLE_BEFORE_LISTING;
         loop {
             // Pause polling while the table is listed, because each poll would cancel the listing.
-            let looks = self.tables.is_unseen() && Instant::now() + ACTIVATION_POLL_INTERVAL >= quiet;
+            let looks =
+                self.tables.is_unseen() && Instant::now() + ACTIVATION_POLL_INTERVAL >= quiet;
             tokio::select! {
                 // Requests take priority over background work.
                 biased;
@@ -206,7 +207,9 @@ impl Worker {
     async fn listen(&mut self) {
         match self.services.called().await {
             Ok(called) => self.on_activation(called),
-            Err(error) => tracing::debug!(%error, "cannot poll for connections to services scaled to zero"),
+            Err(error) => {
+                tracing::debug!(%error, "cannot poll for connections to services scaled to zero")
+            }
         }
     }
 

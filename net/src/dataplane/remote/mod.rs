@@ -12,10 +12,10 @@ use std::path::PathBuf;
 use thiserror::Error;
 use tokio::net::UnixStream;
 
-use super::message::{PlaneResponse, PlaneRequest, GENERATION, PlaneStats};
-use super::server::{others_in, socket_in};
 use super::client::{exchange, yield_all};
 use super::desired::DesiredPlane;
+use super::message::{GENERATION, PlaneRequest, PlaneResponse, PlaneStats};
+use super::server::{others_in, socket_in};
 use crate::balance::{DesiredActivation, DesiredRelay, HoldProblem, PortBinding};
 use crate::dns::{ListenProblem, Table};
 use crate::fence::DesiredFence;
@@ -105,7 +105,9 @@ impl Remote {
         ports: &BTreeSet<PortBinding>,
     ) -> Result<(), RemoteError> {
         let unchanged = self.desired_state.ports.keys().eq(ports);
-        self.desired_state.ports.retain(|port, _| ports.contains(port));
+        self.desired_state
+            .ports
+            .retain(|port, _| ports.contains(port));
         let response = self.desired_state.only.replace(ports.clone()).is_some();
         if unchanged && response && self.stream.is_some() {
             return Ok(());
@@ -146,7 +148,10 @@ impl Remote {
         }
     }
 
-    pub(super) async fn tunnel(&mut self, desired: Option<&DesiredTunnel>) -> Result<(), RemoteError> {
+    pub(super) async fn tunnel(
+        &mut self,
+        desired: Option<&DesiredTunnel>,
+    ) -> Result<(), RemoteError> {
         let desired = desired.cloned().map(Box::new);
         if self.desired_state.tunnel.as_ref() != Some(&desired) {
             self.desired_state.tunnel = Some(desired.clone());

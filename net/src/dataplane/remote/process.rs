@@ -13,10 +13,10 @@ use tokio::process::Command;
 use tokio::time::Instant;
 
 use super::{Launch, Remote, RemoteError};
-use crate::dataplane::message::{PlaneResponse, PlaneRequest, GENERATION};
+use crate::dataplane::client::{exchange, greet, send_one, yield_all};
+use crate::dataplane::message::{GENERATION, PlaneRequest, PlaneResponse};
 use crate::dataplane::port_53;
 use crate::dataplane::server::{others_in, socket_in};
-use crate::dataplane::client::{greet, exchange, send_one, yield_all};
 
 /// Deadline for the first response of a newly started process.
 const START_DEADLINE: Duration = Duration::from_secs(10);
@@ -113,7 +113,12 @@ impl Remote {
     /// ports. A daemon sends its first table before it writes the rules that redirect queries to
     /// the new resolver, and the predecessor has to answer until then.
     pub(super) async fn retire_previous(&mut self) {
-        let Some(table) = self.desired_state.table.as_ref().filter(|_| self.has_sent_ports) else {
+        let Some(table) = self
+            .desired_state
+            .table
+            .as_ref()
+            .filter(|_| self.has_sent_ports)
+        else {
             return;
         };
         if self.desired_state.has_names() && port_53::is_bound_by_any(&self.former) {

@@ -378,7 +378,9 @@ impl fmt::Display for Step {
                 write!(f, "stop forwarding {mac} on {tunnel} to {vtep}")
             }
             Self::AddEntry { tunnel, mac } => write!(f, "add bridge FDB entry {mac} on {tunnel}"),
-            Self::DeleteEntry { tunnel, mac } => write!(f, "delete bridge FDB entry {mac} on {tunnel}"),
+            Self::DeleteEntry { tunnel, mac } => {
+                write!(f, "delete bridge FDB entry {mac} on {tunnel}")
+            }
         }
     }
 }

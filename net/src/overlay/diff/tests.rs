@@ -208,7 +208,8 @@ fn damage_from_outside_is_repaired() {
     tunnel.forwards.clear();
     tunnel.bridge = None;
     let vip = (IpAddr::from([10, 0, 1, 100]), 32);
-    observed.bridges
+    observed
+        .bridges
         .get_mut("br-app")
         .unwrap()
         .addresses

@@ -162,13 +162,31 @@ async fn routes_can_be_replaced_while_connections_stay() {
     let connect = |alpn| client.connect(address(&server), "m1", alpn, PATIENCE);
     let before = connect(ECHO).await.unwrap();
     let error = connect(CONTROL).await.unwrap_err();
-    assert!(matches!(error, DialError::Refused { code: RefusalCode::UnknownProtocol, .. }), "{error:?}");
+    assert!(
+        matches!(
+            error,
+            DialError::Refused {
+                code: RefusalCode::UnknownProtocol,
+                ..
+            }
+        ),
+        "{error:?}"
+    );
     server
         .serve(Router::new().route(CONTROL, Access::Manager, echo))
         .unwrap();
     assert!(connect(CONTROL).await.is_ok());
     let error = connect(ECHO).await.unwrap_err();
-    assert!(matches!(error, DialError::Refused { code: RefusalCode::UnknownProtocol, .. }), "{error:?}");
+    assert!(
+        matches!(
+            error,
+            DialError::Refused {
+                code: RefusalCode::UnknownProtocol,
+                ..
+            }
+        ),
+        "{error:?}"
+    );
     assert_eq!(ask(&before, "still").await.unwrap(), "still");
 }
 

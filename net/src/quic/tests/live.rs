@@ -33,7 +33,10 @@ async fn a_root_that_is_added_is_trusted_from_the_next_handshake_on() {
     );
     let connect = || client.connect(address(&server), "m1", ECHO, PATIENCE);
     let error = connect().await.unwrap_err();
-    assert!(matches!(error, DialError::NotTrustedThere { .. }), "{error:?}");
+    assert!(
+        matches!(error, DialError::NotTrustedThere { .. }),
+        "{error:?}"
+    );
     server
         .adopt(old.identity_trusting("m1", Role::Manager, &both))
         .unwrap();
@@ -57,7 +60,12 @@ async fn who_came_under_a_root_that_was_given_up_can_be_sent_away() {
     let (former, present) = (endpoint(&old, "w1"), endpoint(&new, "w2"));
     let connect = |endpoint: Endpoint| {
         let server = address(&server);
-        async move { endpoint.connect(server, "m1", ECHO, PATIENCE).await.unwrap() }
+        async move {
+            endpoint
+                .connect(server, "m1", ECHO, PATIENCE)
+                .await
+                .unwrap()
+        }
     };
     let (gone, kept) = (
         connect(former.clone()).await,
@@ -83,7 +91,12 @@ async fn disconnect_closes_live_connections_of_that_node_only() {
     );
     let connect = |endpoint: Endpoint| {
         let server = address(&server);
-        async move { endpoint.connect(server, "m1", ECHO, PATIENCE).await.unwrap() }
+        async move {
+            endpoint
+                .connect(server, "m1", ECHO, PATIENCE)
+                .await
+                .unwrap()
+        }
     };
     let gone = [connect(one.clone()).await, connect(one.clone()).await];
     let kept = connect(two.clone()).await;

@@ -143,7 +143,8 @@ impl Killable {
     /// Starts a manager that has no identity yet when its socket is bound.
     fn join(identity: NodeIdentity, limits: Limits) -> Self {
         Self::run(|| {
-            let endpoint = Endpoint::bind_with(loopback(), Credentials::anonymous(), limits).unwrap();
+            let endpoint =
+                Endpoint::bind_with(loopback(), Credentials::anonymous(), limits).unwrap();
             endpoint.adopt(identity).unwrap();
             endpoint
         })

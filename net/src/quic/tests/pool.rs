@@ -145,7 +145,16 @@ async fn comes_back(start: fn(NodeIdentity, Limits) -> Killable) {
     first.kill();
     let error = request(&pool, "m1").await.unwrap_err();
     // The variant depends on when the client notices that the server is gone.
-    assert!(matches!(error, CallError::Timeout { .. } | CallError::Lost(_) | CallError::NotSent(_) | CallError::NoConnection(_)), "{error:?}");
+    assert!(
+        matches!(
+            error,
+            CallError::Timeout { .. }
+                | CallError::Lost(_)
+                | CallError::NotSent(_)
+                | CallError::NoConnection(_)
+        ),
+        "{error:?}"
+    );
 
     let _second = rebind(identity, address).await;
     let again = async {

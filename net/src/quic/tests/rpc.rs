@@ -110,7 +110,9 @@ async fn a_request_that_breaks_off_is_never_taken_for_a_whole_one() {
         send.write_all(torn).await.unwrap();
         // Dropping finishes the stream as if the message were complete.
         drop(send);
-        let error = within("refused", receive.read_to_end(100)).await.unwrap_err();
+        let error = within("refused", receive.read_to_end(100))
+            .await
+            .unwrap_err();
         let unreadable = quinn::ReadError::Reset(quinn::VarInt::from_u32(2));
         assert_eq!(error, quinn::ReadToEndError::Read(unreadable), "{torn:?}");
     }

@@ -130,7 +130,10 @@ impl Wireguard {
         if !device.is_empty() {
             self.set(device).await?;
         }
-        for some in peers.chunks(PEERS_PER_MESSAGE).chain(greeted.chunks(PEERS_PER_MESSAGE)) {
+        for some in peers
+            .chunks(PEERS_PER_MESSAGE)
+            .chain(greeted.chunks(PEERS_PER_MESSAGE))
+        {
             self.set(vec![WireguardAttribute::Peers(some.to_vec())])
                 .await?;
         }

@@ -127,7 +127,13 @@ pub(super) fn scan(
                 });
             }
             Err(fault) if last => {
-                scan.torn = Some(classify_tail(number, bytes, offset, scan.next_batch, &fault)?);
+                scan.torn = Some(classify_tail(
+                    number,
+                    bytes,
+                    offset,
+                    scan.next_batch,
+                    &fault,
+                )?);
                 break;
             }
             Err(fault) => return Err(damage(offset, &fault, "and the log continues after it")),
@@ -288,7 +294,11 @@ mod tests {
             assert!(scan.torn.is_some());
         }
         let error = scan(1, &bytes[..starts[2]], false).err().unwrap();
-        assert!(error.what.contains("a write is incomplete"), "{}", error.what);
+        assert!(
+            error.what.contains("a write is incomplete"),
+            "{}",
+            error.what
+        );
     }
 
     #[test]
@@ -306,7 +316,11 @@ mod tests {
             bad[byte] ^= 1 << (byte % 8);
             for last in [true, false] {
                 let damage = scan(1, &bad, last).err().map(|it| it.offset);
-                assert_eq!(damage, Some(start_of(&starts, byte)), "byte {byte}, last={last}");
+                assert_eq!(
+                    damage,
+                    Some(start_of(&starts, byte)),
+                    "byte {byte}, last={last}"
+                );
             }
         }
     }
@@ -357,14 +371,22 @@ mod tests {
         }
         assert!(scan(1, &[0; SEGMENT_HEADER_BYTES], true).unwrap().is_none());
         let error = scan(1, &[0; 4096], true).err().unwrap();
-        assert!(error.what.contains("header fails its checksum"), "{}", error.what);
+        assert!(
+            error.what.contains("header fails its checksum"),
+            "{}",
+            error.what
+        );
     }
 
     #[test]
     fn a_segment_under_another_name_is_refused() {
         let (bytes, _) = segment(&[&[10]]);
         let error = scan(2, &bytes, false).err().unwrap();
-        assert!(error.what.contains("wrong segment number"), "{}", error.what);
+        assert!(
+            error.what.contains("wrong segment number"),
+            "{}",
+            error.what
+        );
     }
 
     #[test]

@@ -26,7 +26,10 @@ pub(crate) enum Login {
     /// Docker's `AuthConfig`, as JSON.
     Known(SecretPayload),
     /// The credentials come from `docker-credential-NAME`.
-    Helper { name: String, keyring: Arc<CredentialCache> },
+    Helper {
+        name: String,
+        keyring: Arc<CredentialCache>,
+    },
 }
 
 /// A cache of credential helper results, by helper name and registry.
@@ -78,7 +81,13 @@ pub(crate) async fn with_login<F: Future<Output = Result<(), RuntimeError>>>(
     match request(cached.auth).await {
         // The cached password may have been rotated since.
         Err(RuntimeError::NoSuchImage(_) | RuntimeError::Refused(_)) if cached.at < began => {
-            request(keyring.get_or_fetch(name, registry, Some(cached.at)).await?.auth).await
+            request(
+                keyring
+                    .get_or_fetch(name, registry, Some(cached.at))
+                    .await?
+                    .auth,
+            )
+            .await
         }
         result => result,
     }

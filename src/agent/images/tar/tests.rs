@@ -84,7 +84,10 @@ proptest! {
 fn an_overstated_size_is_reported_as_truncation() {
     let mut overstated = Vec::from(file_header("layer.tar", u64::MAX / 2));
     overstated.extend([7; 600]);
-    assert_eq!(read(&overstated, 512), Err(TarError::Truncated { at: 1112 }));
+    assert_eq!(
+        read(&overstated, 512),
+        Err(TarError::Truncated { at: 1112 })
+    );
 }
 
 #[test]

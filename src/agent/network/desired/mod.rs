@@ -29,7 +29,7 @@ use swarmr_state::assignment::{
     AssignedNetwork, Assignment, DesiredPhase, NetworkEndpoint, NetworkService, PublishedPort,
 };
 
-use super::gossip_health::{Exclusions, Silence};
+use super::gossip_health::{Exclusions, PeerFailure};
 use super::{backend_selection, names, tunnel};
 use crate::network_driver::NetworkWants;
 
@@ -79,12 +79,16 @@ pub(crate) fn restrict_to_host(mut assignment: Assignment, ipv6: bool) -> Assign
 
 /// Returns the desired state of the data path. Endpoints that `out` excludes get no connections,
 /// even if the managers still list them as serving.
-pub fn wants(assignment: &Assignment, out: &Exclusions, underlay: &Underlay) -> NetworkWants {
+pub fn desired_state(
+    assignment: &Assignment,
+    out: &Exclusions,
+    underlay: &Underlay,
+) -> NetworkWants {
     let dead = addresses_of(assignment, |endpoint| out.dead.contains(&endpoint.task));
     let suspected = addresses_of(assignment, |it| {
-        silence(it, out) == Some(Silence::Suspected)
+        silence(it, out) == Some(PeerFailure::Suspected)
     });
-    let gone = addresses_of(assignment, |it| silence(it, out) == Some(Silence::Gone));
+    let gone = addresses_of(assignment, |it| silence(it, out) == Some(PeerFailure::Gone));
     let shunned = [&dead | &gone, suspected];
     let services = backend_selection::services(assignment);
     NetworkWants {
@@ -240,15 +244,17 @@ pub(crate) fn overlay_mtu(network: &AssignedNetwork, underlay: &Underlay) -> u32
 }
 
 pub(crate) fn net_subnet(subnet: Subnet) -> NetSubnet {
-    NetSubnet::new(subnet.base(), subnet.prefix()).expect("both subnet types allow prefixes up to 32")
+    NetSubnet::new(subnet.base(), subnet.prefix())
+        .expect("both subnet types allow prefixes up to 32")
 }
 
 fn net_subnet6(subnet: Subnet6) -> NetSubnet6 {
-    NetSubnet6::new(subnet.base(), subnet.prefix()).expect("both subnet types allow prefixes up to 128")
+    NetSubnet6::new(subnet.base(), subnet.prefix())
+        .expect("both subnet types allow prefixes up to 128")
 }
 
 /// Returns the failure state of an endpoint's node, or `None` if it is responsive.
-pub(crate) fn silence(endpoint: &NetworkEndpoint, out: &Exclusions) -> Option<Silence> {
+pub(crate) fn silence(endpoint: &NetworkEndpoint, out: &Exclusions) -> Option<PeerFailure> {
     out.silent.get(&endpoint.node).copied()
 }
 
@@ -256,7 +262,7 @@ pub(crate) fn serving_addresses(service: &NetworkService, out: &Exclusions) -> V
     let serving = |endpoint: &&NetworkEndpoint| {
         endpoint.serving
             && !out.dead.contains(&endpoint.task)
-            && silence(endpoint, out) != Some(Silence::Gone)
+            && silence(endpoint, out) != Some(PeerFailure::Gone)
     };
     let (heard, suspected): (Vec<_>, Vec<_>) = service
         .endpoints
@@ -277,7 +283,11 @@ fn vips<'a>(
         Some(DesiredVip {
             name: format!("{} on {}", service.name, network.name),
             address: service.virtual_address?,
-            backends: backend_selection::select_backends(serving_addresses(service, out), service, here),
+            backends: backend_selection::select_backends(
+                serving_addresses(service, out),
+                service,
+                here,
+            ),
             sticky: service.sticky,
         })
     })
@@ -364,3 +374,7 @@ fn callers(assignment: &Assignment) -> BTreeMap<Ipv4Addr, Vec<String>> {
 
 #[cfg(test)]
 pub(crate) mod tests;
+
+/// Deprecated name of [`desired_state`].
+#[doc(hidden)]
+pub use self::desired_state as wants;

@@ -143,11 +143,13 @@ pub(crate) struct StatusUpdate {
 }
 
 /// The error of a strict service's task that is stopped because the lease expired.
-const LEASE_EXPIRED: &str = "fenced: no contact with a leader for 10 s, and the task must not run twice";
+const LEASE_EXPIRED: &str =
+    "fenced: no contact with a leader for 10 s, and the task must not run twice";
 /// The error of a task that failed although its container exited with 0.
 pub(crate) const INTERRUPTED: &str = "stopped by a shutdown or restart of the container engine";
 /// The reason that a strict service's task waits for a lease.
-const AWAITING_LEASE: &str = "waiting for a lease from the leader, because the task must not run twice";
+const AWAITING_LEASE: &str =
+    "waiting for a lease from the leader, because the task must not run twice";
 
 fn report(state: TaskState, message: impl Into<Cow<'static, str>>) -> Step {
     Step::Report(StatusUpdate {
@@ -174,15 +176,11 @@ pub(crate) fn step(input: &StepInput<'_>) -> Step {
         None => clean_up(input),
         Some(DesiredPhase::Removed) => remove(input),
         Some(DesiredPhase::Stopped) => stop(input),
-        Some(DesiredPhase::Draining)
-            if !input.record.was_started() && !is_running(input) =>
-        {
+        Some(DesiredPhase::Draining) if !input.record.was_started() && !is_running(input) => {
             // The task never received traffic, so there is nothing to drain.
             stop(input)
         }
-        Some(DesiredPhase::Ready | DesiredPhase::Running | DesiredPhase::Draining) => {
-            run(input)
-        }
+        Some(DesiredPhase::Ready | DesiredPhase::Running | DesiredPhase::Draining) => run(input),
     }
 }
 
@@ -231,7 +229,9 @@ fn run(input: &StepInput<'_>) -> Step {
     if record.state < TaskState::Accepted {
         return report(TaskState::Accepted, "accepted");
     }
-    if input.delayed && record.state < TaskState::Preparing && *input.observed == ObservedState::Absent
+    if input.delayed
+        && record.state < TaskState::Preparing
+        && *input.observed == ObservedState::Absent
     {
         return Step::Delay;
     }
@@ -246,7 +246,9 @@ fn run(input: &StepInput<'_>) -> Step {
     }
     match input.observed {
         ObservedState::Unknown => Step::Observe,
-        ObservedState::Absent if record.was_started() => failed("the container was removed".to_owned()),
+        ObservedState::Absent if record.was_started() => {
+            failed("the container was removed".to_owned())
+        }
         ObservedState::Absent => prepare(input),
         ObservedState::Present(Phase::Created) => launch(input),
         ObservedState::Present(Phase::Running(health)) => monitor(input, *health),
@@ -293,12 +295,7 @@ fn run_init(input: &StepInput<'_>, init: Init<'_>) -> Step {
             message: message.into(),
             err: format!(
                 "init container {name}: {}",
-                exit_text(
-                    input.record.fate.as_deref(),
-                    *code,
-                    *out_of_memory,
-                    error
-                )
+                exit_text(input.record.fate.as_deref(), *code, *out_of_memory, error)
             ),
         }),
     }
@@ -327,8 +324,7 @@ fn launch(input: &StepInput<'_>) -> Step {
             Step::Wait(reason.clone())
         }
         NetworksReady::Ready
-            if input.record.state < TaskState::Starting
-                && input.permit == Permit::Granted =>
+            if input.record.state < TaskState::Starting && input.permit == Permit::Granted =>
         {
             report(TaskState::Starting, "starting")
         }
@@ -374,7 +370,12 @@ fn end(record: &TaskRecord, code: i64, out_of_memory: bool, error: &str) -> Step
     if record.fate.is_none() && code == 0 {
         return report(TaskState::Complete, "finished");
     }
-    failed(exit_text(record.fate.as_deref(), code, out_of_memory, error))
+    failed(exit_text(
+        record.fate.as_deref(),
+        code,
+        out_of_memory,
+        error,
+    ))
 }
 
 fn exit_text(fate: Option<&str>, code: i64, out_of_memory: bool, error: &str) -> String {

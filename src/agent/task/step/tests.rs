@@ -115,7 +115,11 @@ fn a_task_that_is_to_be_ready_is_created_and_parked() {
         TaskState::Ready,
     );
     assert_eq!(parked, Step::Wait(None));
-    let created = next(DesiredPhase::Ready, ObservedState::Absent, TaskState::Preparing);
+    let created = next(
+        DesiredPhase::Ready,
+        ObservedState::Absent,
+        TaskState::Preparing,
+    );
     assert_eq!(created, Step::Create);
 }
 
@@ -154,8 +158,9 @@ fn nothing_is_created_before_its_networks_and_nothing_started_before_its_tables(
     let reason = Some("subnet taken".to_owned());
     let missing = NetworksReady::Missing(reason.clone());
     let behind = NetworksReady::Behind(None);
-    let at =
-        |state, observed, networks| next_with(DesiredPhase::Running, observed, &record(state), networks);
+    let at = |state, observed, networks| {
+        next_with(DesiredPhase::Running, observed, &record(state), networks)
+    };
     assert_eq!(
         at(TaskState::Preparing, ObservedState::Absent, &missing),
         Step::Wait(reason)
@@ -170,7 +175,11 @@ fn nothing_is_created_before_its_networks_and_nothing_started_before_its_tables(
     );
     // An adopted container is not reported as running until the network tables are in effect.
     assert_eq!(
-        at(TaskState::Starting, ObservedState::Present(RUNNING), &behind),
+        at(
+            TaskState::Starting,
+            ObservedState::Present(RUNNING),
+            &behind
+        ),
         Step::Wait(None)
     );
 }
@@ -249,7 +258,11 @@ fn an_exit_that_is_not_zero_is_a_failure_with_its_causes() {
 
 #[test]
 fn a_task_is_never_run_twice() {
-    let removed = next(DesiredPhase::Running, ObservedState::Absent, TaskState::Running);
+    let removed = next(
+        DesiredPhase::Running,
+        ObservedState::Absent,
+        TaskState::Running,
+    );
     assert_eq!(told(&removed).unwrap().0, TaskState::Failed);
     for state in [
         TaskState::Complete,
@@ -262,10 +275,17 @@ fn a_task_is_never_run_twice() {
             ObservedState::Present(CREATED),
             ObservedState::Present(exited(1)),
         ] {
-            assert_eq!(next(DesiredPhase::Running, observed, state), Step::Wait(None));
+            assert_eq!(
+                next(DesiredPhase::Running, observed, state),
+                Step::Wait(None)
+            );
         }
         assert_eq!(
-            next(DesiredPhase::Running, ObservedState::Present(RUNNING), state),
+            next(
+                DesiredPhase::Running,
+                ObservedState::Present(RUNNING),
+                state
+            ),
             Step::Stop
         );
     }

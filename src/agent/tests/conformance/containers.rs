@@ -120,11 +120,17 @@ async fn what_is_not_there_is_said_to_be_absent(subject: &Subject) {
     let create = runtime.create(&want).await.unwrap_err();
     assert!(matches!(create, RuntimeError::NoSuchImage(_)), "{create:?}");
     let image = &want.spec.image;
+    // The fake registry lacks the image; the real engine cannot reach its registry.
+    let pull = runtime
+        .pull(image, PullPolicy::Missing, None)
+        .await
+        .unwrap_err();
     assert!(
-        runtime
-            .pull(image, PullPolicy::Missing, None)
-            .await
-            .is_err()
+        matches!(
+            pull,
+            RuntimeError::NoSuchImage(_) | RuntimeError::Refused(_)
+        ),
+        "{pull:?}"
     );
     let present = subject.want(subject.serve).1.spec.image;
     runtime
@@ -175,70 +181,70 @@ async fn events_tell_of_starts_ends_and_removals(subject: &Subject) {
     assert_eq!(kinds, expected);
 }
 
-/// Uses a device file with the device numbers of /dev/null.
-#[tokio::test]
-async fn a_device_reaches_its_container_on_docker() {
-    use nix::sys::stat::{Mode, SFlag, makedev, mknod};
-    use swarmr_spec::device::DeviceMapping;
+mod real {
+    use super::*;
 
-    let Some(subject) = Subject::docker().await else {
-        return;
-    };
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("fake0");
-    let mode = Mode::from_bits_truncate(0o666);
-    mknod(&path, SFlag::S_IFCHR, mode, makedev(1, 3)).unwrap();
-    let given = DeviceMapping {
-        path_on_host: path.to_str().unwrap().to_owned(),
-        path_in_container: "/dev/given".to_owned(),
-        cgroup_permissions: "rwm".to_owned(),
-    };
-    let look = (
-        engine::TOOLS,
-        &["/bin/sh", "-c", "test -c /dev/given && echo x > /dev/given"][..],
-    );
-    for (devices, wanted) in [(vec![given], 0), (Vec::new(), 1)] {
-        let (_, mut want) = subject.want(look);
-        want.devices = devices;
-        let id = subject.runtime.create(&want).await.unwrap();
-        subject.runtime.start(&id).await.unwrap();
-        let code = eventually("it ends", async || match subject.phase(&id).await {
-            Phase::Exited { code, .. } => Some(code),
-            _ => None,
-        })
-        .await;
-        assert_eq!(code, wanted);
-        subject.runtime.remove(&id).await.unwrap();
+    /// Uses a device file with the device numbers of /dev/null.
+    #[tokio::test]
+    async fn a_device_reaches_its_container_on_docker() {
+        use nix::sys::stat::{Mode, SFlag, makedev, mknod};
+        use swarmr_spec::device::DeviceMapping;
+
+        let subject = Subject::docker().await;
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("fake0");
+        let mode = Mode::from_bits_truncate(0o666);
+        mknod(&path, SFlag::S_IFCHR, mode, makedev(1, 3)).unwrap();
+        let given = DeviceMapping {
+            path_on_host: path.to_str().unwrap().to_owned(),
+            path_in_container: "/dev/given".to_owned(),
+            cgroup_permissions: "rwm".to_owned(),
+        };
+        let look = (
+            engine::TOOLS,
+            &["/bin/sh", "-c", "test -c /dev/given && echo x > /dev/given"][..],
+        );
+        for (devices, wanted) in [(vec![given], 0), (Vec::new(), 1)] {
+            let (_, mut want) = subject.want(look);
+            want.devices = devices;
+            let id = subject.runtime.create(&want).await.unwrap();
+            subject.runtime.start(&id).await.unwrap();
+            let code = eventually("it ends", async || match subject.phase(&id).await {
+                Phase::Exited { code, .. } => Some(code),
+                _ => None,
+            })
+            .await;
+            assert_eq!(code, wanted);
+            subject.runtime.remove(&id).await.unwrap();
+        }
     }
-}
 
-#[tokio::test]
-async fn privileges_are_given_up_on_docker() {
-    let Some(subject) = Subject::docker().await else {
-        return;
-    };
-    let look = (
-        engine::TOOLS,
-        &[
-            "/bin/busybox",
-            "grep",
-            "-q",
-            "NoNewPrivs:.1",
-            "/proc/self/status",
-        ][..],
-    );
-    for (given_up, wanted) in [(true, 0), (false, 1)] {
-        let (_, mut want) = subject.want(look);
-        let privileges = serde_json::json!({"NoNewPrivileges": given_up});
-        want.spec.other.insert("Privileges".to_owned(), privileges);
-        let id = subject.runtime.create(&want).await.unwrap();
-        subject.runtime.start(&id).await.unwrap();
-        let code = eventually("it ends", async || match subject.phase(&id).await {
-            Phase::Exited { code, .. } => Some(code),
-            _ => None,
-        })
-        .await;
-        assert_eq!(code, wanted);
-        subject.runtime.remove(&id).await.unwrap();
+    #[tokio::test]
+    async fn privileges_are_given_up_on_docker() {
+        let subject = Subject::docker().await;
+        let look = (
+            engine::TOOLS,
+            &[
+                "/bin/busybox",
+                "grep",
+                "-q",
+                "NoNewPrivs:.1",
+                "/proc/self/status",
+            ][..],
+        );
+        for (given_up, wanted) in [(true, 0), (false, 1)] {
+            let (_, mut want) = subject.want(look);
+            let privileges = serde_json::json!({"NoNewPrivileges": given_up});
+            want.spec.other.insert("Privileges".to_owned(), privileges);
+            let id = subject.runtime.create(&want).await.unwrap();
+            subject.runtime.start(&id).await.unwrap();
+            let code = eventually("it ends", async || match subject.phase(&id).await {
+                Phase::Exited { code, .. } => Some(code),
+                _ => None,
+            })
+            .await;
+            assert_eq!(code, wanted);
+            subject.runtime.remove(&id).await.unwrap();
+        }
     }
 }

@@ -14,15 +14,13 @@ macro_rules! conformance {
             )+
         }
 
-        mod on_docker {
+        mod on_real {
             use super::*;
 
             $(
                 #[tokio::test]
                 async fn $case() {
-                    if let Some(subject) = Subject::docker().await {
-                        super::$case(&subject).await;
-                    }
+                    super::$case(&Subject::docker().await).await;
                 }
             )+
         }

@@ -41,9 +41,9 @@ impl Subject {
         }
     }
 
-    pub(super) async fn docker() -> Option<Self> {
-        let engine = engine::engine().await?;
-        Some(Self {
+    pub(super) async fn docker() -> Self {
+        let engine = engine::engine().await;
+        Self {
             runtime: Arc::new(Docker::new(&engine.socket())),
             cluster: ClusterId::from_bits(rand::random()),
             serve: (engine::SERVE, &[]),
@@ -51,7 +51,7 @@ impl Subject {
             // Without a signal handler, a container's PID 1 ignores SIGTERM.
             stubborn: (engine::TOOLS, &["/bin/sleep", "1000"]),
             missing: ("localhost:1/nowhere/nothing:1", &[]),
-        })
+        }
     }
 
     pub(super) fn want(&self, kind: Kind) -> (TaskId, DesiredContainer) {

@@ -11,7 +11,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarmr_agent::{Agent, FakeNetworkDriver, Taken, remove_everything};
+use swarmr_agent::{Agent, AssignOutcome, FakeNetworkDriver, remove_everything};
 use swarmr_runtime::Runtime as _;
 use swarmr_runtime::fake::FakeRuntime;
 use swarmr_spec::TaskId;
@@ -56,7 +56,10 @@ impl Node {
 async fn a_task_is_created_on_its_networks_and_runs() {
     let (mut node, task) = Node::with_task("web:1");
     let agent = node.start();
-    assert_eq!(agent.assign(node.fixture.assignment()), Taken::Newest);
+    assert_eq!(
+        agent.assign(node.fixture.assignment()),
+        AssignOutcome::Newest
+    );
     let report = reaches(&agent, task, TaskState::Running).await;
     let container = report.container.unwrap();
     let containers = node.engine.containers();
@@ -162,10 +165,13 @@ async fn an_older_assignment_and_another_nodes_are_ignored() {
     let older = node.fixture.assignment();
     node.fixture.want(task, DesiredPhase::Ready);
     let newer = node.fixture.assignment();
-    assert_eq!(agent.assign(newer.clone()), Taken::Newest);
-    assert_eq!(agent.assign(older), Taken::Stale);
-    assert_eq!(agent.assign(newer), Taken::Stale);
-    assert_eq!(agent.assign(Fixture::new().assignment()), Taken::NotOurs);
+    assert_eq!(agent.assign(newer.clone()), AssignOutcome::Newest);
+    assert_eq!(agent.assign(older), AssignOutcome::Stale);
+    assert_eq!(agent.assign(newer), AssignOutcome::Stale);
+    assert_eq!(
+        agent.assign(Fixture::new().assignment()),
+        AssignOutcome::NotOurs
+    );
     reaches(&agent, task, TaskState::Ready).await;
     assert_eq!(node.engine.running(), 0);
     agent.close().await;

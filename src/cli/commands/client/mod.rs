@@ -123,7 +123,8 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
         None => created.address.clone(),
     };
     let address = address.ok_or_else(|| {
-        Failure::error("the daemon did not return a manager address").next("Specify one with --address.")
+        Failure::error("the daemon did not return a manager address")
+            .next("Specify one with --address.")
     })?;
     bundle.write(&created, &address)?;
     let Client { name, role, .. } = &created.client;

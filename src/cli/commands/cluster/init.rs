@@ -198,10 +198,8 @@ impl SettingFlags {
         }
         if let Some(length) = self.replace_manager_after {
             let autopilot = own.autopilot.as_mut().ok_or_else(|| {
-                Failure::usage(
-                    "--replace-manager-after requires autopilot, which is disabled",
-                )
-                .next("Enable it with --managers.")
+                Failure::usage("--replace-manager-after requires autopilot, which is disabled")
+                    .next("Enable it with --managers.")
             })?;
             autopilot.replace_after = Some(length);
         }
@@ -400,7 +398,10 @@ mod tests {
         for (words, reason) in [
             ("--data-path-port 80", "expected 1024 to 49151"),
             ("--cert-expiry 5m", "at least 1h"),
-            ("--external-ca protocol=cfssl", "external certificate authorities"),
+            (
+                "--external-ca protocol=cfssl",
+                "external certificate authorities",
+            ),
             ("--replace-manager-after 5m", "requires autopilot"),
         ] {
             let error = request(&parsed(words)).unwrap_err().message;
@@ -412,7 +413,10 @@ mod tests {
             ("--managers 4", "invalid value '4'"),
         ] {
             let words = std::iter::once("init").chain(words.split_whitespace());
-            let error = Only::try_parse_from(words).map(drop).unwrap_err().to_string();
+            let error = Only::try_parse_from(words)
+                .map(drop)
+                .unwrap_err()
+                .to_string();
             assert!(error.contains(reason), "{error}");
         }
     }

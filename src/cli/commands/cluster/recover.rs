@@ -54,13 +54,14 @@ fn unconfirmed_error(has_quorum: bool, others: &[String]) -> Failure {
             Exit::Denied,
             "the managers have a quorum: there is nothing to recover from",
         )
-        .next("Remove permanently lost managers with swarmr node demote and swarmr node rm --force");
+        .next(
+            "Remove permanently lost managers with swarmr node demote and swarmr node rm --force",
+        );
     }
     let message = format!(
         "this manager would continue without {}: changes that only they have would be lost",
         others.join(", ")
     );
-    Failure::new(Exit::Unreachable, message).next(
-        "Restart them if possible. If they are permanently lost, run: swarmr recover --yes",
-    )
+    Failure::new(Exit::Unreachable, message)
+        .next("Restart them if possible. If they are permanently lost, run: swarmr recover --yes")
 }

@@ -91,10 +91,8 @@ async fn read_hidden_line() -> Result<String, Failure> {
         status.is_ok_and(|status| status.success())
     };
     if !shows("-echo") {
-        return Err(
-            Failure::error("cannot disable terminal echo")
-                .next("Provide the content with --secret NAME=FILE."),
-        );
+        return Err(Failure::error("cannot disable terminal echo")
+            .next("Provide the content with --secret NAME=FILE."));
     }
     let (sender, line) = oneshot::channel();
     // Use a detached thread, so that the blocking read cannot delay process exit.

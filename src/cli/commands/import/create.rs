@@ -6,7 +6,7 @@ use base64::Engine as _;
 use serde_json::{Value, json};
 use swarmr_api_types::Created;
 use swarmr_client::target;
-use swarmr_compose::import::{Fate, Item, Kind, Plan};
+use swarmr_compose::import::{ImportAction, Item, Kind, Plan};
 use swarmr_spec::Nanos;
 
 use super::contents::Contents;
@@ -32,7 +32,7 @@ impl Importer<'_> {
     ) -> Result<(), Failure> {
         let mut services = Vec::new();
         for item in &plan.items {
-            let Fate::Made(body) = &item.fate else {
+            let ImportAction::Made(body) = &item.fate else {
                 continue;
             };
             match item.kind {
@@ -83,11 +83,10 @@ impl Importer<'_> {
 
     /// Waits until all tasks of a service are running, and healthy if they have a health check.
     pub(super) async fn wait(&self, name: &str, id: &str) -> Result<(), Failure> {
-        let flags = ProgressFlags::unseen(self.timeout);
+        let flags = ProgressFlags::silent(self.timeout);
         match progress::wait(self.context, id, Operation::create(), &flags).await {
             Ok(()) => {
-                self.context
-                    .say(&format!("service {name} converged"));
+                self.context.say(&format!("service {name} converged"));
                 Ok(())
             }
             Err(failure) => Err(Failure {

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 
 use clap::{ArgGroup, Args};
 use swarmr_client::ClientError;
-use swarmr_compose::import::{self, Plan, Swarm, Wishes};
+use swarmr_compose::import::{self, ImportOptions, Plan, Swarm};
 use swarmr_spec::{Nanos, parse};
 
 use crate::connect::context::Context;
@@ -90,7 +90,7 @@ pub(crate) async fn run(context: &Context, args: ImportArgs) -> Result<(), Failu
         here => here?,
     };
     let mut contents = Contents::read(&args.secret, args.secrets_dir.as_deref(), &old)?;
-    let mut wishes = Wishes {
+    let mut wishes = ImportOptions {
         contents: contents.names(),
         moved: named(&args.moves)?,
         keeps_subnets: args.keep_subnets,
@@ -136,11 +136,11 @@ pub(crate) async fn run(context: &Context, args: ImportArgs) -> Result<(), Failu
 /// Returns the requested services that can be moved: those that this plan creates, and those that
 /// an interrupted import already created.
 fn movable(plan: &Plan, moved: &BTreeSet<String>) -> BTreeSet<String> {
-    use swarmr_compose::import::{Fate, Kind};
+    use swarmr_compose::import::{ImportAction, Kind};
     let can_be = |it: &&import::Item| {
         it.kind == Kind::Service
             && moved.contains(&it.name)
-            && matches!(it.fate, Fate::Made(_) | Fate::Stays(_))
+            && matches!(it.fate, ImportAction::Made(_) | ImportAction::Stays(_))
     };
     let found = plan.items.iter().filter(can_be);
     found.map(|it| it.name.clone()).collect()

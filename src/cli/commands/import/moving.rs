@@ -7,7 +7,7 @@ use serde_json::Value;
 use swarmr_api_types::doctor::NodeReport;
 use swarmr_client::{ClientError, target};
 use swarmr_compose::import::{
-    Fate, Kind, Move, Plan, Swarm, Task, constrained_to, parked, unparked,
+    ImportAction, Kind, Move, Plan, Swarm, Task, constrained_to, parked, unparked,
 };
 use swarmr_spec::Nanos;
 use tokio::time::Instant;
@@ -49,7 +49,12 @@ pub(super) async fn move_all(
     Ok(())
 }
 
-async fn move_one(job: &Importer<'_>, old: &Context, plan: &Plan, step: &Move) -> Result<(), Failure> {
+async fn move_one(
+    job: &Importer<'_>,
+    old: &Context,
+    plan: &Plan,
+    step: &Move,
+) -> Result<(), Failure> {
     let time_limit = job.timeout.map_or(DEFAULT_TIMEOUT, Nanos::to_std);
     if step.stops_first.is_some() {
         stop(old, &step.service, time_limit).await?;
@@ -69,7 +74,7 @@ async fn start(job: &Importer<'_>, plan: &Plan, name: &str) -> Result<(), Failur
     let mut items = plan.items.iter();
     let item = items.find(|it| it.kind == Kind::Service && it.name == name);
     let id = match item.map(|it| (it, &it.fate)) {
-        Some((item, Fate::Made(body))) => job.service(item, body).await?,
+        Some((item, ImportAction::Made(body))) => job.service(item, body).await?,
         _ => {
             let service: Value = job.context.get(&["services", name], &[]).await?;
             id_of(&service).to_owned()
@@ -108,7 +113,9 @@ async fn change(
             Err(error) => return Err(error.into()),
         }
     }
-    Err(Failure::error(format!("cannot update {name}: too many concurrent updates")))
+    Err(Failure::error(format!(
+        "cannot update {name}: too many concurrent updates"
+    )))
 }
 
 fn id_of(service: &Value) -> &str {

@@ -14,7 +14,7 @@ pub(crate) use self::stats::{NodeStatsArgs, ServiceStatsArgs, of_node, of_servic
 use swarmr_api_types::format::load::{IDLE_CORES, most};
 use swarmr_api_types::load::LoadReport;
 
-use self::table::{SortMetric, Kind, Row, aligned, rows};
+use self::table::{Kind, Row, SortMetric, aligned, rows};
 use crate::connect::context::Context;
 use crate::output::data::Data;
 use crate::output::failure::Failure;

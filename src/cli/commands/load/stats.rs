@@ -1,10 +1,10 @@
 //! `swarmr service stats` and `swarmr node stats`: current and past resource usage.
 
 use clap::Args;
-use swarmr_api_types::format::load::{REMEMBERED, mean, most};
+use swarmr_api_types::format::load::{HISTORY_METRICS, mean, most};
 use swarmr_api_types::load::LoadReport;
 
-use super::table::{SortMetric, Kind, aligned, rows};
+use super::table::{Kind, SortMetric, aligned, rows};
 use super::{PATH, bars, print_json, warn_missing};
 use crate::connect::context::Context;
 use crate::output::failure::Failure;
@@ -64,7 +64,7 @@ fn screen(report: &LoadReport, with_bars: bool) -> String {
     let now = node.or_else(|| report.services.first().map(|service| &service.usage));
     let steps = report.history.as_ref().map(|history| &history.steps[..]);
     let mut lines = vec!["\tNOW\tAVERAGE\tPEAK\t".to_owned()];
-    lines.extend(REMEMBERED.iter().map(|line| {
+    lines.extend(HISTORY_METRICS.iter().map(|line| {
         let steps = steps.unwrap_or_default().iter();
         let values: Vec<Option<f64>> = steps.map(line.read).collect();
         let shown = [now.and_then(line.read), mean(&values), most(&values)];

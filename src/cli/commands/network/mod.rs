@@ -216,7 +216,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::output::format::Wanted;
+    use crate::output::format::ListOptions;
 
     #[test]
     fn networks_are_listed_as_docker_lists_them() {
@@ -240,7 +240,7 @@ mod tests {
             false,
         );
         assert_eq!(
-            format::list(COLUMNS, &rows, Wanted::default()).unwrap(),
+            format::list(COLUMNS, &rows, ListOptions::default()).unwrap(),
             "NETWORK ID     NAME      DRIVER    SCOPE\n\
              764c39ea3d9c   bridge    bridge    local\n\
              ml59tchyq802   ov1       overlay   swarm\n"

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use swarmr_api_types::Node;
-use swarmr_api_types::node::{Drain, Leaving};
+use swarmr_api_types::node::{Drain, DrainingTask};
 use swarmr_spec::{Availability, Nanos, parse};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -12,7 +12,7 @@ use super::change;
 use crate::commands::volume;
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
-use crate::progress::{Line, Painter};
+use crate::progress::{Line, ProgressRenderer};
 
 const POLL_PERIOD: Duration = Duration::from_millis(500);
 /// Consecutive failed polls that are tolerated. A leader election takes far less time.
@@ -107,7 +107,7 @@ async fn start(context: &Context, node: &str, args: &DrainArgs) -> Result<(), Fa
 
 /// The failure of a drain that only the user can complete, because only bound tasks remain.
 fn held_by_volumes(node: &str, drain: &Drain) -> Option<Failure> {
-    let stays = |task: &Leaving| task.global || (task.blocked && !task.volume.is_empty());
+    let stays = |task: &DrainingTask| task.global || (task.blocked && !task.volume.is_empty());
     let bound = drain.tasks.iter().filter(|task| !task.volume.is_empty());
     let bound: Vec<String> = bound
         .map(|it| format!("{} (volume {})", it.name, it.volume))
@@ -144,7 +144,7 @@ pub(super) async fn set(
 /// rescheduled, because capacity may become available or the drain's deadline may stop them.
 async fn wait(context: &Context, name: &str, quiet: bool) -> Result<(), Failure> {
     let name = context.node_name(name).await?;
-    let mut painter = Painter::new(quiet);
+    let mut painter = ProgressRenderer::new(quiet);
     // From here on, SIGINT produces a message instead of killing the process.
     let mut interrupt = signal(SignalKind::interrupt())
         .map_err(|error| Failure::error(format!("cannot listen for signals: {error}")))?;
@@ -210,7 +210,7 @@ fn lines(node: &str, drain: &Drain) -> Vec<Line> {
         .collect()
 }
 
-fn line(task: &Leaving) -> Line {
+fn line(task: &DrainingTask) -> Line {
     Line::plain(&task.name, task.reason.clone())
 }
 
@@ -218,13 +218,13 @@ fn line(task: &Leaving) -> Line {
 mod tests {
     use super::*;
 
-    fn leaving(name: &str, reason: &str, blocked: bool) -> Leaving {
-        Leaving {
+    fn leaving(name: &str, reason: &str, blocked: bool) -> DrainingTask {
+        DrainingTask {
             id: String::new(),
             name: name.to_owned(),
             reason: reason.to_owned(),
             blocked,
-            ..Leaving::default()
+            ..DrainingTask::default()
         }
     }
 

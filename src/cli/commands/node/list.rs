@@ -146,7 +146,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::output::format::Wanted;
+    use crate::output::format::ListOptions;
 
     fn node(id: &str, host: &str, state: &str, manager: serde_json::Value) -> Node {
         let mut node = json!({
@@ -189,7 +189,7 @@ mod tests {
     #[test]
     fn nodes_are_listed_as_docker_lists_them() {
         let rows = rows(cluster(), "a84zq49y3q1bkq6fne00uydd8", Some("PEM"));
-        let text = format::list(COLUMNS, &rows, Wanted::default()).unwrap();
+        let text = format::list(COLUMNS, &rows, ListOptions::default()).unwrap();
         let want = [
             "ID                            HOSTNAME   STATUS    AVAILABILITY   MANAGER STATUS   ENGINE VERSION",
             "a84zq49y3q1bkq6fne00uydd8 *   h1         Ready     Active         Leader           20.10.24",
@@ -197,7 +197,7 @@ mod tests {
             "d84zq49y3q1bkq6fne00uydd8     h10        Down      Active                          20.10.24",
         ];
         assert_eq!(text, want.join("\n") + "\n");
-        let quiet = Wanted {
+        let quiet = ListOptions {
             quiet: true,
             format: None,
         };
@@ -212,7 +212,7 @@ mod tests {
     fn the_state_of_certificates_is_compared_with_the_cluster() {
         let told = |root| {
             let rows = rows(cluster(), "", root);
-            let wanted = Wanted {
+            let wanted = ListOptions {
                 format: Some("{{.TLSStatus}}"),
                 quiet: false,
             };
@@ -227,10 +227,10 @@ mod tests {
     fn what_a_ready_node_says_is_told_beside_the_table() {
         let mut nodes = cluster();
         for node in &mut nodes {
-            node.status.message = "two machines are this node".to_owned();
+            node.status.message = "two hosts share this node's identity".to_owned();
         }
         let said = remarks(&nodes);
-        assert_eq!(said[0], "h1: two machines are this node");
+        assert_eq!(said[0], "h1: two hosts share this node's identity");
         assert_eq!(said.len(), 2, "of one that is down it is why: {said:?}");
     }
 
@@ -248,7 +248,7 @@ mod tests {
     fn versions_of_swarmr_are_shown_where_they_differ() {
         let shown = |nodes: Vec<Node>| {
             let columns = columns(&nodes);
-            format::list(columns, &rows(nodes, "", None), Wanted::default()).unwrap()
+            format::list(columns, &rows(nodes, "", None), ListOptions::default()).unwrap()
         };
         let mut nodes = cluster();
         assert!(!shown(nodes.clone()).contains("SWARMR VERSION"));

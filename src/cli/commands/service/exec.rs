@@ -134,7 +134,8 @@ async fn relay(
     let (from, to) = tokio::io::split(stream);
     let typed = args.tty && args.interactive;
     let raw = typed.then(terminal::TermiosGuard::raw).transpose();
-    let _raw = raw.map_err(|error| Failure::error(format!("cannot set the terminal to raw mode: {error}")))?;
+    let _raw = raw
+        .map_err(|error| Failure::error(format!("cannot set the terminal to raw mode: {error}")))?;
     let beside = async {
         tokio::join!(
             send(args.interactive, to),
@@ -245,10 +246,15 @@ mod tests {
     #[test]
     fn a_command_is_required_and_is_detached_or_interactive() {
         let error = args("web").unwrap_err();
-        assert_eq!(error.kind(), clap::error::ErrorKind::MissingRequiredArgument);
+        assert_eq!(
+            error.kind(),
+            clap::error::ErrorKind::MissingRequiredArgument
+        );
         let error = args("-d -i web ls").unwrap_err();
         assert_eq!(error.kind(), clap::error::ErrorKind::ArgumentConflict);
-        let error = request_body(&args("-e =x web ls").unwrap()).unwrap_err().message;
+        let error = request_body(&args("-e =x web ls").unwrap())
+            .unwrap_err()
+            .message;
         assert!(error.contains("invalid environment variable"), "{error}");
     }
 }

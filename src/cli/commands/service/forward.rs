@@ -144,7 +144,8 @@ impl Forwarder {
                     return Err(failure);
                 }
                 let connected = self.connect_to(&found, port).await;
-                self.context.say(&format!("now forwarding to {}", found.name));
+                self.context
+                    .say(&format!("now forwarding to {}", found.name));
                 *self.remote.lock().await = found;
                 connected
             }

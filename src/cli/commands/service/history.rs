@@ -8,7 +8,7 @@ use swarmr_spec::Timestamp;
 use crate::connect::context::Context;
 use crate::output::data::Data;
 use crate::output::failure::Failure;
-use crate::output::format::{self, Columns, Wanted};
+use crate::output::format::{self, Columns, ListOptions};
 
 const COLUMNS: Columns = Columns {
     default: "{{.Revision}}\t{{.Created}}\t{{.Cause}}\t{{.Changes}}",
@@ -37,14 +37,18 @@ pub(crate) struct HistoryArgs {
 pub(super) async fn run(context: &Context, args: HistoryArgs) -> Result<(), Failure> {
     let path = ["swarmr", "v1", "services", &args.service, "revisions"];
     let revisions: Vec<Revision> = context.get(&path, &[]).await?;
-    let options = Wanted {
+    let options = ListOptions {
         format: args.format.as_deref(),
         quiet: args.quiet,
     };
     context.print(&table(&revisions, options, context.now())?)
 }
 
-fn table(revisions: &[Revision], options: Wanted<'_>, now: Timestamp) -> Result<String, Failure> {
+fn table(
+    revisions: &[Revision],
+    options: ListOptions<'_>,
+    now: Timestamp,
+) -> Result<String, Failure> {
     let rows: Vec<Data> = revisions
         .iter()
         .map(|revision| row(revision, now))
@@ -94,7 +98,7 @@ mod tests {
             "2             about an hour ago   updated            image web:1 to web:2, env LOG",
             "1             about an hour ago   created            ",
         ];
-        let shown = table(&revisions, Wanted::default(), now).unwrap();
+        let shown = table(&revisions, ListOptions::default(), now).unwrap();
         assert_eq!(shown, want.join("\n") + "\n");
     }
 }

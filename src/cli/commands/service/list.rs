@@ -7,7 +7,7 @@ use swarmr_spec::service::PublishMode;
 
 use crate::output::data::Data;
 use crate::output::failure::Failure;
-use crate::output::format::{self, Columns, Wanted};
+use crate::output::format::{self, Columns, ListOptions};
 use crate::output::{familiar_image, short_id};
 
 const COLUMNS: Columns = Columns {
@@ -23,7 +23,10 @@ const COLUMNS: Columns = Columns {
     ],
 };
 
-pub(crate) fn table(mut services: Vec<Service>, options: Wanted<'_>) -> Result<String, Failure> {
+pub(crate) fn table(
+    mut services: Vec<Service>,
+    options: ListOptions<'_>,
+) -> Result<String, Failure> {
     services.sort_by(|left, right| natural::compare(&left.spec.name, &right.spec.name));
     let rows: Vec<Data> = services.iter().map(row).collect();
     Ok(format::list(COLUMNS, &rows, options)?)
@@ -114,7 +117,7 @@ mod tests {
             "c9p59oes2f3w   web       replicated       4/6                    web:1     *:8080->80/tcp",
         ];
         assert_eq!(
-            table(services, Wanted::default()).unwrap(),
+            table(services, ListOptions::default()).unwrap(),
             want.join("\n") + "\n"
         );
     }

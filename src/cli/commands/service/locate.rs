@@ -186,7 +186,10 @@ mod tests {
             refused.ends_with("web.3 is starting (so it is)"),
             "{refused}"
         );
-        assert_eq!(container(&Selector::Healthy, &[]).unwrap_err(), "service web has no tasks");
+        assert_eq!(
+            container(&Selector::Healthy, &[]).unwrap_err(),
+            "service web has no tasks"
+        );
     }
 
     #[test]

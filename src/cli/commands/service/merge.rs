@@ -3,7 +3,7 @@
 //! Removals come first, so a command that removes and adds the same item replaces it.
 
 use swarmr_spec::ServiceSpec;
-use swarmr_spec::parse::{PortAsked, PortToRemove};
+use swarmr_spec::parse::{PortRequest, PortToRemove};
 use swarmr_spec::service::PortConfig;
 
 /// Removes the items whose key is in `remove`, then inserts those in `add`. An added item replaces
@@ -32,7 +32,7 @@ pub(super) fn env_name(entry: &str) -> String {
 ///
 /// A new port replaces an existing one with the same published port. If both have host addresses
 /// and are otherwise equal, the new address is added instead.
-pub(super) fn ports(spec: &mut ServiceSpec, remove: &[PortToRemove], add: &[PortAsked]) {
+pub(super) fn ports(spec: &mut ServiceSpec, remove: &[PortToRemove], add: &[PortRequest]) {
     let endpoint = spec.endpoint_spec.get_or_insert_default();
     endpoint.ports.retain(|port| {
         !remove.iter().any(|gone| {
@@ -136,7 +136,7 @@ mod tests {
 
     #[test]
     fn ports_follow_the_table() {
-        let requested = |words: &[&str]| -> Vec<PortAsked> {
+        let requested = |words: &[&str]| -> Vec<PortRequest> {
             let ports = words.iter().map(|word| parse::port(word).unwrap());
             ports.flat_map(|ports| ports.0).collect()
         };

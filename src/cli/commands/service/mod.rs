@@ -1,5 +1,6 @@
 //! `swarmr service …`.
 
+mod action;
 mod copy;
 mod create;
 mod exec;
@@ -11,16 +12,15 @@ mod health;
 mod history;
 mod image;
 mod list;
+mod locate;
 mod logs;
 mod merge;
-mod locate;
 mod planning;
 mod pretty;
 mod references;
 mod run_now;
 mod runs;
 mod scale;
-mod action;
 mod update;
 
 use clap::{Args, Subcommand};

@@ -1,7 +1,7 @@
 //! `swarmr service explain`, `swarmr service plan` and `--dry-run`.
 
 use clap::Args;
-use swarmr_api_types::format::planning::{explained, rehearsed};
+use swarmr_api_types::format::planning::{format_dry_run, format_explanation};
 use swarmr_api_types::planning::{DryRun, Explanation};
 use swarmr_client::target;
 use swarmr_spec::ServiceSpec;
@@ -26,7 +26,7 @@ pub(super) async fn explain(context: &Context, args: &ExplainArgs) -> Result<(),
         context.print(&if args.json {
             as_json(&explanation)?
         } else {
-            explained(&explanation)
+            format_explanation(&explanation)
         })?;
     }
     Ok(())
@@ -36,7 +36,7 @@ pub(super) async fn explain(context: &Context, args: &ExplainArgs) -> Result<(),
 pub(super) async fn dry_run_create(context: &Context, spec: &ServiceSpec) -> Result<(), Failure> {
     let target = target(&["swarmr", "v1", "services", "plan"], &[]);
     let dry_run: DryRun = context.client.post(&target, spec).await?;
-    context.print(&rehearsed(&dry_run))
+    context.print(&format_dry_run(&dry_run))
 }
 
 /// Prints a dry run of a service update.
@@ -48,7 +48,7 @@ pub(super) async fn dry_run_update(
 ) -> Result<(), Failure> {
     let target = target(&["swarmr", "v1", "services", service, "plan"], query);
     let dry_run: DryRun = context.client.post(&target, spec).await?;
-    context.print(&rehearsed(&dry_run))
+    context.print(&format_dry_run(&dry_run))
 }
 
 fn as_json(explanation: &Explanation) -> Result<String, Failure> {

@@ -9,7 +9,7 @@ use swarmr_spec::{ServiceSpec, Timestamp};
 use crate::connect::context::Context;
 use crate::output::data::Data;
 use crate::output::failure::Failure;
-use crate::output::format::{self, Columns, Wanted};
+use crate::output::format::{self, Columns, ListOptions};
 use crate::output::word;
 
 const COLUMNS: Columns = Columns {
@@ -41,13 +41,15 @@ pub(crate) struct RunsArgs {
 
 pub(super) async fn run(context: &Context, args: RunsArgs) -> Result<(), Failure> {
     let service: Service = context.get(&["services", &args.service], &[]).await?;
-    let options = Wanted {
+    let options = ListOptions {
         format: args.format.as_deref(),
         quiet: args.quiet,
     };
     if service.job_status.is_none() {
-        return Err(Failure::error(format!("service {} is not a job", args.service))
-            .next("\"swarmr service ls\" shows the mode of each service."));
+        return Err(
+            Failure::error(format!("service {} is not a job", args.service))
+                .next("\"swarmr service ls\" shows the mode of each service."),
+        );
     }
     context.print(&table(&service, context.now(), options)?)
 }
@@ -56,7 +58,7 @@ pub(super) async fn run(context: &Context, args: RunsArgs) -> Result<(), Failure
 pub(super) fn table(
     service: &Service,
     now: Timestamp,
-    options: Wanted<'_>,
+    options: ListOptions<'_>,
 ) -> Result<String, Failure> {
     let status = service.job_status.clone().unwrap_or_default();
     let rows: Vec<Data> = status
@@ -135,7 +137,7 @@ mod tests {
         }))
         .unwrap();
         let now = "2026-11-23T06:30:05Z".parse().unwrap();
-        let shown = table(&service, now, Wanted::default()).unwrap();
+        let shown = table(&service, now, ListOptions::default()).unwrap();
         let lines: Vec<&str> = shown.lines().map(str::trim_end).collect();
         assert_eq!(
             lines,

@@ -6,7 +6,10 @@ use clap::Args;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use swarmr_api_types::Service;
-use swarmr_client::deploy::{Doing, ListedFile, Journal, Kind, Order, Deployment, DeployedService, label_of, referenced_names, remove_object};
+use swarmr_client::deploy::{
+    ChangeLog, DeployMode, DeployOptions, DeployedService, Deployment, Kind, ListedFile, label_of,
+    referenced_names, remove_object,
+};
 use swarmr_compose::{Stack, stack_name};
 use swarmr_spec::{Nanos, parse};
 
@@ -64,11 +67,11 @@ pub(crate) struct DiffArgs {
 pub(super) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failure> {
     let stack = args.source.stack(context, &args.stack)?;
     let mode = if args.dry_run {
-        Doing::Tell
+        DeployMode::DryRun
     } else {
-        Doing::Make
+        DeployMode::Apply
     };
-    let mut journal = Journal::new(context, mode, args.quiet);
+    let mut journal = ChangeLog::new(context, mode, args.quiet);
     let placed = deploy(context, stack, &args.images, args.prune, &mut journal).await?;
     if journal.changes == 0 && !args.quiet {
         context.say("nothing to change");
@@ -93,7 +96,7 @@ pub(super) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failu
 
 pub(super) async fn diff(context: &Context, args: DiffArgs) -> Result<(), Failure> {
     let stack = args.source.stack(context, &args.stack)?;
-    let mut journal = Journal::new(context, Doing::Tell, false);
+    let mut journal = ChangeLog::new(context, DeployMode::DryRun, false);
     deploy(context, stack, &args.images, args.prune, &mut journal).await?;
     if journal.changes == 0 {
         context.say("nothing to change");
@@ -107,20 +110,24 @@ async fn deploy(
     stack: Stack,
     images: &ImageFlags,
     prunes: bool,
-    journal: &mut Journal<'_>,
+    journal: &mut ChangeLog<'_>,
 ) -> Result<Deployment, Failure> {
-    let order = Order {
+    let order = DeployOptions {
         client: &context.client,
         resolve: images.resolve_image,
         logins: images.logins(&stack.services).await?,
         prunes,
     };
-    Ok(swarmr_client::deploy::place(&order, stack, journal).await?)
+    Ok(swarmr_client::deploy::deploy(&order, stack, journal).await?)
 }
 
 /// Waits for all services concurrently, and reports each one as it converges.
-async fn wait(context: &Context, args: &DeployArgs, services: Vec<DeployedService>) -> Result<(), Failure> {
-    let flags = &ProgressFlags::unseen(args.timeout);
+async fn wait(
+    context: &Context,
+    args: &DeployArgs,
+    services: Vec<DeployedService>,
+) -> Result<(), Failure> {
+    let flags = &ProgressFlags::silent(args.timeout);
     let services = services.into_iter().filter(|service| !service.is_converged);
     let mut waits: FuturesUnordered<_> = services
         .map(|service| async move {
@@ -139,9 +146,7 @@ async fn wait(context: &Context, args: &DeployArgs, services: Vec<DeployedServic
             Ok(()) => {
                 done += 1;
                 if !args.quiet {
-                    context.say(&format!(
-                        "service {name} converged ({done} of {all})"
-                    ));
+                    context.say(&format!("service {name} converged ({done} of {all})"));
                 }
             }
             Err(failure) if failure.exit == Exit::Interrupted => {
@@ -166,7 +171,7 @@ async fn prune_files(
     context: &Context,
     stack: &str,
     kept: &BTreeSet<String>,
-    journal: &mut Journal<'_>,
+    journal: &mut ChangeLog<'_>,
 ) -> Result<(), Failure> {
     let services: Vec<Service> = context.get(&["services"], &[]).await?;
     let mut used: BTreeSet<&str> = kept.iter().map(String::as_str).collect();

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use futures::future::try_join_all;
-use swarmr_client::deploy::When;
+use swarmr_client::deploy::ResolvePolicy;
 use swarmr_spec::ServiceSpec;
 
 use crate::connect::login;
@@ -13,17 +13,17 @@ pub(super) struct ImageFlags {
     /// When to resolve image tags to digests: always, changed (only if the Compose file's image
     /// changed) or never
     #[arg(long, value_name = "WHEN", default_value = "always", value_parser = when)]
-    pub(super) resolve_image: When,
+    pub(super) resolve_image: ResolvePolicy,
     /// Send your registry credentials to the nodes
     #[arg(long)]
     with_registry_auth: bool,
 }
 
-fn when(text: &str) -> Result<When, String> {
+fn when(text: &str) -> Result<ResolvePolicy, String> {
     match text {
-        "always" => Ok(When::Always),
-        "changed" => Ok(When::Changed),
-        "never" => Ok(When::Never),
+        "always" => Ok(ResolvePolicy::Always),
+        "changed" => Ok(ResolvePolicy::Changed),
+        "never" => Ok(ResolvePolicy::Never),
         _ => Err("expected always, changed or never".to_owned()),
     }
 }

@@ -10,7 +10,7 @@ use swarmr_compose::NAMESPACE;
 use crate::connect::context::{Context, filters};
 use crate::output::data::Data;
 use crate::output::failure::Failure;
-use crate::output::format::{self, Columns, Wanted};
+use crate::output::format::{self, Columns, ListOptions};
 
 const COLUMNS: Columns = Columns {
     default: "{{.Name}}\t{{.Services}}",
@@ -31,7 +31,7 @@ pub(crate) struct StackListArgs {
 pub(super) async fn run(context: &Context, args: StackListArgs) -> Result<(), Failure> {
     let filters = filters(&[("label".to_owned(), NAMESPACE.to_owned())]).unwrap_or_default();
     let services: Vec<Service> = context.get(&["services"], &[("filters", &filters)]).await?;
-    let wanted = Wanted {
+    let wanted = ListOptions {
         format: args.format.as_deref(),
         quiet: args.quiet,
     };

@@ -77,7 +77,10 @@ async fn services_of(context: &Context, args: ServicesArgs) -> Result<(), Failur
 }
 
 async fn tasks_of(context: &Context, args: PsArgs) -> Result<(), Failure> {
-    if stack_services(&context.client, &args.stack).await?.is_empty() {
+    if stack_services(&context.client, &args.stack)
+        .await?
+        .is_empty()
+    {
         return Err(Failure::new(Exit::NotFound, nothing(&args.stack))
             .next("\"swarmr stack ls\" lists the stacks."));
     }

@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use clap::Args;
 use swarmr_api_types::Network;
-use swarmr_client::deploy::{Doing, ListedFile, Journal, Kind, label_of, stack_services, remove_object, remove_services};
+use swarmr_client::deploy::{
+    ChangeLog, DeployMode, Kind, ListedFile, label_of, remove_object, remove_services,
+    stack_services,
+};
 use swarmr_compose::stack_name;
 use swarmr_spec::{Nanos, parse};
 
@@ -49,7 +52,7 @@ async fn remove(context: &Context, stack: &str, timeout: Option<Duration>) -> Re
     let networks: Vec<Network> = context.get(&["networks"], &query).await?;
     let secrets: Vec<ListedFile> = context.get(&["secrets"], &query).await?;
     let configs: Vec<ListedFile> = context.get(&["configs"], &query).await?;
-    let mut journal = Journal::new(context, Doing::Make, false);
+    let mut journal = ChangeLog::new(context, DeployMode::Apply, false);
     remove_services(client, services, timeout, &mut journal).await?;
     let mut failures = Vec::new();
     let networks = networks

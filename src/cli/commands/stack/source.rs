@@ -80,8 +80,9 @@ impl SourceFlags {
 
     /// Selects the files. Relative paths in them are resolved against the first file's directory.
     fn open(&self, context: &Context, name: &str) -> Result<Source, Failure> {
-        let here = std::env::current_dir()
-            .map_err(|error| Failure::error(format!("cannot get the working directory: {error}")))?;
+        let here = std::env::current_dir().map_err(|error| {
+            Failure::error(format!("cannot get the working directory: {error}"))
+        })?;
         let environment = std::env::vars_os().filter_map(|(name, value)| {
             Some((name.into_string().ok()?, value.into_string().ok()?))
         });
@@ -134,8 +135,11 @@ impl SourceFlags {
 fn default_file(context: &Context) -> Result<String, Failure> {
     let exists = |name: &&str| Path::new(name).is_file();
     let file = DEFAULT_FILES.into_iter().find(exists).ok_or_else(|| {
-        Failure::usage(format!("no Compose file in the current directory (tried {})", DEFAULT_FILES.join(", ")))
-            .next("Specify the file with --compose-file.")
+        Failure::usage(format!(
+            "no Compose file in the current directory (tried {})",
+            DEFAULT_FILES.join(", ")
+        ))
+        .next("Specify the file with --compose-file.")
     })?;
     if let Some(other) = OVERRIDE_FILES.into_iter().find(exists) {
         context.say(&format!(

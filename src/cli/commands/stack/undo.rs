@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use swarmr_api_types::{Network, Service};
-use swarmr_client::deploy::{Journal, DeployedService, stack_services, deploy_service, remove_services};
+use swarmr_client::deploy::{
+    ChangeLog, DeployedService, deploy_service, remove_services, stack_services,
+};
 use swarmr_spec::ServiceSpec;
 
 use crate::connect::context::Context;
@@ -15,7 +17,7 @@ pub(super) async fn undo(
     context: &Context,
     stack: &str,
     previous: &[Service],
-    journal: &mut Journal<'_>,
+    journal: &mut ChangeLog<'_>,
 ) -> Result<Vec<DeployedService>, Failure> {
     let client = &context.client;
     let now = stack_services(client, stack).await?;

@@ -231,7 +231,10 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("letters"), "dear").unwrap();
         let error = remove_state(dir.path()).unwrap_err().message;
-        assert!(error.contains("does not look like a state directory"), "{error}");
+        assert!(
+            error.contains("does not look like a state directory"),
+            "{error}"
+        );
         assert!(dir.path().join("letters").exists());
         std::fs::create_dir(dir.path().join("raft")).unwrap();
         assert!(remove_state(dir.path()).is_ok());

@@ -11,7 +11,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::{bound_to, path, post};
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
-use crate::progress::{self, Line, Operation, Painter, ProgressFlags};
+use crate::progress::{self, Line, Operation, ProgressFlags, ProgressRenderer};
 
 const POLL_PERIOD: Duration = Duration::from_millis(100);
 /// How long the daemon may be unresponsive, which covers an election or a restart.
@@ -115,7 +115,7 @@ async fn move_and_wait(
 
 /// Shows the progress until the move has ended, and returns the volume as it is then.
 async fn follow(context: &Context, name: &str, quiet: bool) -> Result<Volume, Failure> {
-    let mut painter = Painter::new(quiet);
+    let mut painter = ProgressRenderer::new(quiet);
     let mut interrupt = signal(SignalKind::interrupt())
         .map_err(|error| Failure::error(format!("cannot listen for signals: {error}")))?;
     let mut answered_at = tokio::time::Instant::now();

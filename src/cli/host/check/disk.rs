@@ -1,14 +1,15 @@
 //! Checks that a file system is writable and has enough free space.
 
-use super::facts::Disk;
 use super::evaluate::Finding;
+use super::facts::Disk;
 
 /// Free space below which the check warns. The Raft log, images and container data grow quickly.
 const WARN_BELOW_BYTES: u64 = 1 << 30;
 /// Free space below which the check fails, because the Raft log cannot allocate further segments.
 const FAIL_BELOW_BYTES: u64 = 64 << 20;
 const EXPECTED_SPACE: &str = "1 GiB or more";
-const FREE_SPACE_HINT: &str = "free up disk space: \"docker system prune\" removes unused engine data";
+const FREE_SPACE_HINT: &str =
+    "free up disk space: \"docker system prune\" removes unused engine data";
 
 pub(super) fn disk(disk: &Disk) -> Finding {
     let check = format!("{} disk", disk.purpose);
@@ -24,7 +25,9 @@ pub(super) fn disk(disk: &Disk) -> Finding {
     let got = format!("{} MiB free at {at}", disk.free_bytes >> 20);
     match disk.free_bytes {
         0..FAIL_BELOW_BYTES => Finding::failed(&check, got, EXPECTED_SPACE, FREE_SPACE_HINT),
-        FAIL_BELOW_BYTES..WARN_BELOW_BYTES => Finding::warning(&check, got, EXPECTED_SPACE, FREE_SPACE_HINT),
+        FAIL_BELOW_BYTES..WARN_BELOW_BYTES => {
+            Finding::warning(&check, got, EXPECTED_SPACE, FREE_SPACE_HINT)
+        }
         _ => Finding::good(&check, got),
     }
 }

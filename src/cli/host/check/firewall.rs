@@ -3,8 +3,8 @@
 //! This is a heuristic that does not interpret rules. A filter that drops by default and never
 //! mentions a port is assumed to block that port.
 
-use super::facts::Filters;
 use super::evaluate::Finding;
+use super::facts::Filters;
 
 const CHECK: &str = "firewall";
 

@@ -3,10 +3,10 @@
 //! `gather` collects [`facts::Facts`] from the host, and `evaluate` checks them without I/O.
 
 mod disk;
+mod evaluate;
 mod facts;
 mod firewall;
 mod gather;
-mod evaluate;
 
 use clap::Args;
 use swarmr_spec::network::Subnet;

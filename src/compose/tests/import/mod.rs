@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use serde_json::{Value, json};
 use swarmr_compose::import::{
-    Fate, Kind, Plan, Swarm, Wishes, chosen, moves, parked, plan, unparked,
+    ImportAction, ImportOptions, Kind, Plan, Swarm, chosen, moves, parked, plan, unparked,
 };
 
 fn folder() -> PathBuf {
@@ -42,12 +42,12 @@ fn same_machines() -> Swarm {
     ])
 }
 
-fn wishes(contents: &[&str], moved: &[&str]) -> Wishes {
+fn wishes(contents: &[&str], moved: &[&str]) -> ImportOptions {
     let owned = |names: &[&str]| names.iter().map(|it| (*it).to_owned()).collect::<Vec<_>>();
-    Wishes {
+    ImportOptions {
         contents: owned(contents).into_iter().collect(),
         moved: chosen(&dockers(), &owned(moved)).unwrap(),
-        ..Wishes::default()
+        ..ImportOptions::default()
     }
 }
 
@@ -56,7 +56,7 @@ fn wishes(contents: &[&str], moved: &[&str]) -> Wishes {
 fn carried_out(plan: &Plan, here: Swarm) -> Swarm {
     let mut value = serde_json::to_value(here).unwrap();
     for (number, item) in plan.items.iter().enumerate() {
-        let Fate::Made(body) = &item.fate else {
+        let ImportAction::Made(body) = &item.fate else {
             continue;
         };
         let id = format!("new-{number}");
@@ -121,7 +121,7 @@ fn compare(golden: &str, now: &str) {
 fn shown(plan: &Plan) -> String {
     let mut text = format!("{plan}---\n");
     for item in &plan.items {
-        if let Fate::Made(body) = &item.fate {
+        if let ImportAction::Made(body) = &item.fate {
             writeln!(text, "{} {}: {body:#}", item.kind, item.name).unwrap();
         }
     }
@@ -226,7 +226,7 @@ fn who_moves_one_service_gets_one() {
     for here in [elsewhere(), same_machines()] {
         let plan = plan(&dockers(), &here, &wishes(&["shop_key"], &["shop_web"]));
         let services = plan.items.iter().filter(|it| it.kind == Kind::Service);
-        let made = services.filter(|it| matches!(it.fate, Fate::Made(_)));
+        let made = services.filter(|it| matches!(it.fate, ImportAction::Made(_)));
         let made: Vec<&str> = made.map(|it| it.name.as_str()).collect();
         assert_eq!(made, ["shop_web"]);
     }
@@ -289,7 +289,7 @@ fn an_import_goes_on_where_it_was_interrupted() {
     // If a user removes it from swarmr, it is imported again with its original scale.
     let again = plan(&old, &same_machines(), &wishes);
     let mut items = again.items.iter();
-    let Fate::Made(body) = &items.find(|it| it.name == "shop_web").unwrap().fate else {
+    let ImportAction::Made(body) = &items.find(|it| it.name == "shop_web").unwrap().fate else {
         panic!("{again}");
     };
     assert_eq!(body["Mode"]["Replicated"]["Replicas"], 3);

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use swarmr_compose as stack;
 use swarmr_compose::Content;
 
-use super::{request, settle, render_findings};
+use super::{render_findings, request, settle};
 
 pub(super) const SERVICE: &str = "services:\n  a:\n    image: a\n    ";
 const CONTAINER: &str = "/0/TaskTemplate/ContainerSpec";

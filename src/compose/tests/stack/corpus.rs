@@ -5,7 +5,7 @@ use swarmr_compose as stack;
 use swarmr_compose::{Request, Stack, StackFile, StackNetwork};
 use swarmr_spec::{NetworkSpec, ServiceSpec};
 
-use super::{folder, read, request, settle, render_findings};
+use super::{folder, read, render_findings, request, settle};
 
 /// The result of loading the files: the findings, the merged file and the objects.
 fn shown(request: &Request) -> String {
@@ -16,7 +16,10 @@ fn shown(request: &Request) -> String {
     };
     let file = settle(request, read, stack::compose)
         .map_or_else(|findings| render_findings(&findings), |(file, _)| file);
-    format!("{}---\n{file}---\n{objects:#}\n", render_findings(&findings))
+    format!(
+        "{}---\n{file}---\n{objects:#}\n",
+        render_findings(&findings)
+    )
 }
 
 fn json_of(stack: &Stack) -> Value {

@@ -5,7 +5,7 @@ use swarmr_compose as stack;
 use swarmr_compose::Content;
 
 use super::compatibility::{SERVICE, at, load};
-use super::{request, settle, render_findings};
+use super::{render_findings, request, settle};
 
 const FILES: &str = "secrets: {k: {content: k}, l: {content: l}}";
 
@@ -281,8 +281,8 @@ fn the_printed_file_means_the_same_elsewhere() {
         };
         let mut request = request(&["c.yml"], &[("N", "3")]);
         request.expands = expands;
-        let (text, _) =
-            settle(&request, read, stack::compose).unwrap_or_else(|it| panic!("{}", render_findings(&it)));
+        let (text, _) = settle(&request, read, stack::compose)
+            .unwrap_or_else(|it| panic!("{}", render_findings(&it)));
         assert!(text.contains(printed), "{keys}: {text}");
     }
 }

@@ -3,7 +3,7 @@
 use swarmr_compose as stack;
 use swarmr_compose::{Content, Files, Outcome};
 
-use super::{read, request, settle, render_findings};
+use super::{read, render_findings, request, settle};
 
 /// The errors and warnings for a file with this content.
 fn findings_of(text: &str) -> String {

@@ -130,8 +130,7 @@ impl<'a> Builder<'a> {
                 "str" | "int" | "float" | "bool" | "null" | "map" | "seq" | "binary" | "merge",
             ) => {}
             Some(other) => {
-                let message =
-                    format!("the tag !{other} is ignored: expected !reset or !override");
+                let message = format!("the tag !{other} is ignored: expected !reset or !override");
                 self.findings.warn(place, "", message);
             }
         }
@@ -149,9 +148,7 @@ impl<'a> Builder<'a> {
         };
         Err(ReadError {
             place: place.clone(),
-            message: format!(
-                "the file has more than {most} {what} after expanding aliases"
-            ),
+            message: format!("the file has more than {most} {what} after expanding aliases"),
         })
     }
 

@@ -116,7 +116,10 @@ mod tests {
             ("a: [1, 2\nb: 3\n", "f:"),
             ("a: *nothing\n", "f:1: "),
             ("? [a]\n: b\n", "f:1: a key must be a string, got a list"),
-            ("a: &a [*a]\n", "f:1: the alias refers to an anchor that contains it"),
+            (
+                "a: &a [*a]\n",
+                "f:1: the alias refers to an anchor that contains it",
+            ),
             ("a: {<<: 3}\n", "f:1: \"<<\" takes a map"),
         ] {
             let error = tree(text).unwrap_err();
@@ -158,7 +161,10 @@ mod tests {
         assert!(tree(&text).unwrap_err().contains("more than 200000 values"));
         // The scanner reads ahead, so its own depth limit may be reached first.
         let error = tree(&"[".repeat(10_000)).unwrap_err();
-        assert!(error.contains("recursion limit") || error.contains("levels deep"), "{error}");
+        assert!(
+            error.contains("recursion limit") || error.contains("levels deep"),
+            "{error}"
+        );
         let error = tree(&"a: ".repeat(10_000)).unwrap_err();
         assert!(error.contains("mapping values are not allowed"), "{error}");
     }

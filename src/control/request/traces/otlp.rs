@@ -56,7 +56,8 @@ pub(super) fn document(operation: OperationId, first: u64, host: &str, spans: &[
 
 fn attributes(attrs: &[(&str, String)]) -> Vec<Value> {
     let attrs = attrs.iter();
-    attrs.map(|(key, value)| json!({"key": key, "value": {"stringValue": value}}))
+    attrs
+        .map(|(key, value)| json!({"key": key, "value": {"stringValue": value}}))
         .collect()
 }
 

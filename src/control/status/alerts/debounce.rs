@@ -27,7 +27,12 @@ struct Seen {
 impl Debouncer {
     /// Records the current findings and returns the operation that raises and resolves alerts, if
     /// one is needed.
-    pub(super) fn update(&mut self, state: &State, found: Vec<Alert>, now: Timestamp) -> Option<Op> {
+    pub(super) fn update(
+        &mut self,
+        state: &State,
+        found: Vec<Alert>,
+        now: Timestamp,
+    ) -> Option<Op> {
         let mut current: BTreeMap<AlertKey, Alert> = BTreeMap::new();
         for alert in found {
             let seen = self.0.entry(alert.key()).or_insert(Seen {

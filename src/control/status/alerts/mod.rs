@@ -5,8 +5,8 @@
 //! then appears in the status of every manager, in `/metrics` and in events, and is sent to
 //! webhooks.
 
-mod disks;
 mod debounce;
+mod disks;
 mod subject;
 
 use std::sync::Arc;

@@ -150,7 +150,10 @@ impl Keyring {
             changed.lock = lock.cloned();
             changed.write(&self.path)?;
             let locked = changed.lock.is_some();
-            tracing::info!(locked, "applied the cluster's autolock setting to this manager's keys");
+            tracing::info!(
+                locked,
+                "applied the cluster's autolock setting to this manager's keys"
+            );
         }
         **keys = changed;
         Ok(())
@@ -298,7 +301,8 @@ impl Vault for Keyring {
             (opened, _) => opened,
         };
         opened.map_err(|error| {
-            let why = format!("{error}. The key file {path} may not belong to it: {RECOVERY_ADVICE}");
+            let why =
+                format!("{error}. The key file {path} may not belong to it: {RECOVERY_ADVICE}");
             io::Error::new(io::ErrorKind::InvalidData, why)
         })
     }

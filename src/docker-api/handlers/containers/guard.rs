@@ -105,7 +105,10 @@ pub(crate) async fn clear(
                     let path = format!("/containers/{id}/{}", encode(action));
                     Ok(AuthorizedRequest::Streamed(request, path))
                 }
-                None => Ok(AuthorizedRequest::Streamed(request, format!("/containers/{id}"))),
+                None => Ok(AuthorizedRequest::Streamed(
+                    request,
+                    format!("/containers/{id}"),
+                )),
             }
         }
     }
@@ -188,7 +191,10 @@ async fn let_touch(api: &Api, engine: &Engine, container: &str) -> Result<String
             None => swarmr_access::present_container(&found["HostConfig"], mounts),
         };
         judged.map_err(|denied| Denied {
-            why: format!("access to this container requires the admin role: {}", denied.why),
+            why: format!(
+                "access to this container requires the admin role: {}",
+                denied.why
+            ),
             ..denied
         })
     })?;
@@ -229,7 +235,10 @@ mod tests {
         ] {
             let refused = refuse_upgrade(&asking(protocols), look);
             let error = refused.unwrap_err().body.message;
-            assert!(error.contains("only be upgraded to tcp"), "{protocols:?} {look:?}: {error}");
+            assert!(
+                error.contains("only be upgraded to tcp"),
+                "{protocols:?} {look:?}: {error}"
+            );
         }
     }
 

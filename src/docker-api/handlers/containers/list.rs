@@ -89,11 +89,7 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
 }
 
 /// Lists containers without querying other nodes.
-async fn list_local(
-    api: &Api,
-    req: &BufferedRequest,
-    translation: &Translation,
-) -> HandlerResult {
+async fn list_local(api: &Api, req: &BufferedRequest, translation: &Translation) -> HandlerResult {
     let mut request = req.clone();
     // The engine explains what is wrong with filters that cannot be read.
     if let Ok(mut filters) = Filters::read(req.query.get("filters"))

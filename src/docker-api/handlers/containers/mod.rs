@@ -23,7 +23,7 @@ use swarmr_protocol::engine::EngineRequest;
 use swarmr_spec::NodeId;
 use swarmr_state::Node;
 
-use self::location::{Found, ContainerLocation};
+use self::location::{ContainerLocation, Found};
 use super::networks::{self, Catalog, Translation};
 use super::volumes;
 use crate::context::Api;
@@ -169,7 +169,8 @@ async fn elsewhere(api: &Api, path: &str) -> Result<Option<RemoteTarget>, ApiErr
         ["exec", exec, ..] => read_exec(exec),
         ["containers", reference, ..] => match location::find(&state, here, reference) {
             ContainerLocation::Nowhere => None,
-            ContainerLocation::Node(Found { is_short: true, .. }) | ContainerLocation::Ambiguous(_)
+            ContainerLocation::Node(Found { is_short: true, .. })
+            | ContainerLocation::Ambiguous(_)
                 if is_here(&api.engine, reference).await =>
             {
                 None

@@ -15,8 +15,8 @@ use swarmr_control::daemon::Control;
 use swarmr_spec::{Nanos, NodeId, Timestamp};
 use tokio::time::{Interval, interval, sleep};
 
-use super::order::SourceMessage;
 use super::filter::EventFilter;
+use super::order::SourceMessage;
 use crate::context::Api;
 use crate::engine::Engine;
 use crate::http::instant::seconds;

@@ -148,10 +148,7 @@ mod tests {
     #[test]
     fn other_nodes_are_asked_only_for_containers() {
         let req = |filters: &str| pick(filters, "").of_containers();
-        assert_eq!(
-            req("{}").as_deref(),
-            Some(r#"{"type":{"container":true}}"#)
-        );
+        assert_eq!(req("{}").as_deref(), Some(r#"{"type":{"container":true}}"#));
         assert!(req(r#"{"type":["network","container"]}"#).is_some());
         for filters in [
             r#"{"type":["service"]}"#,

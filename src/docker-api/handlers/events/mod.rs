@@ -2,8 +2,8 @@
 //! local engine.
 
 mod engines;
-mod order;
 mod filter;
+mod order;
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,9 +17,9 @@ use hyper::header::{CONTENT_TYPE, HeaderValue};
 use swarmr_control::events::hub::Reader;
 
 use self::engines::{Engines, Extent};
-use self::order::{SourceMessage, ordered};
 use self::filter::EventFilter;
 pub(crate) use self::filter::filter_keys;
+use self::order::{SourceMessage, ordered};
 use swarmr_api_types::Event;
 pub(crate) use swarmr_control::events::changes::OURS;
 
@@ -57,7 +57,11 @@ pub(crate) async fn stream(api: &Api, req: &BufferedRequest) -> HandlerResult {
 }
 
 /// Returns the stream of cluster events.
-fn ours(api: &Api, pick: EventFilter, extent: Extent) -> impl Stream<Item = SourceMessage> + Send + use<> {
+fn ours(
+    api: &Api,
+    pick: EventFilter,
+    extent: Extent,
+) -> impl Stream<Item = SourceMessage> + Send + use<> {
     // Without `since` or `until`, the client gets only new events.
     let with_past = extent.since.is_some() || extent.until.is_some();
     let mut reader = Reader::new(api.events.clone(), with_past);

@@ -77,7 +77,9 @@ impl EntryDecoder {
         let length = u32::from_be_bytes(length) as usize;
         if length > MAX_ENTRY_BYTES {
             self.pending.clear();
-            let text = format!("the log stream is corrupt: an entry of {length} bytes exceeds the limit\n");
+            let text = format!(
+                "the log stream is corrupt: an entry of {length} bytes exceeds the limit\n"
+            );
             return Some(entry(Origin::Daemon, text.into()));
         }
         let end = HEADER_BYTES + length;

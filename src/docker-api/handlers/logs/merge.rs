@@ -87,7 +87,10 @@ impl Log {
                 None
             }
             Err(_) => {
-                self.broken = Some(format!("no data received for {} s", ENTRY_DEADLINE.as_secs()));
+                self.broken = Some(format!(
+                    "no data received for {} s",
+                    ENTRY_DEADLINE.as_secs()
+                ));
                 None
             }
         };

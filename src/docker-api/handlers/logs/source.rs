@@ -16,7 +16,7 @@ use swarmr_control::status::name;
 use swarmr_spec::NodeId;
 use swarmr_state::{State, Task};
 
-use super::entry::{EntryDecoder, Entry, Origin};
+use super::entry::{Entry, EntryDecoder, Origin};
 use crate::context::Api;
 use crate::engine::Engine;
 use crate::http::query::Query;
@@ -166,7 +166,9 @@ async fn refusal(body: Incoming) -> String {
     };
     let value: serde_json::Value = serde_json::from_slice(&bytes).unwrap_or_default();
     let message = value["message"].as_str();
-    message.unwrap_or("its engine rejected the request").to_owned()
+    message
+        .unwrap_or("its engine rejected the request")
+        .to_owned()
 }
 
 fn entries(body: Incoming, source: &Source) -> Entries {

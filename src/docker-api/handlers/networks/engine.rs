@@ -27,17 +27,14 @@ pub(super) fn require_admin(api: &Api) -> Result<(), ApiError> {
     Ok(api.caller.check(|| {
         Err(Denied {
             needs: ClientRole::Admin,
-            why: "only overlay networks are cluster-wide; other networks are local to their node".to_owned(),
+            why: "only overlay networks are cluster-wide; other networks are local to their node"
+                .to_owned(),
         })
     })?)
 }
 
 /// Passes a request about a network that is not the cluster's to the engine.
-pub(super) async fn pass_to_engine(
-    api: &Api,
-    req: &BufferedRequest,
-    name: &str,
-) -> HandlerResult {
+pub(super) async fn pass_to_engine(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
     if req.method != Method::GET {
         require_admin(api)?;
     }

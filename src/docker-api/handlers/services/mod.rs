@@ -212,7 +212,9 @@ pub(crate) async fn update(api: &Api, req: &BufferedRequest, name: &str) -> Hand
     warnings.extend(api.image_warnings.take(image));
     if matches!(change, ServiceChange::Spec(_)) {
         warnings.extend(mistakes(api, req, next)?);
-        warnings.extend(admission::autoscale::replica_notice(&service, next, version));
+        warnings.extend(admission::autoscale::replica_notice(
+            &service, next, version,
+        ));
     }
     let missing = mounts::missing(api, next);
     let updated = api.propose(Op::UpdateService {
@@ -227,11 +229,7 @@ pub(crate) async fn update(api: &Api, req: &BufferedRequest, name: &str) -> Hand
 }
 
 /// The probable mistakes in a request, whose admitted form is `spec`.
-fn mistakes(
-    api: &Api,
-    req: &BufferedRequest,
-    spec: &ServiceSpec,
-) -> Result<Vec<String>, ApiError> {
+fn mistakes(api: &Api, req: &BufferedRequest, spec: &ServiceSpec) -> Result<Vec<String>, ApiError> {
     let mut warnings = admit::service_warnings(&req.body)?;
     let state = api.control.local_state();
     for attachment in spec

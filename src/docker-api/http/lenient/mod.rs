@@ -214,14 +214,8 @@ mod tests {
                 r#"{"Mode":{"Replicated":{"Replicas":"three"}}}"#,
                 "expected a whole number of 0 or more",
             ),
-            (
-                r#"{"Name":"a","Name":"b"}"#,
-                "duplicate key \"Name\"",
-            ),
-            (
-                r#"{"Name":"a","name":"b"}"#,
-                "duplicate key \"Name\"",
-            ),
+            (r#"{"Name":"a","Name":"b"}"#, "duplicate key \"Name\""),
+            (r#"{"Name":"a","name":"b"}"#, "duplicate key \"Name\""),
             (r#"{"TaskTemplate":[1]}"#, "expected an object"),
         ] {
             let message = read::<ServiceSpec>(body.as_bytes())

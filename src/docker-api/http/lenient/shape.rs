@@ -207,7 +207,10 @@ impl Shape {
                 None => {}
             }
             if map.insert(key, value).is_some() {
-                return Err(invalid(&path, "the key only once (keys are case-insensitive)"));
+                return Err(invalid(
+                    &path,
+                    "the key only once (keys are case-insensitive)",
+                ));
             }
         }
         Ok(())

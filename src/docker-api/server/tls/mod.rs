@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarmr_net::identity::Ca;
-use swarmr_net::tls::{Predecessor, Reception};
+use swarmr_net::tls::{Predecessor, TlsAcceptor};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -93,11 +93,15 @@ pub(crate) async fn follow(api: Arc<Server>, tasks: TaskTracker) {
     }
 }
 
-async fn open(api: &Arc<Server>, tasks: &TaskTracker, wanted: &ListenerConfig) -> io::Result<DropGuard> {
+async fn open(
+    api: &Arc<Server>,
+    tasks: &TaskTracker,
+    wanted: &ListenerConfig,
+) -> io::Result<DropGuard> {
     let authority = &wanted.authority;
     let authority = Ca::from_pem(&authority.root_pem, &authority.key_pem);
     let names = wanted.remote.names.clone();
-    let reception = Reception::new(
+    let reception = TlsAcceptor::new(
         authority.map_err(io::Error::other)?,
         &wanted.cluster.to_string(),
         names,
@@ -129,7 +133,7 @@ async fn open(api: &Arc<Server>, tasks: &TaskTracker, wanted: &ListenerConfig) -
 struct ListenerContext {
     api: Arc<Server>,
     tasks: TaskTracker,
-    reception: Arc<Reception>,
+    reception: Arc<TlsAcceptor>,
     clients: Arc<Semaphore>,
     browsers: Arc<Semaphore>,
     stop: CancellationToken,
@@ -171,7 +175,11 @@ impl ListenerContext {
     }
 
     /// Performs the TLS handshake within its deadline.
-    async fn greet(&self, stream: TcpStream, from: SocketAddr) -> Option<swarmr_net::tls::Guest> {
+    async fn greet(
+        &self,
+        stream: TcpStream,
+        from: SocketAddr,
+    ) -> Option<swarmr_net::tls::AcceptedClient> {
         let greeted = async {
             stream.set_nodelay(true)?;
             self.reception.accept(stream).await

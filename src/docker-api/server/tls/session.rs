@@ -39,7 +39,7 @@ pub(crate) struct Peer {
 
 impl ListenerContext {
     /// Serves a connection until either side closes it or the client is revoked.
-    pub(super) async fn serve(&self, greeted: swarmr_net::tls::Guest, from: SocketAddr) {
+    pub(super) async fn serve(&self, greeted: swarmr_net::tls::AcceptedClient, from: SocketAddr) {
         let id = greeted.fingerprint.as_ref();
         let id = id.map(ClientId::of_certificate);
         let places = match id {

@@ -58,7 +58,8 @@ impl Connector for InProcessClient {
     fn open(&self) -> Pipe {
         let (ours, theirs) = duplex(PIPE_BYTES);
         let api = Arc::new(self.api.clone());
-        let connection = server::connection(api, theirs, RequestSource::Page, server::IDLE_DEADLINE);
+        let connection =
+            server::connection(api, theirs, RequestSource::Page, server::IDLE_DEADLINE);
         self.api.engine.spawn(connection);
         Box::new(ours)
     }

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use proptest::prelude::*;
-use swarmr_plan::{Outlook, Voters, choose_managers};
+use swarmr_plan::{AutopilotStatus, Voters, choose_managers};
 use swarmr_spec::{Autopilot, Availability, Nanos, NodeId, Role};
 use swarmr_state::command::RaiseLevel;
 use swarmr_state::objects::node::NodeState;
@@ -104,7 +104,7 @@ impl World {
         true
     }
 
-    fn outlook(&self) -> Outlook {
+    fn outlook(&self) -> AutopilotStatus {
         let ready = voters(self).filter(|it| it.status.state == NodeState::Ready);
         let group = Voters {
             nodes: voters(self).map(|it| it.id).collect(),

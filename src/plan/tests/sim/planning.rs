@@ -66,7 +66,7 @@ impl World {
                 )
             }
         };
-        let rehearsal = match planning::rehearse(&self.state, op, (id, name), self.now) {
+        let rehearsal = match planning::dry_run(&self.state, op, (id, name), self.now) {
             Ok(rehearsal) => rehearsal,
             Err(why) => return format!("refused: {why}\n"),
         };

@@ -80,7 +80,7 @@ fn entry(line: &str) -> Option<Entry> {
 }
 
 fn event(text: &str) -> Option<Said> {
-    if let Some((_, task)) = text.split_once("gossip says task=TaskId(") {
+    if let Some((_, task)) = text.split_once("gossip published task=TaskId(") {
         return Some(Said::Says(word(task)));
     }
     let (_, event) = text.split_once("gossip event=")?;
@@ -95,7 +95,7 @@ fn event(text: &str) -> Option<Said> {
 }
 
 fn count(text: &str) -> Option<Said> {
-    let (_, counts) = text.split_once("gossip has sent packets=")?;
+    let (_, counts) = text.split_once("gossip traffic sent packets=")?;
     let (packets, bytes) = counts.split_once(" bytes=")?;
     Some(Said::Sent {
         packets: packets.parse().ok()?,

@@ -7,7 +7,7 @@ fn a_port_at_some_addresses_is_one_for_each() {
     let mut assignment = assignment();
     let ips: [IpAddr; 2] = ["192.0.2.5".parse().unwrap(), "::1".parse().unwrap()];
     assignment.published[0].host_ips = ips.to_vec();
-    let wants = wants(&assignment, &Exclusions::default(), &Underlay::default());
+    let wants = desired_state(&assignment, &Exclusions::default(), &Underlay::default());
     let published = &wants.balance.published;
     let at: Vec<_> = published.iter().map(|port| port.host_ip).collect();
     assert_eq!(at, ips.map(Some));
@@ -27,7 +27,7 @@ fn only_those_who_serve_are_balanced_to() {
 #[test]
 fn connections_stay_where_a_container_lives() {
     let dead = BTreeSet::from([TaskId::from_bits(1)]);
-    let wants = wants(&assignment(), &out(&dead), &Underlay::default());
+    let wants = desired_state(&assignment(), &out(&dead), &Underlay::default());
     let held = [ip(1, 22), ip(1, 23), ip(2, 24)].into_iter().collect();
     assert_eq!(wants.balance.held, held);
 }
@@ -43,7 +43,11 @@ fn backends(wants: &NetworkWants) -> (Vec<u8>, Vec<u8>) {
 fn steered(change: impl Fn(&mut NetworkService)) -> (Vec<u8>, Vec<u8>) {
     let mut assignment = assignment();
     change(&mut assignment.networks[0].services[0]);
-    backends(&wants(&assignment, &Exclusions::default(), &Underlay::default()))
+    backends(&desired_state(
+        &assignment,
+        &Exclusions::default(),
+        &Underlay::default(),
+    ))
 }
 
 #[test]
@@ -72,7 +76,7 @@ fn heavier_tasks_get_more_and_names_lead_to_each_once() {
     assert_eq!(steered(weigh(7, 7)).0, [21, 22]);
     let mut assignment = assignment();
     weigh(1, 3)(&mut assignment.networks[0].services[0]);
-    let wants = wants(&assignment, &Exclusions::default(), &Underlay::default());
+    let wants = desired_state(&assignment, &Exclusions::default(), &Underlay::default());
     let names = &wants.dns.networks[0].names;
     assert_eq!(names["tasks.web"].len(), 2);
 }
@@ -81,14 +85,14 @@ fn heavier_tasks_get_more_and_names_lead_to_each_once() {
 fn a_sticky_service_is_so_by_its_address_and_by_its_ports() {
     let mut assignment = assignment();
     assignment.networks[0].services[0].sticky = true;
-    let wants = wants(&assignment, &Exclusions::default(), &Underlay::default());
+    let wants = desired_state(&assignment, &Exclusions::default(), &Underlay::default());
     assert!(wants.balance.vips[0].sticky && wants.balance.published[0].sticky);
 }
 
 #[test]
 fn callers_of_services_that_may_sleep_wait() {
     let mut assignment = assignment();
-    let made = |it: &Assignment| wants(it, &Exclusions::default(), &Underlay::default());
+    let made = |it: &Assignment| desired_state(it, &Exclusions::default(), &Underlay::default());
     assert_eq!(made(&assignment).balance.waking, BTreeSet::new());
     assignment.networks[0].services[0].wakes = true;
     let waking = made(&assignment).balance.waking;

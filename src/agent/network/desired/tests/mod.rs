@@ -13,7 +13,7 @@ use swarmr_state::objects::members::ClusterMembers;
 use swarmr_state::objects::task::{Attachment, Slot};
 use swarmr_state::objects::tunnel::{AssignedTunnel, TunnelEnd, TunnelKey, TunnelPeer};
 
-use super::super::gossip_health::{GossipHealth, to_be_told};
+use super::super::gossip_health::{GossipHealth, tasks_to_announce};
 use super::*;
 
 const HERE: NodeId = NodeId::from_bits(0xA000_0000_0000_0000_0007);
@@ -169,7 +169,7 @@ fn out(dead: &BTreeSet<TaskId>) -> Exclusions {
 }
 
 fn made() -> NetworkWants {
-    wants(&assignment(), &Exclusions::default(), &Underlay::default())
+    desired_state(&assignment(), &Exclusions::default(), &Underlay::default())
 }
 
 fn names(wants: &NetworkWants, place: usize, name: &str) -> Option<Vec<IpAddr>> {
@@ -196,7 +196,7 @@ fn an_overlay_knows_its_peers_and_who_is_behind_them() {
 #[test]
 fn what_is_dead_here_is_out_of_everything_but_keeps_its_address() {
     let dead = BTreeSet::from([TaskId::from_bits(1), TaskId::from_bits(4)]);
-    let wants = wants(&assignment(), &out(&dead), &Underlay::default());
+    let wants = desired_state(&assignment(), &out(&dead), &Underlay::default());
     assert_eq!(wants.balance.vips[0].backends, [ip(1, 22)]);
     assert_eq!(wants.balance.published[0].backends, [ip(1, 22)]);
     assert_eq!(names(&wants, 0, "tasks.web").unwrap(), [ip(1, 22)]);
@@ -213,7 +213,7 @@ fn what_is_dead_here_is_out_of_everything_but_keeps_its_address() {
 fn a_network_may_choose_its_mtu() {
     let mut assignment = assignment();
     assignment.networks[0].mtu = Some(8950);
-    let wants = wants(&assignment, &Exclusions::default(), &Underlay::default());
+    let wants = desired_state(&assignment, &Exclusions::default(), &Underlay::default());
     assert_eq!(wants.overlay.networks[0].mtu, 8950);
     assert_eq!(wants.overlay.networks[1].mtu, 1450);
 }
@@ -224,8 +224,8 @@ fn a_silent_node_gets_nothing_new_and_keeps_what_it_has() {
         silent: BTreeMap::from([(node, silence)]),
         ..Exclusions::default()
     };
-    for silence in [Silence::Suspected, Silence::Gone] {
-        let wants = wants(&assignment(), &silent(THERE, silence), &Underlay::default());
+    for silence in [PeerFailure::Suspected, PeerFailure::Gone] {
+        let wants = desired_state(&assignment(), &silent(THERE, silence), &Underlay::default());
         assert_eq!(wants.balance.vips[0].backends, [ip(1, 21)]);
         assert_eq!(wants.balance.published[0].backends, [ip(1, 21)]);
         assert_eq!(names(&wants, 0, "tasks.web"), Some(vec![ip(1, 21).into()]));
@@ -241,10 +241,10 @@ fn who_may_be_there_is_tried_when_nobody_is_and_who_was_given_up_is_not() {
         silent: BTreeMap::from([(THERE, silence)]),
     };
     for (silence, expected) in [
-        (Silence::Suspected, vec![ip(1, 22)]),
-        (Silence::Gone, Vec::new()),
+        (PeerFailure::Suspected, vec![ip(1, 22)]),
+        (PeerFailure::Gone, Vec::new()),
     ] {
-        let wants = wants(&assignment(), &out(silence), &Underlay::default());
+        let wants = desired_state(&assignment(), &out(silence), &Underlay::default());
         assert_eq!(wants.balance.vips[0].backends, expected);
         assert_eq!(wants.balance.published[0].backends, expected);
     }
@@ -254,7 +254,7 @@ fn who_may_be_there_is_tried_when_nobody_is_and_who_was_given_up_is_not() {
 fn a_node_speaks_of_its_own_tasks_only_and_of_this_one_nobody_else_does() {
     let task = |bits| TaskId::from_bits(bits);
     let gossip = GossipHealth {
-        nodes: BTreeMap::from([(HERE, Silence::Gone)]),
+        nodes: BTreeMap::from([(HERE, PeerFailure::Gone)]),
         dead: BTreeSet::from([(THERE, task(2)), (THERE, task(1)), (HERE, task(4))]),
     };
     let out = Exclusions::new(BTreeSet::new(), &gossip, &assignment());
@@ -262,7 +262,7 @@ fn a_node_speaks_of_its_own_tasks_only_and_of_this_one_nobody_else_does() {
     assert_eq!(out.silent, BTreeMap::new());
     let died = BTreeSet::from([task(1), task(2), task(9)]);
     assert_eq!(
-        to_be_told(&assignment(), &died),
+        tasks_to_announce(&assignment(), &died),
         BTreeSet::from([task(1)]),
         "of others' tasks and of what is in no table nothing is told"
     );
@@ -294,7 +294,7 @@ fn an_encrypted_network_goes_through_the_tunnels_and_a_plain_one_beside_them() {
             peer(Ipv4Addr::new(240, 83, 0, 3), None),
         ],
     });
-    let wants = wants(&assignment, &Exclusions::default(), &Underlay::default());
+    let wants = desired_state(&assignment, &Exclusions::default(), &Underlay::default());
 
     let [app, db] = &wants.overlay.networks[..] else {
         panic!("not two networks");

@@ -36,7 +36,7 @@ fn ports_say_which_tasks_serve_them() {
     }];
     let dead = BTreeSet::from([TaskId::from_bits(1)]);
     let served = |dead: &BTreeSet<TaskId>| {
-        let wants = wants(&assignment, &out(dead), &Underlay::default());
+        let wants = desired_state(&assignment, &out(dead), &Underlay::default());
         wants.dns.networks[0].served.clone()
     };
     let place = |task: u64| Served {
@@ -56,7 +56,7 @@ fn an_alias_that_two_services_share_stands_for_both() {
     let mut api = service("api", Some(ip(1, 101)));
     api.aliases = vec!["www".to_owned()];
     assignment.networks[0].services.push(api);
-    let wants = wants(&assignment, &Exclusions::default(), &Underlay::default());
+    let wants = desired_state(&assignment, &Exclusions::default(), &Underlay::default());
     assert_eq!(names(&wants, 0, "www").unwrap(), [ip(1, 100), ip(1, 101)]);
 }
 
@@ -69,7 +69,7 @@ fn a_caller_is_known_by_any_of_its_addresses_and_an_old_holder_by_none() {
     stopped.want = DesiredPhase::Stopped;
     stopped.attachments.truncate(1);
     assignment.tasks.push(stopped);
-    let wants = wants(&assignment, &Exclusions::default(), &Underlay::default());
+    let wants = desired_state(&assignment, &Exclusions::default(), &Underlay::default());
     let both = [APP.to_string(), DB.to_string()];
     assert_eq!(wants.dns.callers[&ip(1, 21)], both);
     assert_eq!(wants.dns.callers[&ip(2, 21)], both);
@@ -83,7 +83,7 @@ fn on_a_network_with_ipv6_every_name_stands_for_both_and_on_the_meshs_own_for_on
     let app = &mut assignment.networks[0];
     app.subnet6 = Some("fd00:1::/64".parse().unwrap());
     let six = |last: u16| IpAddr::from([0xfd00, 1, 0, 0, 0, 0, 0, last]);
-    let made = wants(&assignment, &Exclusions::default(), &Underlay::default());
+    let made = desired_state(&assignment, &Exclusions::default(), &Underlay::default());
     let subnet6 = made.overlay.networks[0].subnet6;
     assert_eq!(subnet6.unwrap().to_string(), "fd00:1::/64");
     assert_eq!(made.overlay.networks[1].subnet6, None);
@@ -95,12 +95,12 @@ fn on_a_network_with_ipv6_every_name_stands_for_both_and_on_the_meshs_own_for_on
     assert_eq!(made.balance.published[0].backends6, [ip(1, 22)]);
 
     assignment.networks[0].ingress = true;
-    let made = wants(&assignment, &Exclusions::default(), &Underlay::default());
+    let made = desired_state(&assignment, &Exclusions::default(), &Underlay::default());
     assert_eq!(names(&made, 0, "web"), Some(vec![ip(1, 100).into()]));
     assert!(made.overlay.networks[0].subnet6.is_some());
 
     let without = restrict_to_host(assignment, false);
-    let made = wants(&without, &Exclusions::default(), &Underlay::default());
+    let made = desired_state(&without, &Exclusions::default(), &Underlay::default());
     assert_eq!(
         made.overlay.networks[0].subnet6, None,
         "a host without IPv6"
@@ -113,7 +113,7 @@ fn addresses(third: u8, lasts: &[u8]) -> Vec<IpAddr> {
 }
 
 fn wants_of(assignment: &Assignment) -> NetworkWants {
-    wants(assignment, &Exclusions::default(), &Underlay::default())
+    desired_state(assignment, &Exclusions::default(), &Underlay::default())
 }
 
 #[test]

@@ -21,8 +21,11 @@ pub(super) async fn confirm(context: &Context, is_confirmed: bool) -> Result<(),
     context.say(&consequences(&nodes, &clients));
     match is_confirmed {
         true => Ok(()),
-        false => Err(Failure::new(Exit::Conflict, "the emergency rotation needs confirmation; nothing was changed")
-            .next("To proceed, run: swarmr ca --rotate --emergency --yes")),
+        false => Err(Failure::new(
+            Exit::Conflict,
+            "the emergency rotation needs confirmation; nothing was changed",
+        )
+        .next("To proceed, run: swarmr ca --rotate --emergency --yes")),
     }
 }
 

@@ -18,7 +18,7 @@ use crate::connect::context::Context;
 use crate::connect::input;
 use crate::output::failure::{Exit, Failure};
 use crate::output::word;
-use crate::progress::{Line, Painter};
+use crate::progress::{Line, ProgressRenderer};
 
 const POLL_PERIOD: Duration = Duration::from_millis(300);
 /// Consecutive failed polls that are tolerated. A leader election takes far less time.
@@ -143,13 +143,14 @@ async fn abort(context: &Context, swarm: &Swarm) -> Result<(), Failure> {
     let query = [("version", version.as_str()), ("abortRootRotation", "true")];
     let target = target(&["swarm", "update"], &query);
     context.client.post_bytes(&target, &swarm.spec).await?;
-    context
-        .print("Rotation aborted. The cluster keeps its root CA; nodes revert to it automatically.\n")
+    context.print(
+        "Rotation aborted. The cluster keeps its root CA; nodes revert to it automatically.\n",
+    )
 }
 
 /// Shows the progress of the rotation until it completes.
 async fn wait(context: &Context, quiet: bool, is_emergency: bool) -> Result<(), Failure> {
-    let mut painter = Painter::new(quiet);
+    let mut painter = ProgressRenderer::new(quiet);
     // From here on, SIGINT produces a message instead of killing the process.
     let mut interrupt = signal(SignalKind::interrupt())
         .map_err(|error| Failure::error(format!("cannot listen for signals: {error}")))?;

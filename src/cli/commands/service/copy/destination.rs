@@ -20,14 +20,20 @@ pub(super) struct Source {
 }
 
 /// Returns the final path of the copy, or why the source cannot be copied to `to`.
-pub(super) fn resolve_destination(source: &Source, to: &str, existing: FileKind) -> Result<String, String> {
+pub(super) fn resolve_destination(
+    source: &Source,
+    to: &str,
+    existing: FileKind,
+) -> Result<String, String> {
     match (source.kind, existing) {
         (FileKind::Directory, FileKind::File) => {
             Err(format!("cannot copy a directory to {to}: it is a file"))
         }
         (FileKind::Directory, FileKind::Directory) if source.only_content => Ok(to.to_owned()),
         (_, FileKind::Directory) => Ok(format!("{}/{}", to.trim_end_matches('/'), source.name)),
-        (FileKind::File, FileKind::Missing) if to.ends_with('/') => Err(format!("no such directory: {to}")),
+        (FileKind::File, FileKind::Missing) if to.ends_with('/') => {
+            Err(format!("no such directory: {to}"))
+        }
         (FileKind::Directory, FileKind::Missing) => Ok(to.trim_end_matches('/').to_owned()),
         _ => Ok(to.to_owned()),
     }
@@ -56,16 +62,58 @@ mod tests {
         };
         let at = |path: &str| Some(path.to_owned());
         for (kind, only_content, to, existing, wanted) in [
-            (FileKind::File, false, "/a/new", FileKind::Missing, at("/a/new")),
+            (
+                FileKind::File,
+                false,
+                "/a/new",
+                FileKind::Missing,
+                at("/a/new"),
+            ),
             (FileKind::File, false, "/a/new/", FileKind::Missing, None),
-            (FileKind::File, false, "/a/old", FileKind::File, at("/a/old")),
-            (FileKind::File, false, "/a", FileKind::Directory, at("/a/src")),
+            (
+                FileKind::File,
+                false,
+                "/a/old",
+                FileKind::File,
+                at("/a/old"),
+            ),
+            (
+                FileKind::File,
+                false,
+                "/a",
+                FileKind::Directory,
+                at("/a/src"),
+            ),
             (FileKind::File, false, "/", FileKind::Directory, at("/src")),
-            (FileKind::Directory, false, "/a/new/", FileKind::Missing, at("/a/new")),
+            (
+                FileKind::Directory,
+                false,
+                "/a/new/",
+                FileKind::Missing,
+                at("/a/new"),
+            ),
             (FileKind::Directory, false, "/a/old", FileKind::File, None),
-            (FileKind::Directory, false, "/a", FileKind::Directory, at("/a/src")),
-            (FileKind::Directory, true, "/a", FileKind::Directory, at("/a")),
-            (FileKind::Directory, true, "/a/new", FileKind::Missing, at("/a/new")),
+            (
+                FileKind::Directory,
+                false,
+                "/a",
+                FileKind::Directory,
+                at("/a/src"),
+            ),
+            (
+                FileKind::Directory,
+                true,
+                "/a",
+                FileKind::Directory,
+                at("/a"),
+            ),
+            (
+                FileKind::Directory,
+                true,
+                "/a/new",
+                FileKind::Missing,
+                at("/a/new"),
+            ),
         ] {
             let got = resolved(kind, only_content, to, existing);
             assert_eq!(got, wanted, "{kind:?} {only_content} to {to}, {existing:?}");

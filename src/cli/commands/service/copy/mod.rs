@@ -1,8 +1,8 @@
 //! `swarmr service cp`: copies files and directories to or from a task's container.
 
+mod destination;
 mod pack;
 mod pipe;
-mod destination;
 mod unpack;
 
 use std::io::Write as _;
@@ -63,10 +63,12 @@ impl Side {
     fn read(text: &str) -> Self {
         match text.split_once(':') {
             _ if text == "-" => Self::Pipe,
-            Some((task, path)) if !task.starts_with('.') && !task.contains('/') => Self::Container {
-                task: task.to_owned(),
-                path: format!("/{}", path.trim_start_matches('/')),
-            },
+            Some((task, path)) if !task.starts_with('.') && !task.contains('/') => {
+                Self::Container {
+                    task: task.to_owned(),
+                    path: format!("/{}", path.trim_start_matches('/')),
+                }
+            }
             _ => Self::Local(text.to_owned()),
         }
     }
@@ -109,7 +111,11 @@ struct Stat {
 }
 
 /// Returns the metadata of a path in a container, or `None` if it does not exist.
-async fn stat_path(context: &Context, remote: &TaskContainer, path: &str) -> Result<Option<Stat>, Failure> {
+async fn stat_path(
+    context: &Context,
+    remote: &TaskContainer,
+    path: &str,
+) -> Result<Option<Stat>, Failure> {
     let url = target(
         &["containers", &remote.container, "archive"],
         &[("path", path)],
@@ -122,7 +128,11 @@ async fn stat_path(context: &Context, remote: &TaskContainer, path: &str) -> Res
     let stat = headers.get(STAT).map(|stat| stat.as_bytes());
     let stat = stat.and_then(|stat| base64::prelude::BASE64_STANDARD.decode(stat).ok());
     let stat = stat.and_then(|stat| serde_json::from_slice(&stat).ok());
-    let unclear = || Failure::error(format!("cannot stat {path}: the engine returned no valid metadata"));
+    let unclear = || {
+        Failure::error(format!(
+            "cannot stat {path}: the engine returned no valid metadata"
+        ))
+    };
     stat.map(Some).ok_or_else(unclear)
 }
 
@@ -141,7 +151,9 @@ async fn follow_links(
             stat => return Ok((path, stat)),
         }
     }
-    Err(Failure::error(format!("{path}: too many levels of symbolic links")))
+    Err(Failure::error(format!(
+        "{path}: too many levels of symbolic links"
+    )))
 }
 
 fn kind(stat: Option<&Stat>) -> FileKind {
@@ -199,7 +211,8 @@ async fn fetch(
         Ok(_) => FileKind::File,
         Err(_) => FileKind::Missing,
     };
-    let resolved = PathBuf::from(resolve_destination(&source, to, existing).map_err(Failure::usage)?);
+    let resolved =
+        PathBuf::from(resolve_destination(&source, to, existing).map_err(Failure::usage)?);
     let url = target(
         &["containers", &remote.container, "archive"],
         &[("path", &path)],
@@ -245,7 +258,11 @@ async fn send(
     }
     let is_directory = local.symlink_metadata().map_err(missing)?.is_dir();
     let source = Source {
-        kind: if is_directory { FileKind::Directory } else { FileKind::File },
+        kind: if is_directory {
+            FileKind::Directory
+        } else {
+            FileKind::File
+        },
         only_content,
         name,
     };

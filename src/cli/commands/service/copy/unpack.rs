@@ -31,7 +31,10 @@ pub(super) fn unpack(
         let relative = below(&path, root)?;
         // The destination may be a link of the user's, which is followed. One from the archive is not.
         if root_is_link {
-            let message = format!("unsafe archive: entry {} follows a symbolic link at its root", path.display());
+            let message = format!(
+                "unsafe archive: entry {} follows a symbolic link at its root",
+                path.display()
+            );
             return Err(io::Error::other(message));
         }
         root_is_link = relative.as_os_str().is_empty() && entry.header().entry_type().is_symlink();
@@ -86,7 +89,12 @@ fn link(entry: &Entry<impl Read>, root: &str, to: &Path, at: &Path) -> io::Resul
 
 /// Returns an archive path relative to `root`. Fails if it is outside `root`.
 fn below(path: &Path, root: &str) -> io::Result<PathBuf> {
-    let refused = || io::Error::other(format!("unsafe archive: entry {} is outside the copied path", path.display()));
+    let refused = || {
+        io::Error::other(format!(
+            "unsafe archive: entry {} is outside the copied path",
+            path.display()
+        ))
+    };
     let mut parts = Vec::new();
     for part in path.components() {
         match part {
@@ -108,7 +116,10 @@ fn check_inside(to: &Path, path: &Path) -> io::Result<()> {
     match directory.starts_with(to.canonicalize()?) {
         true => Ok(()),
         false => {
-            let message = format!("unsafe archive: {} leaves the destination through a symbolic link", path.display());
+            let message = format!(
+                "unsafe archive: {} leaves the destination through a symbolic link",
+                path.display()
+            );
             Err(io::Error::other(message))
         }
     }
@@ -188,27 +199,48 @@ mod tests {
         let secret = format!("{up}/secret");
         let root = ("src", EntryType::Directory, "");
         for (entries, reason) in [
-            (vec![root, ("src/../x", EntryType::Regular, "bad")], "outside the copied path"),
-            (vec![root, ("other/x", EntryType::Regular, "bad")], "outside the copied path"),
-            (vec![
-                root,
-                ("src/a", EntryType::Symlink, up),
-                ("src/a/x", EntryType::Regular, "bad"),
-            ], "through a symbolic link"),
-            (vec![
-                root,
-                ("src/a", EntryType::Symlink, up),
-                ("src/b", EntryType::Link, "src/a/secret"),
-            ], "through a symbolic link"),
-            (vec![root, ("src/b", EntryType::Link, &secret)], "outside the copied path"),
-            (vec![
-                ("src", EntryType::Symlink, up),
-                ("src/x", EntryType::Regular, "bad"),
-            ], "symbolic link at its root"),
-            (vec![
-                ("src", EntryType::Symlink, &secret),
-                ("src", EntryType::Regular, "bad"),
-            ], "symbolic link at its root"),
+            (
+                vec![root, ("src/../x", EntryType::Regular, "bad")],
+                "outside the copied path",
+            ),
+            (
+                vec![root, ("other/x", EntryType::Regular, "bad")],
+                "outside the copied path",
+            ),
+            (
+                vec![
+                    root,
+                    ("src/a", EntryType::Symlink, up),
+                    ("src/a/x", EntryType::Regular, "bad"),
+                ],
+                "through a symbolic link",
+            ),
+            (
+                vec![
+                    root,
+                    ("src/a", EntryType::Symlink, up),
+                    ("src/b", EntryType::Link, "src/a/secret"),
+                ],
+                "through a symbolic link",
+            ),
+            (
+                vec![root, ("src/b", EntryType::Link, &secret)],
+                "outside the copied path",
+            ),
+            (
+                vec![
+                    ("src", EntryType::Symlink, up),
+                    ("src/x", EntryType::Regular, "bad"),
+                ],
+                "symbolic link at its root",
+            ),
+            (
+                vec![
+                    ("src", EntryType::Symlink, &secret),
+                    ("src", EntryType::Regular, "bad"),
+                ],
+                "symbolic link at its root",
+            ),
         ] {
             let to = tempfile::tempdir().unwrap();
             let unpacked = unpack(&tar(&entries)[..], "src", &to.path().join("to"), false);

@@ -183,8 +183,9 @@ fn spec(
     }
     let scheduled = args.common.extension.schedule.schedule.is_some();
     if args.mode == "cron-job" && !scheduled {
-        return Err(Failure::usage("--mode cron-job needs --schedule")
-            .next("Specify when it runs, such as --schedule \"*/5 * * * *\" or --schedule @daily."));
+        return Err(Failure::usage("--mode cron-job needs --schedule").next(
+            "Specify when it runs, such as --schedule \"*/5 * * * *\" or --schedule @daily.",
+        ));
     }
     let mut spec = ServiceSpec {
         // The daemon generates a name if this is empty.

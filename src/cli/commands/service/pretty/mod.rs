@@ -13,7 +13,7 @@ use swarmr_spec::service::EndpointMode;
 use swarmr_spec::{Mode, Schedule, Timestamp};
 
 use super::runs;
-use crate::output::format::Wanted;
+use crate::output::format::ListOptions;
 use crate::output::{text, word};
 use task::{write_container, write_healthcheck, write_placement, write_resources};
 
@@ -50,7 +50,7 @@ fn write_service(
         && !status.runs.is_empty()
     {
         writeln!(text, "Runs:")?;
-        for line in runs::table(service, now, Wanted::default())
+        for line in runs::table(service, now, ListOptions::default())
             .unwrap_or_default()
             .lines()
         {

@@ -8,8 +8,8 @@ use swarmr_spec::service::{Labels, NetworkAttachmentConfig, PlacementPreference}
 
 use super::Resolved;
 use super::container::ContainerLists;
-use crate::commands::service::heading;
 use crate::commands::service::flags::{placement, reservations};
+use crate::commands::service::heading;
 use crate::commands::service::merge;
 
 #[derive(Debug, Default, Args)]

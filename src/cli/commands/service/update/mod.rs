@@ -12,7 +12,7 @@ use swarmr_spec::ServiceSpec;
 use swarmr_spec::service::{NetworkAttachmentConfig, Platform};
 
 use super::flags::{CommonFlags, Words, words};
-use super::{image, planning, references, action};
+use super::{action, image, planning, references};
 use crate::connect::context::Context;
 use crate::output::failure::Failure;
 use crate::progress::{self, Operation, ProgressFlags};

@@ -279,7 +279,10 @@ fn invalid_flags_are_rejected() {
         ("--publish-rm web", "invalid port"),
         ("--env-add =x", "invalid environment variable"),
         ("--image", "required arguments were not provided"),
-        ("--no-healthcheck --health-cmd true", "--no-healthcheck cannot be used"),
+        (
+            "--no-healthcheck --health-cmd true",
+            "--no-healthcheck cannot be used",
+        ),
     ] {
         let error = updated(words).unwrap_err().message;
         assert!(error.contains(reason), "{words}: {error}");

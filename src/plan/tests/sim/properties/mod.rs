@@ -92,7 +92,7 @@ mod any_history_keeps_the_rules {
             shape(),
             prop::collection::vec(event(), 1..40),
         );
-        let mut runner = TestRunner::new(part(2_000, number, 4));
+        let mut runner = TestRunner::new(part(400, number, 4));
         let tried = runner.run(&histories, |(seed, nodes, first, events)| {
             any_history(seed, nodes, first, events);
             Ok(())

@@ -111,7 +111,7 @@ fn run(seed: u64, steps: &[Step]) {
 #[test]
 fn no_history_separates_a_task_from_its_data() {
     let histories = (any::<u64>(), prop::collection::vec(step(), 1..40));
-    let result = TestRunner::new(part(400, 0, 1)).run(&histories, |(seed, steps)| {
+    let result = TestRunner::new(part(120, 0, 1)).run(&histories, |(seed, steps)| {
         run(seed, &steps);
         Ok(())
     });

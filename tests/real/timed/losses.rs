@@ -3,9 +3,11 @@
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Apps, Host, Hosts, IMAGE_WEB_2, Probe, eventually};
 
-use super::{PATIENCE, RATE, all_answered, bear_restarts, cluster, published, running, serve};
+use crate::real::{
+    PATIENCE, RATE, all_answered, bear_restarts, cluster, published, running, serve,
+};
 
-pub(super) fn nodes_ready(by: &Host, count: usize) -> Result<()> {
+pub(crate) fn nodes_ready(by: &Host, count: usize) -> Result<()> {
     eventually(&format!("{count} nodes are ready"), PATIENCE, || {
         let listed = by
             .docker_on_swarmr(&["node", "ls", "--format", "{{.Status}}"])?

@@ -5,7 +5,7 @@ use maud::{DOCTYPE, Markup, html};
 use swarmr_docker_api::{Body, PAGE, UiRequest};
 
 use crate::asset::{FEED, ICON, SCRIPT, STYLE};
-use crate::gate::Visitor;
+use crate::auth::UiUser;
 use crate::parts::{RenderedView, path};
 use crate::view::View;
 use crate::{feed, live, reply};
@@ -13,8 +13,8 @@ use crate::{feed, live, reply};
 /// Views that start a new group in the navigation.
 const APART: [View; 2] = [View::Networks, View::Logs];
 
-pub(crate) struct Frame<'a> {
-    visitor: Option<&'a Visitor>,
+pub(crate) struct Layout<'a> {
+    visitor: Option<&'a UiUser>,
     title: &'a str,
     view: Option<&'a View>,
     /// URL of the view's live updates.
@@ -23,8 +23,8 @@ pub(crate) struct Frame<'a> {
     feed: Option<String>,
 }
 
-impl<'a> Frame<'a> {
-    pub(crate) const fn of(visitor: &'a Visitor, title: &'a str) -> Self {
+impl<'a> Layout<'a> {
+    pub(crate) const fn of(visitor: &'a UiUser, title: &'a str) -> Self {
         Self {
             visitor: Some(visitor),
             title,
@@ -82,7 +82,7 @@ impl<'a> Frame<'a> {
         }
     }
 
-    fn header(&self, visitor: &Visitor) -> Markup {
+    fn header(&self, visitor: &UiUser) -> Markup {
         html! {
             header {
                 a.brand href=(PAGE) { img src=(ICON.href()) alt=""; "swarmr" }
@@ -131,17 +131,17 @@ impl<'a> Frame<'a> {
 
 /// Renders a view in the layout. The script then keeps it up to date.
 pub(crate) fn show(
-    visitor: &Visitor,
+    visitor: &UiUser,
     visit: &UiRequest,
     view: &View,
     rendered: &RenderedView,
 ) -> Response<Body> {
     let changes = !rendered.parts.is_empty();
-    let frame = Frame {
+    let frame = Layout {
         view: Some(view),
         live: changes.then(|| live::href(visit, rendered)),
         feed: rendered.feed.as_ref().map(|_| feed::href(visit)),
-        ..Frame::of(visitor, &rendered.title)
+        ..Layout::of(visitor, &rendered.title)
     };
     let body = html! {
         (rendered.tools)

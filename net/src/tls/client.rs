@@ -17,23 +17,23 @@ use crate::identity::provider;
 
 /// A TLS connector that authenticates to managers with a client certificate. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Visitor {
+pub struct TlsClient {
     config: Arc<ClientConfig>,
 }
 
 /// The certificate, its key or the root cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("invalid {what}: {reason}")]
-pub struct VisitorError {
+pub struct TlsClientError {
     /// "ca.pem", "cert.pem" or "key.pem".
     pub what: &'static str,
     pub reason: String,
 }
 
-impl Visitor {
+impl TlsClient {
     /// Creates a connector from the contents of the three files that Docker's client uses.
-    pub fn from_pem(ca: &[u8], certificate: &[u8], key: &[u8]) -> Result<Self, VisitorError> {
-        let unusable = |what, reason: String| VisitorError { what, reason };
+    pub fn from_pem(ca: &[u8], certificate: &[u8], key: &[u8]) -> Result<Self, TlsClientError> {
+        let unusable = |what, reason: String| TlsClientError { what, reason };
         let mut roots = RootCertStore::empty();
         for root in certificates("ca.pem", ca)? {
             let added = roots.add(root);
@@ -68,8 +68,8 @@ impl Visitor {
 fn certificates(
     what: &'static str,
     pem: &[u8],
-) -> Result<Vec<CertificateDer<'static>>, VisitorError> {
-    let unusable = |reason: String| VisitorError { what, reason };
+) -> Result<Vec<CertificateDer<'static>>, TlsClientError> {
+    let unusable = |reason: String| TlsClientError { what, reason };
     let found: Vec<_> = CertificateDer::pem_slice_iter(pem)
         .collect::<Result<_, _>>()
         .map_err(|error| unusable(error.to_string()))?;

@@ -5,7 +5,7 @@ use std::net::Ipv6Addr;
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Host, Hosts, IMAGE_TOOLS, eventually};
 
-use super::{PATIENCE, all_answered, cluster, dense_stream, running, serve};
+use crate::real::{PATIENCE, all_answered, cluster, dense_stream, running, serve};
 
 #[test]
 fn a_daemon_that_is_killed_or_replaced_stops_nothing() {

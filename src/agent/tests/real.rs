@@ -17,9 +17,7 @@ use crate::fixture::{Fixture, eventually, reaches, report_of};
 
 #[tokio::test]
 async fn tasks_run_are_adopted_by_a_new_agent_and_go() {
-    let Some(engine) = engine::engine().await else {
-        return;
-    };
+    let engine = engine::engine().await;
     let docker = || Docker::new(&engine.socket());
     let mut fixture = Fixture::new();
     let dir = tempfile::tempdir().unwrap();
@@ -67,9 +65,7 @@ async fn tasks_run_are_adopted_by_a_new_agent_and_go() {
 
 #[tokio::test]
 async fn init_containers_share_the_tasks_mounts_and_are_gone_when_it_runs() {
-    let Some(engine) = engine::engine().await else {
-        return;
-    };
+    let engine = engine::engine().await;
     let docker = || Docker::new(&engine.socket());
     let mut fixture = Fixture::new();
     let dir = tempfile::tempdir().unwrap();
@@ -131,9 +127,6 @@ async fn init_containers_share_the_tasks_mounts_and_are_gone_when_it_runs() {
 
 #[tokio::test]
 async fn an_engine_killed_with_live_restore_on_changes_nothing() {
-    if engine::engine().await.is_none() {
-        return;
-    }
     let engine = engine::own_engine().await;
     let mut fixture = Fixture::new();
     let dir = tempfile::tempdir().unwrap();
@@ -176,12 +169,7 @@ fn a_task_calls_a_service_by_its_name_through_the_nodes_own_tables() {
         .enable_all()
         .build()
         .unwrap();
-    let Some(engine) = starter.block_on(async {
-        engine::engine().await?;
-        Some(engine::own_engine().await)
-    }) else {
-        return;
-    };
+    let engine = starter.block_on(engine::own_engine());
     // Run the agent's threads in the engine's network namespace, which acts as the host network.
     let space = format!("/proc/{}/ns/net", engine.pid());
     let node = tokio::runtime::Builder::new_multi_thread()

@@ -6,7 +6,7 @@ use std::fs;
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Host, Hosts, IMAGE_TOOLS, IMAGE_WEB_1, Setup, eventually, image_archive};
 
-use super::{PATIENCE, form, registry, running};
+use crate::real::{PATIENCE, form, registry, running};
 
 /// Size of a layer that no host has yet: 100 MiB.
 const LARGE_BYTES: u64 = 100 << 20;
@@ -148,7 +148,7 @@ fn logged_in(hosts: &Hosts) -> Result<()> {
     ];
     eventually("the registry refuses who does not log in", PATIENCE, || {
         let errors = manager.swarmr(&format)?.ok()?;
-        ensure!(errors.contains("no other node has it"), "{errors}");
+        ensure!(errors.contains("no other node has the image"), "{errors}");
         Ok(())
     })?;
     let folder = manager.folder().join("home/.docker");

@@ -3,7 +3,7 @@
 //! `DOCKER_HOST` is swarmr's socket, or the engine's own with `--engine`: so a client's own tests, or a
 //! few commands by hand, show how the two differ. Exits as the command does.
 //!
-//! `--peer` adds a second host of the same kind. Its socket is `PEER_DOCKER_HOST`, and the two hosts'
+//! `--peer` adds a second host of the same kind. Its socket is `PEER_DOCKER_HOST`. The hosts'
 //! addresses are `HOST_ADDRESS` and `PEER_ADDRESS`.
 
 use std::io;
@@ -53,11 +53,11 @@ fn run() -> Result<ExitCode> {
         None => "/run/docker.sock",
     };
     let mut command = hosts[0].command()?;
+    command.env("HOST_ADDRESS", hosts[0].address().to_string());
     if has_peer {
         relay(&hosts[0].path(PEER_SOCKET)?, hosts[1].path(socket)?)?;
         command
             .env("PEER_DOCKER_HOST", format!("unix://{PEER_SOCKET}"))
-            .env("HOST_ADDRESS", hosts[0].address().to_string())
             .env("PEER_ADDRESS", hosts[1].address().to_string());
     }
     let status = command

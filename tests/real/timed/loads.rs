@@ -4,7 +4,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 use testhosts::{Host, Hosts, IMAGE_TOOLS, eventually};
 
-use super::{PATIENCE, cluster};
+use crate::real::{PATIENCE, cluster};
 
 /// Memory that the test container holds. It fits in the container's `/dev/shm`.
 const HELD_BYTES: u64 = 60_000_000;

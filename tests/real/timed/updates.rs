@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use testhosts::{Hosts, IMAGE_BROKEN, IMAGE_WEB_2, Probe};
 
-use super::{RATE, all_answered, cluster, published, running, serve};
+use crate::real::{RATE, all_answered, cluster, published, running, serve};
 
 #[test]
 fn an_update_loses_no_request_and_a_broken_one_takes_itself_back() {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use testhosts::{Host, Hosts, Probe, eventually};
 
-use super::{PATIENCE, RATE, all_answered, cluster, published, running, serve};
+use crate::real::{PATIENCE, RATE, all_answered, cluster, published, running, serve};
 
 /// How long the load must stay low before the service scales down.
 const WINDOW: Duration = Duration::from_secs(25);

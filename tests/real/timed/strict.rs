@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use testhosts::{Host, Hosts, IMAGE_TOOLS, eventually};
 
 use super::losses::nodes_ready;
-use super::{PATIENCE, cluster};
+use crate::real::{PATIENCE, cluster};
 
 #[test]
 fn a_host_that_is_cut_off_has_stopped_writing_before_another_begins() {

@@ -8,7 +8,7 @@ use nix::sys::signal::Signal;
 use testhosts::{Apps, Host, Hosts, IMAGE_WEB_2, eventually};
 
 use super::losses::nodes_ready;
-use super::{PATIENCE, all_answered, cluster, dense_stream, running, serve};
+use crate::real::{PATIENCE, all_answered, cluster, dense_stream, running, serve};
 
 #[test]
 fn tasks_that_come_and_go_on_purpose_lose_no_request() {

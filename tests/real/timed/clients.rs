@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 use testhosts::{Host, Hosts, Setup, Terminal, eventually, unpacked};
 
-use super::{PATIENCE, form, init, serve};
+use crate::real::{PATIENCE, form, init, serve};
 
 #[test]
 fn python_programs_and_prometheus_know_their_way() {

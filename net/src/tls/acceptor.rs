@@ -18,7 +18,6 @@ use rustls::sign::CertifiedKey;
 use rustls::version::TLS13;
 use rustls::{RootCertStore, ServerConfig};
 use tokio::net::TcpStream;
-use tokio_rustls::TlsAcceptor;
 
 use super::Stream;
 use crate::identity::{Ca, fingerprint, provider};
@@ -27,7 +26,7 @@ use crate::identity::{Ca, fingerprint, provider};
 const VALIDITY: Duration = Duration::from_secs(24 * 3600);
 
 /// A TLS acceptor that admits clients with a certificate from the cluster's CA, or with none.
-pub struct Reception {
+pub struct TlsAcceptor {
     ca: Ca,
     cluster_id: String,
     /// A key that only this process has.
@@ -48,7 +47,7 @@ pub struct Predecessor<'a> {
     pub cross_signed_pem: &'a str,
 }
 
-impl fmt::Debug for Reception {
+impl fmt::Debug for TlsAcceptor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Reception")
             .field("names", &self.names)
@@ -58,13 +57,13 @@ impl fmt::Debug for Reception {
 
 /// An accepted client, either authenticated by the CA or anonymous. The caller must authorize it.
 #[derive(Debug)]
-pub struct Guest {
+pub struct AcceptedClient {
     pub stream: Stream,
     /// The fingerprint of the client's certificate, if it presented one.
     pub fingerprint: Option<[u8; 32]>,
 }
 
-impl Reception {
+impl TlsAcceptor {
     /// Creates the acceptor. Client certificates under the `former` root still pass the handshake,
     /// and stay usable as long as their fingerprint is authorized.
     pub fn new(
@@ -101,7 +100,7 @@ impl Reception {
     }
 
     /// Performs the handshake. Applies no timeout.
-    pub async fn accept(self: &Arc<Self>, stream: TcpStream) -> io::Result<Guest> {
+    pub async fn accept(self: &Arc<Self>, stream: TcpStream) -> io::Result<AcceptedClient> {
         let fitting = HandshakeResolver {
             reception: self.clone(),
             dialled: stream.local_addr()?.ip().to_canonical(),
@@ -114,10 +113,12 @@ impl Reception {
         // A resumed session would skip certificate verification.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
-        let stream = TlsAcceptor::from(Arc::new(config)).accept(stream).await?;
+        let stream = tokio_rustls::TlsAcceptor::from(Arc::new(config))
+            .accept(stream)
+            .await?;
         let shown = stream.get_ref().1.peer_certificates();
         let shown = shown.and_then(<[_]>::first).map(fingerprint);
-        Ok(Guest {
+        Ok(AcceptedClient {
             fingerprint: shown,
             stream: stream.into(),
         })
@@ -143,7 +144,7 @@ impl Reception {
 /// The certificate resolver for one handshake.
 #[derive(Debug)]
 struct HandshakeResolver {
-    reception: Arc<Reception>,
+    reception: Arc<TlsAcceptor>,
     dialled: IpAddr,
 }
 

@@ -7,9 +7,9 @@ use std::path::Path;
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Host, Hosts, IMAGE_WEB_2, Probe, Setup, eventually};
 
-use super::networking::tasks_resolve_each_other;
-use super::{PATIENCE, RATE, all_answered, form, published, running, serve};
 use crate::cluster::upgrade::{ORDERS, former, this};
+use crate::real::networking::tasks_resolve_each_other;
+use crate::real::{PATIENCE, RATE, all_answered, form, published, running, serve};
 
 const REPLICAS: usize = 6;
 

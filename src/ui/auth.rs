@@ -22,7 +22,7 @@ type SecretHash = [u8; 32];
 
 /// The unused sign-in links and the active sessions.
 #[derive(Debug)]
-pub(crate) struct Gate {
+pub(crate) struct Authenticator {
     links: Mutex<Table>,
     sessions: Mutex<Table>,
     /// The key from which CSRF tokens are derived.
@@ -40,7 +40,7 @@ struct Grant {
 
 /// An authenticated user of the web UI.
 #[derive(Debug, Clone)]
-pub(crate) struct Visitor {
+pub(crate) struct UiUser {
     pub(crate) insider: InProcessClient,
     /// The CSRF token in all of this user's forms.
     pub(crate) token: String,
@@ -48,7 +48,7 @@ pub(crate) struct Visitor {
     pub(crate) has_session: bool,
 }
 
-impl Gate {
+impl Authenticator {
     pub(crate) fn new() -> Self {
         Self {
             links: Mutex::default(),
@@ -91,7 +91,7 @@ impl Gate {
     }
 
     /// Returns the request's user, if the session or certificate is still valid.
-    pub(crate) fn visitor(&self, visit: &UiRequest) -> Option<Visitor> {
+    pub(crate) fn visitor(&self, visit: &UiRequest) -> Option<UiUser> {
         let session = cookie(visit);
         let guest = session.as_deref().and_then(|session| {
             let invitation = find(&self.sessions, session, visit.now())?;
@@ -105,7 +105,7 @@ impl Gate {
                 (insider.name(), insider, false)
             }
         };
-        Some(Visitor {
+        Some(UiUser {
             token: hex(&mark(&format!("{:032x} {who}", self.secret))),
             insider,
             has_session,
@@ -113,7 +113,7 @@ impl Gate {
     }
 
     /// Returns whether a form has this user's CSRF token and is not a cross-site request.
-    pub(crate) fn is_own_form(visit: &UiRequest, visitor: &Visitor) -> bool {
+    pub(crate) fn is_own_form(visit: &UiRequest, visitor: &UiUser) -> bool {
         // Compare hashes, so that the comparison's timing reveals nothing about the token.
         let token = visit.form.get("token").unwrap_or_default();
         mark(token) == mark(&visitor.token) && !is_of_another_page(&visit.method, &visit.headers)
@@ -197,7 +197,7 @@ mod tests {
 
     #[test]
     fn a_link_is_good_once_and_not_for_long() {
-        let (gate, begin) = (Gate::new(), Timestamp(0));
+        let (gate, begin) = (Authenticator::new(), Timestamp(0));
         assert!(!gate.has_guests(begin));
         let code = gate.invite(invitation(), begin);
         assert!(gate.has_guests(begin));
@@ -216,7 +216,7 @@ mod tests {
 
     #[test]
     fn a_session_ends_with_its_time() {
-        let (gate, begin) = (Gate::new(), Timestamp(0));
+        let (gate, begin) = (Authenticator::new(), Timestamp(0));
         let code = gate.invite(invitation(), begin);
         let (session, _) = gate.enter(&code, begin).unwrap();
         let last = begin + Nanos(HOUR.0 - 1);
@@ -227,7 +227,7 @@ mod tests {
 
     #[test]
     fn nobody_has_more_than_so_many_or_takes_those_of_others() {
-        let gate = Gate::new();
+        let gate = Authenticator::new();
         let other = Invitation {
             by: "alice".to_owned(),
             ..invitation()

@@ -1,0 +1,13 @@
+//! Tests that count failed requests, measure load or depend on deadlines. A second set of hosts would
+//! disturb them, so they run one at a time.
+
+mod autoscale;
+mod clients;
+mod dataplane;
+mod draining;
+mod images;
+mod loads;
+pub(super) mod losses;
+mod strict;
+mod updates;
+mod upgrade;
