@@ -1,4 +1,4 @@
-//! Converts the planner's explanations of a service to the API's types.
+//! Converts the planner's explanations, dry runs, convergence and scaling advice to the API's types.
 
 use swarmr_api_types::planning::{
     DryRun, Explanation, FilterFailure, NodeVerdict, Step, StillWaiting, WaitingTasks,

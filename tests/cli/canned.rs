@@ -31,6 +31,7 @@ pub(super) struct Asked {
     /// `GET /nodes`, with the query.
     pub(super) line: String,
     pub(super) request_id: String,
+    pub(super) registry_auth: String,
     pub(super) body: String,
 }
 
@@ -141,7 +142,7 @@ fn serve(stream: UnixStream, answers: &mut Answers, asked: &Mutex<Vec<Asked>>) -
     if reader.read_line(&mut line).unwrap_or(0) == 0 {
         return false;
     }
-    let (mut length, mut request_id) = (0, String::new());
+    let (mut length, mut request_id, mut registry_auth) = (0, String::new(), String::new());
     loop {
         let mut header = String::new();
         if reader.read_line(&mut header).unwrap_or(0) == 0 || header.trim().is_empty() {
@@ -151,6 +152,7 @@ fn serve(stream: UnixStream, answers: &mut Answers, asked: &Mutex<Vec<Asked>>) -
         match name.to_ascii_lowercase().as_str() {
             "content-length" => length = value.trim().parse().unwrap_or(0),
             "x-swarmr-request" => value.trim().clone_into(&mut request_id),
+            "x-registry-auth" => value.trim().clone_into(&mut registry_auth),
             _ => {}
         }
     }
@@ -173,6 +175,7 @@ fn serve(stream: UnixStream, answers: &mut Answers, asked: &Mutex<Vec<Asked>>) -
     asked.lock().unwrap().push(Asked {
         line,
         request_id,
+        registry_auth,
         body: String::from_utf8(body).unwrap(),
     });
     let answer = format!(

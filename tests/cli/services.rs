@@ -284,3 +284,14 @@ fn replicated_services_are_rebalanced() {
     assert_eq!(asked.last().unwrap().line, "POST /services/web/rebalance");
     assert_eq!(daemon.run(&["service", "rebalance"]).code, 2);
 }
+
+#[test]
+fn a_rollback_refuses_options_that_remove_something() {
+    let ran = Canned::start(&[]).run(&["service", "update", "--rollback", "--env-rm", "A", "web"]);
+    assert_eq!(ran.code, 2, "{}", ran.stderr);
+    assert!(
+        ran.stderr.contains("--rollback cannot be used with"),
+        "{}",
+        ran.stderr
+    );
+}

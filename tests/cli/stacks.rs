@@ -198,3 +198,44 @@ fn the_profile_flag_overrides_the_variable_and_a_directory_is_no_env_file() {
     let printed = config(folder.path(), &["-c", "-", "--profile", "flag"], text);
     assert_eq!(printed, "services:\n  a:\n    image: a\n");
 }
+
+#[test]
+fn each_service_gets_its_own_registry_credentials_when_a_shared_volume_reorders_them() {
+    use base64::Engine as _;
+
+    let (folder, path) = file(
+        "services:\n  a: {image: a.test/app, volumes: ['data:/d:ro']}\n  \
+         b: {image: b.test/app, volumes: ['data:/d']}\nvolumes: {data: {}}\n",
+    );
+    // The users are "a" and "b".
+    let logins = json!({"auths": {"a.test": {"auth": "YTpw"}, "b.test": {"auth": "Yjpw"}}});
+    std::fs::write(folder.path().join("config.json"), logins.to_string()).unwrap();
+    let daemon = Canned::start(&[
+        ("GET /services", &[(200, "[]")]),
+        ("GET /networks", &[(200, "[]")]),
+        ("POST /networks/create", &[(201, r#"{"Id":"net"}"#)]),
+        ("POST /services/create", &[(201, r#"{"ID":"id"}"#)]),
+    ]);
+    let output = std::process::Command::new(env!("CARGO_BIN_EXE_swarmr"))
+        .env_clear()
+        .env("DOCKER_CONFIG", folder.path())
+        .env("SWARMR_SOCKET", daemon.socket())
+        .args("stack deploy -d --with-registry-auth --resolve-image never -c".split(' '))
+        .args([&path, "s"])
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let requests = daemon.asked();
+    let created = requests
+        .iter()
+        .filter(|it| it.line == "POST /services/create");
+    let pairs: Vec<Value> = created
+        .map(|request| {
+            let spec: Value = serde_json::from_str(&request.body).unwrap();
+            let auth = base64::engine::general_purpose::URL_SAFE.decode(&request.registry_auth);
+            let auth: Value = serde_json::from_slice(&auth.unwrap()).unwrap();
+            json!([spec["Name"], auth["username"]])
+        })
+        .collect();
+    assert_eq!(pairs, [json!(["s_b", "b"]), json!(["s_a", "a"])]);
+}

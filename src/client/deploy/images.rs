@@ -1,5 +1,6 @@
 //! Resolves the image tags of a stack to digests.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -70,14 +71,14 @@ pub fn unpinned_warning(why: &str) -> String {
     format!("warning: {why}; each node resolves the tag itself, so nodes may run different images")
 }
 
-/// Pins the images of `services` concurrently. Returns one client per service, which sends that service's
+/// Pins the images of `services` concurrently. Returns a client for each service name, which sends that service's
 /// registry credentials. `existing` holds the stack's deployed services.
 pub(super) async fn pin_all(
     order: &DeployOptions<'_>,
     services: &mut [ServiceSpec],
     existing: &[Service],
     journal: &ChangeLog<'_>,
-) -> Vec<Client> {
+) -> BTreeMap<String, Client> {
     let each = services.iter_mut().enumerate();
     let each = each.map(|(place, spec)| async move {
         let previous = existing
@@ -90,9 +91,9 @@ pub(super) async fn pin_all(
         if order.resolve.should_resolve(spec, previous) {
             pin_member(&client, spec, previous, journal).await;
         }
-        client
+        (spec.name.clone(), client)
     });
-    join_all(each).await
+    join_all(each).await.into_iter().collect()
 }
 
 impl ResolvePolicy {

@@ -67,15 +67,16 @@ pub async fn deploy(
 ) -> Result<Deployment, DeployError> {
     let client = order.client;
     let existing = stack_services(client, &stack.name).await?;
-    // Sort first, because each client carries the credentials of the service at its position.
-    order::volume_owners_first(&mut stack.services);
+
     let clients = images::pin_all(order, &mut stack.services, &existing, journal).await;
     let networks = networks::ensure(client, &stack.networks, journal).await?;
     let secrets = files::ensure(client, Kind::Secret, &stack.secrets, journal).await?;
     let configs = files::ensure(client, Kind::Config, &stack.configs, journal).await?;
+    order::volume_owners_first(&mut stack.services);
     let mut deployed = Vec::new();
     let mut names = BTreeSet::new();
-    for (mut spec, client) in stack.services.into_iter().zip(&clients) {
+    for mut spec in stack.services {
+        let client = clients.get(&spec.name).unwrap_or(client);
         let container = &mut spec.task_template.container_spec;
         files::resolve_references(&mut container.secrets, Kind::Secret, &secrets);
         files::resolve_references(&mut container.configs, Kind::Config, &configs);

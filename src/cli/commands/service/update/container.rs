@@ -10,7 +10,7 @@ use crate::commands::service::heading;
 use crate::commands::service::{create, merge, references};
 use crate::output::failure::Failure;
 
-#[derive(Debug, Default, Args)]
+#[derive(Debug, Default, PartialEq, Args)]
 #[command(next_help_heading = heading::CONTAINER)]
 pub(super) struct ContainerLists {
     /// Add an entry to /etc/hosts

@@ -12,7 +12,7 @@ use crate::commands::service::flags::{placement, reservations};
 use crate::commands::service::heading;
 use crate::commands::service::merge;
 
-#[derive(Debug, Default, Args)]
+#[derive(Debug, Default, PartialEq, Args)]
 #[command(next_help_heading = heading::LABELS)]
 pub(super) struct Lists {
     /// Add or update a service label

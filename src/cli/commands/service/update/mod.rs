@@ -177,7 +177,8 @@ async fn roll_back_by_update(context: &Context, args: &UpdateArgs) -> Result<(),
     let probe = ServiceSpec::default();
     let mut changed = probe.clone();
     args.apply(&mut changed, &Resolved::default(), &|_| None)?;
-    if changed != probe {
+    // Removals and references leave an empty spec unchanged, so check their flags too.
+    if changed != probe || args.lists != Lists::default() {
         return Err(Failure::usage(
             "--rollback cannot be used with options that change the service",
         ));
