@@ -1,5 +1,5 @@
 //! The manager role of a node: a member of the Raft group that runs the leader's tasks when
-//! elected. Layer: shell.
+//! elected.
 //!
 //! | Task                | Lifetime     | Purpose                                                 |
 //! |---------------------|--------------|---------------------------------------------------------|

@@ -85,7 +85,7 @@ fn compare(left: &Value, right: &Value) -> Result<Ordering, Fault> {
         (Value::Int(left), Value::Int(right)) => Some(left.cmp(right)),
         (Value::Text(left), Value::Text(right)) => Some(left.cmp(right)),
         (Value::Float(left), Value::Float(right)) => left.partial_cmp(right),
-        // JSON does not tell 1.0 from 1.
+        // JSON does not distinguish 1.0 from 1.
         (Value::Int(left), Value::Float(right)) => (*left as f64).partial_cmp(right),
         (Value::Float(left), Value::Int(right)) => left.partial_cmp(&(*right as f64)),
         _ => None,

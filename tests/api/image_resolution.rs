@@ -25,7 +25,7 @@ enum Source {
     Build,
     /// By this registry digest.
     Pull(Digest),
-    /// In the containerd image store, which does not say.
+    /// In the containerd image store, which does not report whether it was pulled.
     Unknown,
 }
 

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 /// The node that answers.
 pub(super) const NODE: &str = "d84zq49y3q1bkq6fne00uydd8";
 
-/// What it says of itself.
+/// The canned daemon's own node.
 pub(super) fn node() -> Value {
     json!({
         "ID": NODE, "Version": {"Index": 9},

@@ -1,8 +1,8 @@
-//! Daemons as processes, with the fake engine, driven as anybody would: by the command line and by
-//! Docker's API on their sockets.
+//! Tests of daemon processes with the fake engine, driven through the CLI and through the Docker
+//! API on their sockets.
 //!
-//! Each test makes the daemons it needs and shares nothing with the others. `look` reads what a
-//! cluster says of itself; `refusal` judges bad input.
+//! Each test creates its own daemons and shares nothing with the others. `look` reads a cluster's
+//! state; `refusal` checks the errors for bad input.
 
 mod autopilot;
 mod autoscale;

@@ -1,5 +1,5 @@
-//! The real thing: engines on hosts of namespaces, judged by containers counted and requests
-//! answered, driven by the unmodified docker CLI.
+//! End-to-end tests with real engines on namespace hosts, driven by the unmodified docker CLI and
+//! verified by counting containers and responses.
 
 mod api_versions;
 mod containers;

@@ -1,4 +1,4 @@
-//! What a Compose file says of its containers, looked for inside them.
+//! Checks from inside the containers that a Compose file's settings took effect.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! Backups and restores with a real engine, judged by what the containers see.
+//! Backups and restores with a real engine, verified from inside the containers.
 
 use anyhow::{Result, ensure};
 use testhosts::{Host, IMAGE_TOOLS, eventually};

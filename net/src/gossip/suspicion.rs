@@ -20,7 +20,7 @@ pub(super) struct Suspicion {
     pub(super) declared_dead_since: Option<Time>,
 }
 
-/// Time to refute for a node that was declared dead elsewhere. It has already had the full timeout
+/// Time to refute for a node that was declared dead by a peer. It has already had the full timeout
 /// there.
 const DEAD_REFUTE_TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -23,7 +23,7 @@ use crate::wants::{TUNNEL_PORT, published, vip};
 /// 6. a container on the engine's default bridge
 /// 7. a machine that routes through the first node
 ///
-/// Destinations are on the first node unless they say otherwise.
+/// Destinations are on the first node unless noted otherwise.
 const MATRIX: [(&str, &str); 17] = [
     ("VIP", "+++----"),
     ("VIP, ping", "+++----"),

@@ -1,7 +1,7 @@
 //! The provenance of this node's images, where the engine does not keep it.
 //!
 //! An engine cannot be told the registry digest of an image that it loads, and the containerd image
-//! store does not report which images it pulled. The file lies outside `agent/` because images stay in
+//! store does not report which images it pulled. The file is outside `agent/` because images stay in
 //! the engine when the node leaves its cluster.
 
 use std::collections::{BTreeMap, BTreeSet};

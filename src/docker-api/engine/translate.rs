@@ -169,7 +169,7 @@ fn console_size(settings: &Value) -> Option<(u64, u64)> {
     dimension(0).zip(dimension(1))
 }
 
-/// From API 1.42 on, the content type says whether the stream has frame headers.
+/// From API 1.42 on, the content type shows whether the stream has frame headers.
 fn mark_multiplexed(response: &mut Response<Body>) {
     let kind = HeaderValue::from_static("application/vnd.docker.multiplexed-stream");
     response.headers_mut().insert(CONTENT_TYPE, kind);

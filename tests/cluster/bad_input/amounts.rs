@@ -1,4 +1,4 @@
-//! Numbers, sizes and durations that are none, or more than anybody has.
+//! Invalid and out-of-range numbers, sizes and durations.
 
 use serde_json::{Value, json};
 

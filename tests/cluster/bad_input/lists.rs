@@ -1,4 +1,4 @@
-//! Constraints, filters and templates that mean nothing: each is told what is known.
+//! Invalid constraints, filters and templates. Each error lists the valid choices.
 
 use serde_json::json;
 

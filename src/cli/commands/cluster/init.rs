@@ -273,7 +273,7 @@ fn request(args: &InitArgs) -> Result<SwarmInit, Failure> {
             args.data_path_port
         )));
     }
-    // The request cannot tell these from options that were left out.
+    // The request cannot distinguish these from omitted options.
     let turns_off = args.settings.managers == Some(0) || args.settings.api_port == Some(0);
     if args.force_new_cluster && turns_off {
         return Err(

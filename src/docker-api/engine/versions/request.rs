@@ -30,7 +30,7 @@ pub(in crate::engine) fn translate_query(
                 )));
             }
         }
-        // Before 1.42 every stream is attached, whatever the parameters say.
+        // Before 1.42 every stream is attached, regardless of the parameters.
         Endpoint::ContainerWebSocket if gap.imposes(42) => {
             let all = ["stdin", "stdout", "stderr"].into_iter();
             let with = |text: String, stream| Query::parse(Some(&text)).with(stream, "1");

@@ -293,7 +293,7 @@ impl Job {
         Ok(())
     }
 
-    /// Stops early if the node closes the stream. Its next message then says why.
+    /// Stops early if the node closes the stream. Its next message gives the reason.
     async fn upload(&mut self, body: &mut Upload) -> Result<(), ApiError> {
         loop {
             let next = async {

@@ -95,7 +95,7 @@ impl LocalNode {
         let api = self.api().within(Duration::from_secs(5));
         let answers = eventually("swarmr answers", START_LIMIT, || {
             if let Some(status) = running.try_wait()? {
-                // Said by the caller's context; looking on would be in vain.
+                // The daemon has exited, so stop polling. The caller adds the context.
                 return Ok(Err(status));
             }
             let reply = api.send("GET", "/_ping", "", b"")?;
