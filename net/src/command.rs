@@ -101,7 +101,7 @@ mod tests {
     const DEADLINE: Duration = Duration::from_secs(30);
 
     #[tokio::test]
-    async fn what_is_fed_comes_back() {
+    async fn stdin_is_passed_and_stdout_returned() {
         let printed = run("cat", &[], "hello", DEADLINE).await.unwrap();
         assert_eq!(printed, "hello");
     }

@@ -306,7 +306,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_snapshot_waits_until_the_log_has_as_much_but_neither_for_ever_nor_when_it_is_asked_for() {
+    fn snapshot_waits_for_log_growth_unless_overdue_or_requested() {
         let since = |entries, bytes, is_asked| LogGrowth {
             entries,
             bytes,

@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn the_more_regularly_a_leader_is_heard_the_sooner_it_is_missed() {
+    fn regular_heartbeats_shorten_failure_detection() {
         let soon = TIMING.lease + TIMING.lease / 32;
         assert_eq!(patience([60; 100]), soon);
         assert_eq!(patience([2; 5000]), soon);
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn who_knows_more_than_one_that_stands_does_not_wait() {
+    fn member_ahead_of_a_candidate_campaigns_early() {
         let now = Instant::now();
         let mut heard = LeaderContact::new(now, TIMING.election_max);
         heard.calls();
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn who_votes_for_itself_acknowledges_nothing_meanwhile() {
+    fn candidate_acknowledges_nothing_while_voting_for_itself() {
         let now = Instant::now();
         let later = now + TIMING.lease;
         let mut heard = LeaderContact::new(now, TIMING.election_max);
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_that_stand_at_once_one_goes_on() {
+    fn one_of_two_simultaneous_candidates_continues() {
         let now = Instant::now();
         let until = now + TIMING.lease;
         let mut heard = LeaderContact::new(now, TIMING.election_max);
@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_stands_while_a_lease_may_rest_on_it() {
+    fn no_campaign_while_a_lease_may_be_active() {
         let now = Instant::now();
         let mut heard = LeaderContact::new(now - Duration::from_secs(9), TIMING.election_max);
         hear(&mut heard, 1, now);

@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_sealed_opens_in_its_place_with_its_key_and_whole_only() {
+    fn sealed_data_opens_only_intact_in_place_and_with_its_key() {
         let (seal, other) = (Seal::new(&[1; 32]), Seal::new(&[2; 32]));
         let bytes = sealed(&seal, b"here");
         assert_ne!(bytes, sealed(&seal, b"here"), "a nonce came twice");

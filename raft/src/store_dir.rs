@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn an_older_version_is_told_that_files_are_sealed() {
+    fn older_version_gets_an_error_for_sealed_files() {
         let dir = tempfile::tempdir().unwrap();
         for (is_sealed, format) in [(false, "1"), (true, "2"), (true, "2"), (false, "2")] {
             drop(open(dir.path(), 7, is_sealed).unwrap());

@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn what_gives_the_node_takes_an_admin() {
+    fn host_access_requires_admin() {
         for (dangerous, reason) in [
             (json!({"Privileged": true}), "grants root access"),
             (
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_known_does_not_go_on() {
+    fn unknown_fields_are_not_forwarded() {
         // An engine would read `maskedpaths` as `MaskedPaths`, and an empty list disables masking.
         let mut body = json!({"Image": "a", "hostconfig": {},
             "HostConfig": {"maskedpaths": [], "Memory": 5, "Later": ""}});
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_volumes_and_queries_are_looked_at_too() {
+    fn commands_volumes_and_queries_are_checked_too() {
         assert_eq!(
             exec(&mut json!({"Cmd": ["sh"], "Tty": true, "Privileged": false})),
             Ok(())

@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn what_gives_nodes_takes_an_admin() {
+    fn host_access_requires_admin() {
         let container = |spec: Value| json!({"TaskTemplate": {"ContainerSpec": spec}});
         let host = |host_config: Value| json!({"Swarmr": {"HostConfig": host_config}});
         for (dangerous, named) in [

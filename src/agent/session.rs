@@ -362,7 +362,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_silent_manager_is_passed_over_where_there_are_others() {
+    fn unresponsive_manager_is_skipped_if_there_are_others() {
         let manager = |number: u128| ManagerAddr {
             node: NodeId::from_bits(number),
             addr: String::new(),

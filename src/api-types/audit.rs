@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_only_said_of_a_write_what_is_known() {
+    fn write_outcome_is_reported_only_when_known() {
         let all = i64::try_from(AuditLog::LENGTH).unwrap();
         let (short, long) = (trail(3), trail(all + 10));
         let now = Timestamp((all + 100) * SECOND);

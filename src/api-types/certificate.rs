@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_certificate_gives_nothing() {
+    fn invalid_certificate_yields_nothing() {
         assert_eq!(issuer_and_key(""), None);
         let cut =
             "-----BEGIN CERTIFICATE-----\nMIIBazCCARCgAwIBAgIUN2/D\n-----END CERTIFICATE-----";

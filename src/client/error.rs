@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_is_told_in_its_own_words() {
+    fn rejection_keeps_its_message() {
         let status = StatusCode::NOT_FOUND;
         let told = |body: &[u8]| refusal(status, body).to_string();
         assert_eq!(

@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_managers_agree_on_has_a_name() {
+    fn replicated_writes_support_idempotency_keys() {
         for (method, target, named) in [
             (Method::POST, "/services/web/update?version=3", true),
             (Method::DELETE, "/services/web", true),

@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_has_its_line() {
+    fn errors_carry_their_line() {
         let findings = Findings::default();
         let text = "A=1\na b=2\nC=\"open\nD=4\n";
         assert_eq!(
@@ -318,7 +318,7 @@ mod tests {
 
     /// Were each line looked for in all before it, this would take an hour.
     #[test]
-    fn a_quote_that_is_never_closed_is_told_soon() {
+    fn unclosed_quote_is_reported_quickly() {
         let findings = Findings::default();
         let text = format!("A=\"{}", "\n".repeat(4 << 20));
         let found = read("f", text.as_bytes(), &Variables::default(), &findings);

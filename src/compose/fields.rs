@@ -359,7 +359,7 @@ mod tests {
     use crate::yaml::read;
 
     #[test]
-    fn what_is_left_is_an_error_with_what_was_meant() {
+    fn unknown_fields_are_errors_with_suggestions() {
         let findings = Findings::default();
         let node = read(
             "f",

@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn what_says_nothing_makes_no_difference() {
+    fn empty_values_make_no_difference() {
         let written = spec(
             json!({"Name": "a", "Mode": {"Replicated": {}}, "Swarmr": {},
             "UpdateConfig": {"Parallelism": 1}, "TaskTemplate": {"Placement": {}, "ForceUpdate": 3}}),

@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said_with_what_is_allowed() {
+    fn errors_list_the_allowed_forms() {
         for (text, expected) in [
             ("${X", "is not closed"),
             ("${}", "invalid interpolation"),

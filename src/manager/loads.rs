@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn many_who_look_cost_one_question_and_silent_nodes_are_named() {
+    async fn concurrent_readers_share_one_query_and_unresponsive_nodes_are_named() {
         let nodes = Arc::new(Nodes::default());
         let (_states, state) = watch::channel(Arc::new(state()));
         let reader = LoadReader::new(nodes.clone(), state);

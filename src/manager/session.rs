@@ -233,7 +233,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_agent_that_says_too_much_is_heard_more_slowly() {
+    fn chatty_agent_is_throttled() {
         let now = Instant::now();
         let mut heard_until = now;
         let mut waits = |now, count: usize| -> Vec<Duration> {

@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_missing_is_so_since_the_first_word_of_it() {
+    fn unresponsive_time_starts_at_the_first_report() {
         let (now, node) = (Instant::now(), NodeId::from_bits(2));
         let at = |seconds: i64| Since {
             instant: now,

@@ -114,7 +114,7 @@ mod tests {
     };
 
     #[test]
-    fn samples_of_a_metric_stand_together_below_what_it_is() {
+    fn samples_are_grouped_below_their_metric_header() {
         let mut page = Page::default();
         page.add(QUEUE, &["a \"b\"\\\n", "1"], 3);
         let times = Distribution {

@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_say_what_prometheus_expects_them_to() {
+    fn names_follow_prometheus_conventions() {
         let names: BTreeSet<_> = METRICS.iter().map(|metric| metric.name).collect();
         assert_eq!(names.len(), METRICS.len(), "a name is there twice");
         for metric in METRICS {

@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_concerns_a_tasks_container_may_pass() {
+    fn task_container_requests_are_allowed() {
         let container = |container, action| Some(EngineRequest::Container { container, action });
         for (method, path, wanted) in [
             ("GET", "/containers/json", Some(EngineRequest::List)),
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_waits_for_something_may_begin_late() {
+    fn only_blocking_requests_may_respond_late() {
         let begins = |method, path| EngineRequest::read(method, path).unwrap().begins_at_once();
         assert!(begins("GET", "/containers/a/logs"));
         assert!(begins("POST", "/exec/e/start"));

@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sum_misses_only_what_nobody_knows() {
+    fn sum_is_missing_only_if_all_values_are() {
         let mut sum = usage(Some(0.5), None);
         sum.custom.insert("queue".to_owned(), 2.0);
         let mut more = usage(Some(0.25), Some(3));
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_not_written() {
+    fn missing_values_are_not_serialized() {
         let load = TaskLoad {
             task: TaskId::from_bits(1),
             usage: usage(Some(0.5), None),

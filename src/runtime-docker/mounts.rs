@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_an_engine_would_leave_out_is_refused_by_name() {
+    fn settings_that_an_engine_would_ignore_are_rejected_by_name() {
         let refused = |text: &str, minor| {
             let mount = parse::mount(text).unwrap();
             mounts(&[mount], minor).err().map(|error| error.to_string())

@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn an_engine_that_fences_its_bridges_is_told_not_to() {
+    fn engine_bridge_isolation_is_disabled() {
         let modes = |want: &DesiredEngineNetwork, is_fenced| {
             let options = network_request(want, is_fenced).options.unwrap();
             let modes = GATEWAY_MODES.iter().filter_map(|mode| options.get(*mode));
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_network_made_for_other_settings_is_told_from_a_foreign_one() {
+    fn outdated_network_is_distinguished_from_a_foreign_one() {
         assert_eq!(
             compare_network(&found(&want()), &want(), false),
             NetworkMatch::Same

@@ -77,7 +77,7 @@ mod tests {
     use crate::NodeId;
 
     #[test]
-    fn small_ids_and_great_ones_are_told_apart() {
+    fn small_and_large_ids_are_distinguished() {
         let mut table = ById::default();
         let ids = || {
             (0..100)

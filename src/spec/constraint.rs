@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_node_lacks_differs_from_every_value() {
+    fn missing_attribute_differs_from_every_value() {
         assert!(holds("node.labels.disk!=ssd"));
         assert!(!holds("node.labels.disk==ssd"));
     }
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_constraint_is_refused_with_what_is_allowed() {
+    fn invalid_constraint_is_rejected_with_the_allowed_forms() {
         let error = |text: &str| text.parse::<Constraint>().unwrap_err().to_string();
         assert_eq!(
             error("node.role=manager"),

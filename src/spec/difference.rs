@@ -108,7 +108,7 @@ mod tests {
     use crate::service::Replicated;
 
     #[test]
-    fn what_differs_is_named_and_secrets_are_not() {
+    fn differences_are_named_without_secrets() {
         let mut previous = ServiceSpec::default();
         let container = &mut previous.task_template.container_spec;
         container.image = "web:1".to_owned();

@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_lie_in_a_folder_of_theirs_and_configs_at_the_root() {
+    fn secrets_default_to_their_directory_and_configs_to_the_root() {
         let secret = |target| FileReference::read(FileKind::Secret, &reference(target, json!(256)));
         let read = secret("db").unwrap();
         assert_eq!((read.uid, read.gid, read.mode), (7, 0, 0o400));
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_with_a_reference_is_said() {
+    fn invalid_reference_is_explained() {
         for (written, wrong) in [
             (json!({"SecretName": "db"}), "malformed secret reference"),
             (

@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_tells_when_it_was_made_and_a_key_does_not() {
+    fn id_has_a_timestamp_and_a_key_does_not() {
         let now = Timestamp(1_763_877_323_500_677_043);
         let id = OperationId::fresh(now, u128::MAX);
         assert_eq!(id.made_at(), Some(Timestamp(1_763_877_323_500_000_000)));

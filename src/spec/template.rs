@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn files_may_ask_for_more_and_their_errors_do_not_quote_them() {
+    fn file_templates_have_more_lookups_and_errors_do_not_quote_them() {
         let resolve = |ask: Lookup<'_>| match ask {
             Lookup::Env("HOME") => Some("/root".to_owned()),
             Lookup::Secret("db") => Some("{{hunter2}}".to_owned()),
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn a_few_placeholders_cannot_stand_for_more_than_a_node_has() {
+    fn placeholder_expansion_is_bounded() {
         let much = "x".repeat(MAX_ADDED_BYTES / 2);
         let fields = TemplateFields {
             service_name: much.clone(),
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stands_for_nothing_is_named() {
+    fn unresolved_placeholders_are_named() {
         let unknown = expand("x{{.Task.Nope}}", &fields()).unwrap_err();
         assert!(unknown.to_string().contains(".Task.Nope"), "{unknown}");
         for (text, reason) in [

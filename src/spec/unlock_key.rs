@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_key_is_refused_with_what_is_wrong() {
+    fn invalid_key_is_rejected_with_the_reason() {
         let good = UnlockKey::from_bits([1, u128::MAX]).to_string();
         assert!(UnlockKey::parse(&good).is_ok());
         let error = |text: &str| UnlockKey::parse(text).unwrap_err();

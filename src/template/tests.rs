@@ -160,7 +160,7 @@ fn templates_render_as_in_go() {
 }
 
 #[test]
-fn what_go_refuses_is_refused() {
+fn templates_that_go_rejects_are_rejected() {
     for (text, reason) in [
         ("{{.ID", "an action is not closed"),
         ("{{}}", "a value is missing"),

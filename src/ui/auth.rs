@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_has_more_than_so_many_or_takes_those_of_others() {
+    fn invitations_are_limited_per_issuer() {
         let gate = Authenticator::new();
         let other = Invitation {
             by: "alice".to_owned(),

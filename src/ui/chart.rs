@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn words_say_what_is_known() {
+    fn stats_text_shows_only_known_values() {
         let figures = [Some(0.0), Some(2.0), None, Some(1.0)];
         assert_eq!(
             stats(Some(0.5), &figures),

@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn many_who_look_take_no_more_than_their_share() {
+    fn many_viewers_stay_within_their_budget() {
         let millis = Duration::from_millis;
         assert_eq!(pause(1, millis(5)), SHORTEST_PAUSE);
         assert_eq!(pause(50, millis(10)), millis(2500));
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_changed_is_told() {
+    fn only_changes_are_sent() {
         let before = rendered(&[("a", "1"), ("b", "1")]);
         let after = rendered(&[("a", "1"), ("b", "<\n")]);
         let update =

@@ -62,7 +62,7 @@ impl Listener {
 }
 
 #[tokio::test]
-async fn changes_of_the_cluster_are_told_as_an_engine_tells_them() {
+async fn cluster_events_match_the_engine_format() {
     let server = Server::manager();
     let mut listener = Listener::at(&server, "").await;
     let mut seen: Vec<Value> = Vec::new();
@@ -168,7 +168,7 @@ async fn scale_and_image_changes_name_both_sides() {
 }
 
 #[tokio::test]
-async fn the_past_is_told_to_who_asks_and_ends_where_he_says() {
+async fn past_events_are_replayed_within_the_requested_range() {
     let server = Server::manager();
     for name in ["a", "b"] {
         server
@@ -195,7 +195,7 @@ async fn the_past_is_told_to_who_asks_and_ends_where_he_says() {
 }
 
 #[tokio::test]
-async fn what_was_there_before_the_server_is_no_news() {
+async fn preexisting_objects_produce_no_events() {
     let recorded = Recorded::load("api-1.41");
     let control = FakeControl::outside();
     let server = Server::start(control, EngineAddress::Fake);
@@ -235,7 +235,7 @@ async fn the_engines_events_come_beside_ours() {
 }
 
 #[tokio::test]
-async fn who_asks_again_from_the_last_event_on_misses_none_of_any_node() {
+async fn resuming_from_the_last_event_misses_none_on_any_node() {
     let cluster = Cluster::start().await;
     cluster.here.set_events(&[1, 3, 6]);
     cluster.there.set_events(&[2, 4, 5]);
@@ -262,7 +262,7 @@ async fn who_asks_again_from_the_last_event_on_misses_none_of_any_node() {
 }
 
 #[tokio::test]
-async fn tasks_are_told_of_to_who_asks_for_them() {
+async fn task_events_are_sent_on_request() {
     let cluster = Cluster::start().await;
     let mut all = Listener::at(&cluster.server, "?since=0&tasks=1").await;
     let task = all.find("task", "create").await;

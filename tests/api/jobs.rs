@@ -18,7 +18,7 @@ async fn job_status(server: &Server) -> Value {
 }
 
 #[tokio::test]
-async fn a_job_shows_its_run_and_its_tasks_tell_which_they_belong_to() {
+async fn job_shows_its_run_and_tasks_name_theirs() {
     let server = Server::manager();
     let mut spec = job(&Value::Null);
     spec.as_object_mut().unwrap().remove("Swarmr");
@@ -74,7 +74,7 @@ async fn a_job_shows_its_run_and_its_tasks_tell_which_they_belong_to() {
 }
 
 #[tokio::test]
-async fn a_scheduled_job_runs_when_asked_and_clients_of_docker_keep_its_schedule() {
+async fn scheduled_job_runs_on_request_and_docker_clients_keep_its_schedule() {
     let server = Server::manager();
     let schedule = json!({"Cron": "0 3 * * *", "TimeZone": "Europe/Rome"});
     let spec = job(&schedule);

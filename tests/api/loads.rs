@@ -76,7 +76,7 @@ fn names(list: &Value, key: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn what_is_used_is_told_by_node_service_and_task() {
+async fn usage_is_reported_by_node_service_and_task() {
     let server = server().await;
     let report = shown(&server, "").await;
     assert_eq!(names(&report["Nodes"], "Hostname"), ["eco1", "eco2"]);
@@ -107,7 +107,7 @@ async fn what_is_used_is_told_by_node_service_and_task() {
 }
 
 #[tokio::test]
-async fn one_of_them_is_told_of_with_its_history() {
+async fn single_object_is_reported_with_its_history() {
     let server = server().await;
     let report = shown(&server, "?service=web&since=10m&step=30s").await;
     assert_eq!(names(&report["Services"], "Name"), ["web"]);
@@ -126,7 +126,7 @@ async fn one_of_them_is_told_of_with_its_history() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_told_is_refused() {
+async fn invalid_queries_are_rejected() {
     let server = server().await;
     for (query, status, said) in [
         ("?since=10m", 400, "since requires one of"),

@@ -11,7 +11,7 @@ use swarmr::metrics::{Kind, METRICS, Metric, Of};
 use super::harness::Server;
 
 #[tokio::test]
-async fn a_node_tells_what_it_counts() {
+async fn node_exports_its_metrics() {
     let server = Server::manager();
     server.get("/nodes").await.expect(200);
     let answer = server.get("/metrics").await.expect(200);
@@ -97,7 +97,7 @@ fn samples(metric: &Metric) -> Vec<String> {
 }
 
 #[test]
-fn the_dashboard_asks_for_nothing_that_is_not_there() {
+fn dashboard_queries_only_existing_metrics() {
     let text = std::fs::read_to_string(file("scripts/grafana/swarmr.json")).unwrap();
     let dashboard: Value = serde_json::from_str(&text).unwrap();
     let panels = dashboard["panels"].as_array().unwrap();

@@ -24,7 +24,7 @@ fn service(constraint: &str) -> Value {
 }
 
 #[tokio::test]
-async fn who_writes_a_service_hears_what_nodes_lack() {
+async fn service_write_warns_about_what_nodes_lack() {
     let recorded = Recorded::load("api-1.41");
     let control = FakeControl::manager(&recorded);
     control.add_worker(WORKER, "h2");

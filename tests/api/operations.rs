@@ -73,7 +73,7 @@ async fn the_same_key_makes_one_object_and_gets_one_answer() {
 }
 
 #[tokio::test]
-async fn what_is_gone_can_be_removed_again_under_the_same_key() {
+async fn removal_can_be_retried_with_the_same_key() {
     let server = Server::manager();
     server
         .post("/services/create", &service("web"))
@@ -97,7 +97,7 @@ async fn what_is_gone_can_be_removed_again_under_the_same_key() {
 }
 
 #[tokio::test]
-async fn a_write_whose_answer_was_lost_can_be_asked_for_and_sent_again() {
+async fn write_with_a_lost_response_can_be_queried_and_retried() {
     let server = Server::manager();
     let faults = &server.control.faults;
     faults.answers_lost.store(true, Ordering::Relaxed);
@@ -138,7 +138,7 @@ async fn a_key_that_cannot_be_one_is_refused() {
 }
 
 #[tokio::test]
-async fn without_a_quorum_one_manager_tells_what_it_knows_to_who_will_have_it() {
+async fn without_a_quorum_a_manager_serves_stale_reads_on_request() {
     let server = Server::manager();
     server
         .post("/services/create", &service("web"))
@@ -162,7 +162,7 @@ async fn without_a_quorum_one_manager_tells_what_it_knows_to_who_will_have_it() 
 }
 
 #[tokio::test]
-async fn whoever_changes_the_written_trail_is_found_out() {
+async fn audit_log_tampering_is_detected() {
     let server = Server::manager();
     for name in ["a1", "a2", "a3"] {
         let body = config(name);

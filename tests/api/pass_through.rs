@@ -21,7 +21,7 @@ fn server(engine: &FakeEngine) -> Server {
 }
 
 #[tokio::test]
-async fn the_engine_is_asked_in_a_version_that_it_speaks() {
+async fn engine_requests_use_a_supported_version() {
     let engine = FakeEngine::start().await;
     let server = server(&engine);
     for path in [
@@ -236,7 +236,7 @@ async fn an_engine_that_is_down_is_named() {
 }
 
 #[tokio::test]
-async fn an_engine_that_comes_back_in_another_version_is_asked_again() {
+async fn version_is_renegotiated_when_the_engine_changes() {
     let engine = FakeEngine::start().await;
     let server = server(&engine);
     server.get("/images/json").await.expect(404);
@@ -277,7 +277,7 @@ async fn an_engine_that_comes_back_in_another_version_is_asked_again() {
 }
 
 #[tokio::test]
-async fn logs_of_local_tasks_say_which_task_spoke() {
+async fn logs_of_local_tasks_identify_the_task() {
     let engine = FakeEngine::start().await;
     let server = server(&engine);
     let here = Recorded::load("api-1.41").node;

@@ -55,7 +55,7 @@ async fn waiting_tasks_are_explained() {
 }
 
 #[tokio::test]
-async fn a_change_is_rehearsed_and_not_made() {
+async fn dry_run_changes_nothing() {
     let server = Server::manager();
     let mut spec = zoned("a");
     spec["TaskTemplate"]["Placement"] = json!({});

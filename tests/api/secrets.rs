@@ -114,7 +114,7 @@ async fn configs_change_their_labels_only() {
 }
 
 #[tokio::test]
-async fn what_is_wrong_with_a_secret_is_said_without_it() {
+async fn secret_errors_do_not_contain_the_secret() {
     let server = Server::manager();
     server
         .post("/secrets/create", &secret("taken", CANARY))

@@ -58,7 +58,7 @@ async fn a_service_lives_from_create_to_remove() {
 }
 
 #[tokio::test]
-async fn what_a_client_reads_and_sends_back_is_no_change_of_tasks() {
+async fn writing_back_an_unchanged_spec_replaces_no_tasks() {
     let server = Server::manager();
     server
         .post(
@@ -103,7 +103,7 @@ async fn a_service_without_a_name_gets_one() {
 }
 
 #[tokio::test]
-async fn a_login_is_kept_and_shown_to_nobody() {
+async fn registry_auth_is_stored_and_never_shown() {
     let server = Server::manager();
     let login = r#"{"username":"ann","password":"hunter2"}"#;
     let encoded = base64::engine::general_purpose::URL_SAFE.encode(login);

@@ -14,7 +14,7 @@ use serde_json::json;
 use swarmr::api::Control as _;
 
 #[tokio::test]
-async fn it_says_who_leads_who_is_missing_and_what_is_converging() {
+async fn reports_leader_missing_nodes_and_converging_services() {
     let server = Server::manager();
     let here = Recorded::load("api-1.41").node;
     let worker = NodeId::from_bits(77);
@@ -151,7 +151,7 @@ async fn a_job_that_failed_is_a_problem_until_a_run_of_it_has_completed() {
 }
 
 #[test]
-fn without_a_quorum_it_names_the_silent_and_the_way_out() {
+fn without_a_quorum_reports_unreachable_managers_and_recovery_steps() {
     let control = FakeControl::manager(&Recorded::load("api-1.41"));
     let here = Recorded::load("api-1.41").node;
     let (second, third) = (NodeId::from_bits(2), NodeId::from_bits(3));
@@ -219,7 +219,7 @@ fn a_machine_that_was_shut_down_is_a_problem_once_it_does_not_come_back() {
 }
 
 #[test]
-fn outside_a_cluster_it_says_how_to_get_in() {
+fn outside_a_cluster_explains_how_to_join() {
     let control = FakeControl::outside();
     let report = status_report(
         &control.state(),

@@ -55,7 +55,7 @@ fn roll(server: &Server, change: impl FnOnce(&mut Rollout)) {
 }
 
 #[tokio::test]
-async fn a_step_that_waits_is_paused_to_docker_and_goes_on_when_promoted() {
+async fn waiting_step_appears_paused_to_docker_and_resumes_when_promoted() {
     let server = Server::manager();
     server
         .post("/services/create", &web("web:1"))

@@ -8,7 +8,7 @@ use swarmr::spec::{NodeId, Role};
 use super::harness::{Recorded, Server, service};
 
 #[tokio::test]
-async fn who_cannot_answer_says_why_with_a_code() {
+async fn unavailability_errors_have_a_reason_and_a_code() {
     let recorded = Recorded::load("api-1.41");
     let server = Server::manager();
     let spec = service("web", "nginx");

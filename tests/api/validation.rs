@@ -57,7 +57,7 @@ fn a_full_service_is_right() {
 }
 
 #[test]
-fn limits_are_where_they_are_said_to_be() {
+fn limits_are_enforced_at_their_stated_values() {
     let resources = |limits: serde_json::Value| json!({"Name": "a", "TaskTemplate": {"ContainerSpec": {"Image": "a"}, "Resources": limits}});
     assert_eq!(
         fields(resources(

@@ -45,7 +45,7 @@ async fn an_event_is_sent_until_it_is_taken() {
 }
 
 #[tokio::test]
-async fn a_service_that_comes_and_goes_is_an_alert_that_somebody_is_told_of() {
+async fn flapping_service_raises_an_alert_that_is_delivered() {
     let server = Server::manager();
     let receiver = Receiver::start();
     let webhook = json!({"Name": "ops", "URL": receiver.url()});

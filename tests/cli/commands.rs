@@ -23,7 +23,7 @@ fn an_inspected_object_is_printed_as_it_was_sent() {
 }
 
 #[test]
-fn a_command_goes_on_after_a_failure_and_tells_them_all() {
+fn command_continues_after_a_failure_and_reports_all() {
     let body = r#"{"ID":"x"}"#;
     let daemon = Canned::start(&[
         ("GET /configs/here", &[(200, body)]),

@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 use super::canned::Canned;
 
 #[test]
-fn whoever_is_to_type_a_secret_is_told_how_it_ends() {
+fn secret_prompt_explains_how_to_end_input() {
     let daemon = Canned::start(&[("POST /secrets/create", &[(201, r#"{"ID":"new"}"#)])]);
     // Run on a pseudo-terminal whose only input is EOF.
     let create = format!("'{}' secret create key -", env!("CARGO_BIN_EXE_swarmr"));

@@ -26,7 +26,7 @@ fn report() -> Value {
 }
 
 #[test]
-fn what_uses_most_is_printed_first_and_once_where_nobody_looks() {
+fn top_sorts_by_usage_and_prints_once_without_a_terminal() {
     let report = report().to_string();
     let daemon = Canned::start(&[("GET /swarmr/v1/load", &[(200, &report)])]);
     let ran = daemon.run(&["top"]);

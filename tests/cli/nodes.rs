@@ -35,7 +35,7 @@ fn nodes_are_listed_with_this_one_marked() {
 }
 
 #[test]
-fn a_drain_says_what_is_left_and_why() {
+fn drain_reports_remaining_tasks_and_why() {
     let mut draining = node();
     draining["Spec"]["Availability"] = "drain".into();
     let mut done = draining.clone();

@@ -13,7 +13,7 @@ async fn printed(server: &Server, words: &str) -> String {
 }
 
 #[tokio::test]
-async fn what_waits_and_what_would_happen_are_printed() {
+async fn pending_tasks_and_dry_runs_are_printed() {
     let server = Server::manager();
     let node = &server.control.state();
     let node = &node.nodes().next().unwrap().description.hostname;

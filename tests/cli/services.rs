@@ -133,7 +133,7 @@ fn an_update_is_written_with_what_the_spec_held_and_this_program_does_not_know()
 }
 
 #[test]
-fn a_change_that_came_second_is_made_anew() {
+fn conflicting_update_is_retried() {
     let shown = service(&Value::Null).to_string();
     let stale = r#"{"message":"update out of sequence","code":"stale"}"#;
     let daemon = Canned::start(&[
@@ -147,7 +147,7 @@ fn a_change_that_came_second_is_made_anew() {
 }
 
 #[test]
-fn an_update_that_rolled_back_is_told_by_its_exit_code() {
+fn rolled_back_update_has_its_own_exit_code() {
     let before = service(&json!({"State": "rollback_completed",
         "StartedAt": "2026-11-23T02:00:00Z", "Message": "an older one"}));
     let back = service(&json!({"State": "rollback_completed",
@@ -180,7 +180,7 @@ fn an_update_that_rolled_back_is_told_by_its_exit_code() {
 }
 
 #[test]
-fn a_paused_update_is_told_by_its_exit_code() {
+fn paused_update_has_its_own_exit_code() {
     let paused = service(
         &json!({"State": "paused", "StartedAt": "2026-11-23T02:31:00Z",
         "Message": "update paused due to failure"}),
@@ -229,7 +229,7 @@ fn unplaced() -> Canned {
 }
 
 #[test]
-fn a_wait_for_tasks_that_fit_nowhere_ends_when_it_is_told_to() {
+fn wait_for_unschedulable_tasks_ends_at_the_timeout() {
     let ran = unplaced().run(&["service", "scale", "--wait-timeout", "300ms", "web=4"]);
     assert_eq!(ran.code, 9, "{}", ran.stderr);
     assert!(

@@ -18,7 +18,7 @@ fn managers(seen_by: &LocalNode) -> Result<BTreeSet<String>> {
 }
 
 #[test]
-fn a_manager_that_is_lost_for_good_is_replaced() {
+fn permanently_lost_manager_is_replaced() {
     let local = cluster(1, 4).unwrap();
     let first = &local[0];
     run(first, "update --managers 3 --replace-manager-after 2s");

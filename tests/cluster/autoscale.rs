@@ -7,7 +7,7 @@ use testhosts::eventually;
 use super::look::{BOUNDED, SOON, cluster, converged, leader, run, text};
 
 #[test]
-fn a_service_follows_its_figures_whoever_leads() -> Result<()> {
+fn service_follows_its_metrics_across_leader_changes() -> Result<()> {
     let local = cluster(3, 5)?;
     // The tasks run on workers, so killing the leader does not affect them. Each reports ten times
     // its target, however many there are.
@@ -38,7 +38,7 @@ fn a_service_follows_its_figures_whoever_leads() -> Result<()> {
 }
 
 #[test]
-fn a_service_sleeps_while_nobody_calls_it() -> Result<()> {
+fn idle_service_scales_to_zero() -> Result<()> {
     let local = cluster(1, 1)?;
     let node = &local[0];
     let autoscale = "--autoscale min=0,max=3,scale-down-after=2s";

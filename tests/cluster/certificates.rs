@@ -152,7 +152,7 @@ fn rotate(node: &LocalNode) -> String {
 }
 
 #[test]
-fn the_root_is_replaced_while_everything_goes_on() {
+fn root_rotates_without_interruption() {
     let local = cluster(3, 4).unwrap();
     let node = &local[0];
     run(

@@ -38,7 +38,7 @@ fn give(node: &LocalNode, disk: &Path) {
 }
 
 #[test]
-fn the_disks_of_former_releases_are_taken_up() {
+fn disks_of_previous_releases_are_loaded() {
     let formats = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/formats");
     let releases = fs::read_dir(formats).unwrap();
     let disks = releases.map(|release| release.unwrap().path().join("disk"));

@@ -60,7 +60,7 @@ fn the_next_leader_accepts_the_next_write() {
 }
 
 #[test]
-fn an_update_in_progress_goes_on_under_the_next_leader() {
+fn update_continues_under_the_next_leader() {
     let local = cluster(3, 5).unwrap();
     // Tasks run only on the two workers, so that killing the leader affects none.
     let first = &local[0];
@@ -141,7 +141,7 @@ fn a_command_that_waits_for_an_update_sees_it_through_the_leaders_death() {
 }
 
 #[test]
-fn a_leader_that_is_told_to_stop_hands_over_and_ends() {
+fn stopping_leader_hands_over_and_exits() {
     let local = cluster(3, 3).unwrap();
     let led = leader(&local).unwrap();
     signal(&local[led], Signal::SIGTERM).unwrap();

@@ -129,7 +129,7 @@ fn a_worker_answers_for_itself_and_sends_everything_else_to_the_managers() {
 }
 
 #[test]
-fn a_daemon_in_no_cluster_says_how_to_get_into_one() {
+fn daemon_outside_a_cluster_explains_how_to_join() {
     let local = super::look::daemons(1).unwrap();
     let says = ["not a swarm manager", "init", "join"];
     for path in ["/nodes", "/services", "/swarm", "/tasks", "/configs"] {

@@ -133,7 +133,7 @@ fn services_go_over_and_come_back() {
 }
 
 #[test]
-fn what_cannot_be_imported_from_is_said() {
+fn unusable_import_source_is_reported() {
     let local = daemons(1).unwrap();
     let node = &local[0];
     let socket = format!("--from-docker-swarm=unix://{}", node.socket().display());

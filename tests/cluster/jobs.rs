@@ -14,7 +14,7 @@ fn created(local: &Local) -> u64 {
 }
 
 #[test]
-fn a_job_runs_until_it_is_done_and_a_failed_one_says_so() {
+fn job_runs_to_completion_and_failure_is_reported() {
     let local = cluster(1, 3).unwrap();
     let node = &local[0];
     // The command returns when the job has completed.
@@ -76,7 +76,7 @@ fn a_job_runs_until_it_is_done_and_a_failed_one_says_so() {
 }
 
 #[test]
-fn a_schedule_survives_its_leader_and_a_run_can_be_asked_for() {
+fn schedule_survives_its_leader_and_a_run_can_be_requested() {
     let local = cluster(3, 3).unwrap();
     let node = &local[0];
     let out = node

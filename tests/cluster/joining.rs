@@ -133,7 +133,7 @@ fn a_worker_is_no_manager_to_join_through() {
 }
 
 #[test]
-fn a_port_that_somebody_else_holds_is_named() {
+fn port_in_use_is_named() {
     let local = daemons(2).unwrap();
     let (manager, free) = (&local[0], &local[1]);
     manager.init().unwrap();

@@ -54,7 +54,7 @@ fn a_worker_that_leaves_is_down_at_once_and_may_be_removed_and_join_again() {
 }
 
 #[test]
-fn who_is_in_no_cluster_cannot_leave_one() {
+fn leave_fails_outside_a_cluster() {
     let local = daemons(1).unwrap();
     command("leave", 4, &["not part of a swarm"])
         .judge(&local[0])
@@ -71,7 +71,7 @@ fn who_is_in_no_cluster_cannot_leave_one() {
 }
 
 #[test]
-fn a_manager_leaves_by_force_only_and_the_others_go_on() {
+fn manager_leaves_only_by_force_and_the_others_continue() {
     let local = cluster(3, 3).unwrap();
     let leaving = leader(&local).unwrap();
     let rest: Vec<usize> = (0..3).filter(|place| *place != leaving).collect();

@@ -15,7 +15,7 @@ fn count(report: &Value, kind: &str) -> usize {
 }
 
 #[test]
-fn every_manager_tells_what_all_tasks_use_and_who_is_silent() -> Result<()> {
+fn every_manager_reports_all_task_usage_and_unresponsive_nodes() -> Result<()> {
     let local = cluster(3, 3)?;
     run(
         &local[0],
@@ -43,7 +43,7 @@ fn every_manager_tells_what_all_tasks_use_and_who_is_silent() -> Result<()> {
 }
 
 #[test]
-fn tasks_are_asked_for_the_figures_that_their_service_scales_by() -> Result<()> {
+fn tasks_are_scraped_for_their_autoscaling_metrics() -> Result<()> {
     let local = cluster(1, 1)?;
     let autoscale = json!({
         "Max": 1, "Metrics": [{"Name": "queue", "Target": 5.0}], "MetricsFrom": {"Port": 9090},

@@ -54,7 +54,7 @@ fn the_same_key_through_two_managers_makes_one_object_also_after_a_restart() {
 }
 
 #[test]
-fn of_many_that_send_the_same_at_once_one_makes_it_and_all_hear_of_it() {
+fn concurrent_identical_writes_apply_once_and_all_get_the_result() {
     let local = cluster(3, 3).unwrap();
     let answers: Vec<(u16, Value)> = thread::scope(|scope| {
         let sent = (0..12).map(|sender| {
@@ -70,7 +70,7 @@ fn of_many_that_send_the_same_at_once_one_makes_it_and_all_hear_of_it() {
 }
 
 #[test]
-fn of_a_write_whose_leader_died_its_id_tells_what_became() {
+fn operation_id_gives_the_outcome_after_the_leader_dies() {
     let local = cluster(3, 3).unwrap();
     for round in 0..4 {
         let led = leader(&local).unwrap();
@@ -100,7 +100,7 @@ fn of_a_write_whose_leader_died_its_id_tells_what_became() {
 }
 
 #[test]
-fn the_audit_trail_is_on_every_managers_disk_and_shows_who_meddles_with_it() {
+fn audit_log_is_on_every_manager_and_reveals_tampering() {
     let local = daemons(1).unwrap();
     let node = &local[0];
     node.init().unwrap();

@@ -44,7 +44,7 @@ fn is_not_written(node: &LocalNode, name: &str) {
 }
 
 #[test]
-fn without_a_quorum_reads_and_writes_say_so_within_a_bounded_time() {
+fn without_a_quorum_reads_and_writes_fail_in_bounded_time() {
     let local = cluster(3, 4).unwrap();
     create_config(&local[0].api(), "before", "x").unwrap();
     let led = leader(&local).unwrap();

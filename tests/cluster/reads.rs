@@ -11,7 +11,7 @@ use super::look::{BOUNDED, cluster, config, create_config, list, text};
 const WRITES: usize = 60;
 
 #[test]
-fn what_was_written_through_one_manager_is_read_through_every_other() {
+fn write_through_one_manager_is_visible_through_all() {
     let local = cluster(3, 3).unwrap();
     for number in 0..WRITES {
         let (writer, name) = (number % 3, format!("c{number}"));

@@ -24,7 +24,7 @@ fn containers_on(node: &str, tasks: &[Value]) -> BTreeMap<String, String> {
 }
 
 #[test]
-fn one_manager_goes_on_alone_and_the_others_join_it_when_they_come_back() {
+fn one_manager_recovers_alone_and_the_others_rejoin() {
     let local = cluster(3, 4).unwrap();
     let (survivor, worker) = (&local[0], &local[3]);
     run(survivor, "service create -d --name web --replicas 8 web:1");

@@ -153,7 +153,7 @@ fn a_worker_that_restarts_while_no_manager_answers_keeps_what_it_runs() {
 }
 
 #[test]
-fn a_silent_node_is_waited_for_as_long_as_the_dispatchers_heartbeat_says() {
+fn node_timeout_follows_the_dispatcher_heartbeat() {
     let kill = |node: &LocalNode| {
         let id = id(node).unwrap();
         node.kill().unwrap();
@@ -211,7 +211,7 @@ fn a_daemon_refuses_a_state_directory_of_another_version_or_in_use() {
 }
 
 #[test]
-fn a_state_directory_that_cannot_be_made_says_what_helps() {
+fn uncreatable_state_directory_fails_with_advice() {
     let local = super::look::daemons(1).unwrap();
     // Not even root can create directories there.
     let words = "daemon --engine fake --state-dir /sys/swarmr --socket /nonexistent-folder/x.sock";

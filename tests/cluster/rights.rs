@@ -319,7 +319,7 @@ fn gets_nothing_of_others(thief: &Thief, leading: &LocalNode) {
 }
 
 #[test]
-fn what_a_manager_had_before_it_was_demoted_is_worth_no_more_than_a_workers() {
+fn demoted_manager_credentials_grant_only_worker_rights() {
     let local = cluster(3, 4).unwrap();
     let place = (leader(&local).unwrap() + 1) % 3;
     let (demoted, worker) = (&local[place], &local[3]);

@@ -104,7 +104,7 @@ fn an_update_rolls_two_at_a_time_with_its_delay_in_between() {
 }
 
 #[test]
-fn an_update_that_starts_first_never_has_fewer_than_wanted() {
+fn start_first_update_never_drops_below_the_desired_count() {
     let local = cluster(1, 2).unwrap();
     let node = &local[0];
     run(
@@ -181,7 +181,7 @@ fn an_update_that_fails_rolls_back_by_itself_and_the_old_version_serves() {
 }
 
 #[test]
-fn an_update_that_fails_pauses_and_goes_on_with_something_better() {
+fn failed_update_pauses_and_resumes_with_a_fixed_spec() {
     let local = cluster(1, 1).unwrap();
     let node = &local[0];
     run(

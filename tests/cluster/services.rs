@@ -218,7 +218,7 @@ fn a_drained_node_hands_its_tasks_over_and_a_paused_one_keeps_them() {
 }
 
 #[test]
-fn tasks_of_a_dead_node_run_elsewhere_and_it_comes_back_clean() {
+fn tasks_of_a_dead_node_are_rescheduled_and_it_returns_clean() {
     let local = cluster(1, 3).unwrap();
     let node = &local[0];
     run(node, "service create -d --name web --replicas 6 web:1");

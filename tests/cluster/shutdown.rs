@@ -91,7 +91,7 @@ fn a_machine_that_is_restarted_hands_on_its_tasks_first() {
 }
 
 #[test]
-fn containers_go_on_when_only_their_daemon_ends() {
+fn containers_keep_running_when_only_the_daemon_exits() {
     let local = cluster(1, 2).unwrap();
     let (manager, worker) = (&local[0], &local[1]);
     systemd_says(worker, "").unwrap();
@@ -104,7 +104,7 @@ fn containers_go_on_when_only_their_daemon_ends() {
 }
 
 #[test]
-fn a_machine_goes_down_where_nobody_is_left_to_take_its_tasks_over() {
+fn host_shuts_down_when_no_node_can_take_its_tasks() {
     let local = cluster(MANAGERS, MANAGERS).unwrap();
     let last = &local[0];
     systemd_says(last, JOB).unwrap();

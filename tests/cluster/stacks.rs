@@ -48,7 +48,7 @@ fn names(node: &LocalNode, kind: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_stack_becomes_what_its_files_say_and_goes_whole() {
+fn stack_converges_to_its_files_and_is_removed_completely() {
     let local = cluster(1, 2).unwrap();
     let node = &local[0];
     let folder = tempfile::tempdir().unwrap();

@@ -7,7 +7,7 @@ use testhosts::eventually;
 use super::look::{BOUNDED, SOON, brief, cluster, converged, ended, id, run, tasks, text};
 
 #[test]
-fn a_task_that_fits_nowhere_says_why_and_runs_as_soon_as_it_fits() {
+fn unschedulable_task_reports_why_and_runs_once_it_fits() {
     let local = cluster(1, 2).unwrap();
     let node = &local[0];
     run(
@@ -52,7 +52,7 @@ fn a_task_that_fits_nowhere_says_why_and_runs_as_soon_as_it_fits() {
 }
 
 #[test]
-fn a_container_that_ends_is_restarted_as_its_policy_says() {
+fn exited_container_is_restarted_according_to_its_policy() {
     let local = cluster(1, 1).unwrap();
     let node = &local[0];
     run(
@@ -98,7 +98,7 @@ fn a_container_that_ends_is_restarted_as_its_policy_says() {
 }
 
 #[test]
-fn an_image_that_nobody_has_is_told_and_does_not_stop_others() {
+fn missing_image_is_reported_and_does_not_block_others() {
     let local = cluster(1, 1).unwrap();
     let node = &local[0];
     run(

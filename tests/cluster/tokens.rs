@@ -21,7 +21,7 @@ struct BadToken {
 }
 
 #[test]
-fn a_bad_token_lets_nobody_in_and_leaves_nothing_behind() {
+fn bad_token_is_rejected_and_leaves_nothing_behind() {
     // Two clusters, and a daemon that tries to join the first.
     let local = daemons(3).unwrap();
     let (manager, other, free) = (&local[0], &local[1], &local[2]);

@@ -51,7 +51,7 @@ fn stands_aside(twin: &LocalNode) {
 }
 
 #[test]
-fn a_worker_is_one_machine_and_its_copy_is_told_how_to_be_another() {
+fn cloned_worker_is_rejected_with_advice() {
     let (local, spare) = (cluster(1, 3).unwrap(), spare());
     let (manager, original, twin) = (&local[0], &local[2], &spare[0]);
     run(manager, "service create -d --name web --replicas 6 web:1");
@@ -152,7 +152,7 @@ fn a_manager_votes_once_whichever_of_its_machines_is_first() {
 
 /// The managers that it knows may all have been replaced while it was offline.
 #[test]
-fn a_manager_that_can_ask_nobody_who_it_is_is_found_by_those_who_call_it() {
+fn cloned_manager_that_reaches_no_peer_is_detected_by_callers() {
     let local = cluster(3, 3).unwrap();
     let place = (leader(&local).unwrap() + 1) % 3;
     let (returning, rest) = (&local[place], others(&local, place));

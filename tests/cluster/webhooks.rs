@@ -7,7 +7,7 @@ use super::look::{SOON, cluster, create_config, leader, others, run};
 use crate::api::receiver::Receiver;
 
 #[test]
-fn an_event_outlives_the_leader_that_could_not_tell_it() {
+fn undelivered_event_survives_its_leader() {
     let local = cluster(3, 3).unwrap();
     let led = leader(&local).unwrap();
     let receiver = Receiver::start();

@@ -296,7 +296,7 @@ fn joining_is_written_as_its_releases_understand_it() {
 }
 
 #[test]
-fn loads_are_told_as_their_releases_understand_it() {
+fn usage_format_is_compatible_with_releases() {
     let mut group = Group::open("loads", Form::Json);
     let usage = Usage {
         cores: Some(1.5),

@@ -16,7 +16,7 @@ use crate::api::remote::Elsewhere;
 const ROLES: [&str; 3] = ["viewer", "operator", "admin"];
 
 #[tokio::test]
-async fn a_link_lets_somebody_in_once_and_for_its_time() {
+async fn login_link_works_once_and_expires() {
     let (server, _) = with_web().await;
     let (mut visitor, code) = Visitor::invited(&server, "viewer").await;
     visitor.get("/page").await.expect(401);
@@ -61,7 +61,7 @@ async fn a_link_lets_somebody_in_once_and_for_its_time() {
 }
 
 #[tokio::test]
-async fn nobody_lets_others_do_what_he_may_not() {
+async fn users_cannot_grant_more_than_their_own_role() {
     let elsewhere = Elsewhere::start().await;
     let operator = elsewhere.client("operator").await;
     let open = |role: &str| json!({"Role": role});
@@ -203,7 +203,7 @@ async fn every_role_sees_everything_and_does_what_it_is_for() {
 }
 
 #[tokio::test]
-async fn what_is_there_is_removed_by_whom_the_api_lets() {
+async fn removal_follows_the_api_permissions() {
     let (server, _) = with_web().await;
     let control = &server.control;
     control.apply(Op::CreateNetwork {

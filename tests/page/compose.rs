@@ -69,7 +69,7 @@ async fn a_stack_is_checked_planned_and_deployed() {
 }
 
 #[tokio::test]
-async fn what_could_be_meant_is_named_and_a_long_list_is_folded() {
+async fn candidates_are_suggested_and_long_lists_are_folded() {
     let (server, _) = with_web().await;
     let visitor = Visitor::with_role(&server, "operator").await;
     let (_, told) = send(&visitor, &FILE.replace("image", "imag"), "check").await;

@@ -63,7 +63,7 @@ async fn hears(visitor: &Visitor, page: &str, wanted: &str) -> String {
 }
 
 #[tokio::test]
-async fn what_is_written_and_what_happens_is_told_to_whoever_looks() {
+async fn logs_and_events_are_streamed_to_viewers() {
     let (_engine, server) = with_logs().await;
     let visitor = Visitor::with_role(&server, "viewer").await;
     let page = text(&visitor.get("/page/logs?of=db&q=err").await);

@@ -64,7 +64,7 @@ async fn hear(socket: &mut Socket, wanted: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_shell_says_what_is_typed_until_its_user_leaves() {
+async fn shell_echoes_input_until_the_user_leaves() {
     let (engine, server, task) = with_container().await;
     let visitor = Visitor::with_role(&server, "admin").await;
     let mut socket = open(&visitor, task).await;

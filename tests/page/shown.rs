@@ -17,7 +17,7 @@ use crate::api::harness::{Answer, Recorded, Server};
 const HOSTILE: &str = "\"><script>alert(1)</script>";
 
 #[tokio::test]
-async fn what_is_typed_a_part_of_is_found() {
+async fn search_matches_partial_input() {
     let (server, task) = with_web().await;
     let visitor = Visitor::with_role(&server, "viewer").await;
     let leads = |answer: &Answer| answer.headers["location"].to_str().unwrap().to_owned();
@@ -40,7 +40,7 @@ async fn what_is_typed_a_part_of_is_found() {
 }
 
 #[tokio::test]
-async fn a_change_tells_first_what_it_would_do() {
+async fn change_shows_a_preview_first() {
     let (server, _) = with_web().await;
     let visitor = Visitor::with_role(&server, "operator").await;
     let version = || {
@@ -196,7 +196,7 @@ async fn a_view_has_so_many_rows_however_many_tasks_there_are() {
 }
 
 #[tokio::test]
-async fn what_changes_is_told_to_whoever_looks() {
+async fn changes_are_pushed_to_viewers() {
     let (server, _) = with_web().await;
     let visitor = Visitor::with_role(&server, "viewer").await;
     let page = text(&visitor.get("/page/services/web").await.expect(200));

@@ -26,7 +26,7 @@ const DAMAGE: [(&str, &str); 5] = [
 ];
 
 #[test]
-fn what_others_change_is_found_and_mended() {
+fn external_changes_are_detected_and_repaired() {
     let hosts = cluster(2).unwrap();
     mended(&hosts).unwrap();
 }

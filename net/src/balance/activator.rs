@@ -174,7 +174,7 @@ mod tests {
     const SERVICE: Ipv4Addr = Ipv4Addr::LOCALHOST;
 
     #[tokio::test]
-    async fn a_caller_waits_until_there_is_a_task_and_is_heard_of_until_then() {
+    async fn callers_are_held_and_reported_until_a_task_exists() {
         let activator = Activator::default();
         activator.set_asleep(&BTreeSet::from([SERVICE]));
         let listener = TcpListener::bind((SERVICE, 0)).await.unwrap();

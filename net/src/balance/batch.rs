@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_told_apart() {
+    fn responses_are_distinguished() {
         let mut error = Vec::new();
         message(&mut error, NLMSG_ERROR, 0, 7, (0, 0), |_| {});
         // The error number takes the position of the netfilter header.

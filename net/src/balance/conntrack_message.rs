@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn several_messages_in_one_datagram_are_told_apart() {
+    fn messages_in_one_datagram_are_split() {
         let (bytes, _) = example();
         let done = message(NLMSG_DONE, 0, FAMILY_ANY, &[]);
         let found = answers(&[bytes.clone(), bytes, done].concat());

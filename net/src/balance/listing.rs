@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn an_elements_value_stands_behind_its_comment() {
+    fn element_value_follows_its_comment() {
         assert_eq!(
             split("elements = { 6 . 80 . 0 comment \"x\" : 10.0.0.1 . 80 } "),
             BTreeSet::from(["6 . 80 . 0 : 10.0.0.1 . 80".to_owned()])

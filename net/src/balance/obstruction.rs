@@ -167,7 +167,7 @@ mod tests {
         \tchain through {\n\t\ttype filter hook forward priority filter; policy drop;\n\t}\n}\n";
 
     #[test]
-    fn a_closed_chain_is_told_with_the_command_that_opens_it() {
+    fn blocking_chain_is_reported_with_the_fix() {
         let closed = closed(CHAINS);
         let told: Vec<String> = closed
             .into_iter()

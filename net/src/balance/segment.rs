@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_on_a_network_with_ipv6_has_a_twin() {
+    fn only_ipv6_networks_have_derived_addresses() {
         let mut overlay = overlay();
         let balance = balance();
         assert!(FamilyInputs::v6(&overlay, &balance).is_empty());

@@ -208,7 +208,7 @@ mod tests {
 
     /// Pins the messages that a daemon exchanges with the data plane process of another release.
     #[test]
-    fn what_processes_of_two_releases_say_to_each_other_stays_as_it_is() {
+    fn wire_format_is_stable_across_releases() {
         let mut group = golden::Group::open("dataplane", golden::Form::Exact);
         let ask = |bytes: &[u8]| encode(&decode::<PlaneRequest>(&bytes[4..])?);
         for (name, response) in [
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_too_long_or_no_message_is_refused() {
+    async fn oversized_or_malformed_messages_are_rejected() {
         let long = receive::<PlaneRequest>(&mut &u32::MAX.to_be_bytes()[..]).await;
         assert_eq!(long.unwrap_err().kind(), io::ErrorKind::InvalidData);
         let strange = receive::<PlaneRequest>(&mut &[0, 0, 0, 1, 0xc1][..]).await;

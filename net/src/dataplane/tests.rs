@@ -120,7 +120,7 @@ pub(super) async fn resolve_at(gateway: Ipv4Addr, port: u16) -> Ipv4Addr {
 }
 
 #[tokio::test]
-async fn what_was_told_stays_when_the_daemon_goes() {
+async fn configuration_survives_the_daemon() {
     let folder = tempfile::tempdir().unwrap();
     let (process, _stop) = start(GENERATION, folder.path());
     listens(GENERATION, folder.path()).await;
@@ -164,7 +164,7 @@ async fn what_was_told_stays_when_the_daemon_goes() {
 }
 
 #[tokio::test]
-async fn whoever_calls_a_service_without_a_task_is_heard_of_and_served_later() {
+async fn calls_to_a_service_without_tasks_are_reported_and_served_later() {
     let folder = tempfile::tempdir().unwrap();
     let (process, stop) = start(GENERATION, folder.path());
     listens(GENERATION, folder.path()).await;
@@ -264,7 +264,7 @@ async fn a_process_that_does_not_start_is_an_error_with_its_name() {
 }
 
 #[tokio::test]
-async fn a_daemon_that_breaks_off_or_talks_nonsense_harms_nobody() {
+async fn daemon_disconnects_and_malformed_messages_are_harmless() {
     let folder = tempfile::tempdir().unwrap();
     let (process, stop) = start(GENERATION, folder.path());
     listens(GENERATION, folder.path()).await;

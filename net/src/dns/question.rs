@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn edns_says_how_long_answers_may_be() {
+    fn edns_sets_the_response_size_limit() {
         for (said, limit) in [(0, 512), (900, 900), (4096, 1232)] {
             let mut message = message("web.", RecordType::AAAA);
             let mut edns = Edns::new();
@@ -209,7 +209,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn whatever_comes_is_read_or_left(bytes in proptest::collection::vec(any::<u8>(), 0..600)) {
+        fn arbitrary_input_is_parsed_or_ignored(bytes in proptest::collection::vec(any::<u8>(), 0..600)) {
             let _ = Question::read(&bytes);
         }
 

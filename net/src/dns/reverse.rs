@@ -42,7 +42,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_address_is_none() {
+    fn malformed_reverse_names_yield_no_address() {
         for name in [
             "web",
             "1.0.10.in-addr.arpa",

@@ -146,7 +146,7 @@ fn both_ways_give_the_same_answer() {
 }
 
 #[test]
-fn what_does_not_fit_says_so_and_is_whole_over_tcp() {
+fn large_responses_are_truncated_and_complete_over_tcp() {
     let handler = handler();
     let question = question("tasks.many.", RecordType::A, Some(1232));
     assert!(answer_fast(&handler, CALLER, &question).is_none());
@@ -201,7 +201,7 @@ fn addresses_come_first_in_turn_both_ways() {
 }
 
 #[test]
-fn what_cannot_be_read_is_told_so_unless_it_is_an_answer() {
+fn malformed_messages_get_an_error_unless_they_are_responses() {
     let mut question = question("web.", RecordType::A, None);
     question.truncate(14);
     let answer = the_long_way(&handler(), CALLER, &question, Protocol::Udp).unwrap();

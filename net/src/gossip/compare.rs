@@ -197,7 +197,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_asks_for_much_is_told_no_more_than_there_is_to_spend() {
+    fn large_requests_are_limited_by_the_budget() {
         let (me, other, timing) = (NodeId(1), NodeId(2), Timing::default());
         let start = Time::from_micros(1_000_000);
         let mut gossip = Gossip::new(me, 1, 1, timing, start);

@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_lives_can_refute_whatever_is_said_of_it() {
+    fn live_node_can_refute_any_claim() {
         let (living, other, liar) = (NodeId(1), NodeId(2), NodeId(3));
         let roster = Arc::new(MemberRings::new([living, other, liar]));
         let mut now = Time::from_micros(1_000_000);

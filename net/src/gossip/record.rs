@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_in_between_is_noticed() {
+    fn gaps_are_detected() {
         let (mut own, mut copy) = (Record::default(), Record::default());
         for load in 0..3 {
             own.set(Change::Set(Fact::Load(load)), Time::ZERO, REMEMBER);
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_start_has_said_nothing_yet() {
+    fn restart_begins_with_an_empty_record() {
         let mut record = Record::default();
         record.set(Change::Set(Fact::Load(1)), Time::ZERO, REMEMBER);
         let refuted = Life {

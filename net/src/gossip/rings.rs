@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn in_a_small_cluster_everybody_is_everybodys_neighbour() {
+    fn small_cluster_is_fully_connected() {
         for count in 1..=5 {
             let roster = roster(count);
             let others = roster.neighbours(0, |_| true).len();

@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn three_silent_kernels_end_it_at_once_and_nothing_else_does() {
+    fn only_three_unresponsive_kernels_skip_the_timeout() {
         use Kernel::{Answers, Silent, Unknown};
         assert_eq!(patience(&[Silent; 3]), (Duration::ZERO, Reason::Silent));
         let slow = Timing::default().patience;
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_counts_twice_and_an_answer_is_believed() {
+    fn accusers_count_once_and_a_kernel_response_wins() {
         let mut suspicion = Suspicion::new(Life::default(), Time::ZERO);
         assert!(suspicion.accuse(1, Kernel::Silent));
         assert!(!suspicion.accuse(1, Kernel::Silent));

@@ -173,7 +173,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_packed_is_read(said in prop::collection::vec(message(), 0..30)) {
+        fn packets_round_trip(said in prop::collection::vec(message(), 0..30)) {
             let mut packet = Packet::new();
             let mut datagrams: Vec<Vec<u8>> =
                 said.iter().filter_map(|message| packet.push(message)).collect();
@@ -292,14 +292,14 @@ mod tests {
     }
 
     #[test]
-    fn a_claimed_length_takes_no_room() {
+    fn claimed_length_allocates_nothing() {
         // A `Buckets` message that claims 2^63 hashes and contains none.
         let lie = [VERSION, 9, 253, 0, 0, 0, 0, 0, 0, 0, 128];
         assert_eq!(messages(&lie).count(), 0);
     }
 
     #[test]
-    fn another_version_says_nothing() {
+    fn other_versions_are_ignored() {
         assert_eq!(messages(&[VERSION + 1, 1, 7]).count(), 0);
         assert_eq!(messages(&[VERSION, 1, 7]).count(), 1);
     }

@@ -94,7 +94,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_encoded_decodes_to_itself(bytes: [u8; 32]) {
+        fn encoding_round_trips(bytes: [u8; 32]) {
             let text = encode(&bytes, WIDTH_32);
             prop_assert_eq!(text.len(), WIDTH_32);
             prop_assert_eq!(decode::<32>(&text), Ok(bytes));

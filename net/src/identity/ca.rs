@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_request_asks_to_be_is_ignored() {
+    fn identity_requested_in_the_csr_is_ignored() {
         let ca = Ca::create("c1", SystemTime::now()).unwrap();
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
         let mut wish = CertificateParams::new(vec!["manager-1.swarmr".to_owned()]).unwrap();

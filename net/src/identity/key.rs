@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_tells_whose_key_it_is() {
+    fn csr_identifies_its_key() {
         let (one, two) = (NodeKey::generate().unwrap(), NodeKey::generate().unwrap());
         let requested = requested_key(&one.csr().unwrap()).unwrap();
         assert_eq!(requested, one.digest());

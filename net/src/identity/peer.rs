@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_says_who_its_holder_is() {
+    fn certificate_identifies_its_holder() {
         let identity = PeerIdentity::from_chain(&[certificate()]).unwrap();
         assert_eq!(identity.node_id, "n1");
         assert_eq!(identity.role, Role::Worker);

@@ -33,7 +33,7 @@ mod tests {
     use super::super::{Ca, NodeKey, PeerIdentity, Role};
 
     #[test]
-    fn a_certificate_tells_as_of_when_it_says_what_it_says() {
+    fn certificate_carries_the_as_of_index() {
         let now = SystemTime::now();
         let ca = Ca::create("c1", now).unwrap();
         let csr = NodeKey::generate().unwrap().csr().unwrap();

@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn who_trusts_the_former_root_understands_certificates_under_the_new_one() {
+    fn old_root_validates_certificates_under_the_new_one() {
         let now = SystemTime::now();
         let (former, next) = (authority(), authority());
         let signed = former.cross_sign(&next, now).unwrap();
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_root_of_somebody_else_can_take_over_and_be_followed() {
+    fn external_root_can_take_over_and_be_replaced() {
         let now = SystemTime::now();
         let (ours, theirs) = (
             authority(),
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_root_that_would_soon_lock_everybody_out_is_refused() {
+    fn root_that_expires_soon_is_rejected() {
         let short = foreign(BasicConstraints::Unconstrained, 7 * DAY);
         let refused = authority().cross_sign(&short, SystemTime::now());
         assert!(matches!(refused, Err(SuccessionError::EndsSoon)));

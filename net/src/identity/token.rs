@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_say_what_is_wrong_and_where() {
+    fn errors_name_the_problem_and_position() {
         let good = Token::generate([1; 32]).to_string();
         let error = |text: &str| Token::parse(text).unwrap_err();
         assert_eq!(

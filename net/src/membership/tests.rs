@@ -125,7 +125,7 @@ impl Node {
 }
 
 #[tokio::test]
-async fn what_a_node_says_of_its_tasks_reaches_all_and_goes_again() {
+async fn task_reports_reach_all_nodes_and_are_withdrawn() {
     let cluster = Cluster::new();
     let nodes = cluster.of(12);
     let task = TaskId(77);
@@ -153,7 +153,7 @@ async fn what_a_node_says_of_its_tasks_reaches_all_and_goes_again() {
 }
 
 #[tokio::test]
-async fn who_ends_is_suspected_then_given_up_and_met_again_when_it_comes_back() {
+async fn stopped_node_is_suspected_declared_dead_and_rejoins() {
     let cluster = Cluster::new();
     let mut nodes = cluster.of(6);
     let members = list(&nodes);

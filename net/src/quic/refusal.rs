@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_peer_says_is_cut_and_cleaned() {
+    fn peer_text_is_truncated_and_sanitized() {
         let got = Refusal::received(VarInt::from_u32(4), b"\x1b[31mred\n");
         assert_eq!(got.code, RefusalCode::Busy);
         assert!(!got.text.contains(char::is_control));

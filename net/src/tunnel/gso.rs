@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_plain_udp_goes_alone() {
+    fn only_plain_udp_is_coalesced() {
         let plain = packet(1, &[1; 100]);
         let mut fragment = plain.clone();
         fragment[6] = 0x20;

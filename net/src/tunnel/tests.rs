@@ -126,7 +126,7 @@ fn a_packet_that_comes_before_a_session_waits_for_it() {
 }
 
 #[test]
-fn what_is_damaged_repeated_or_not_a_peers_is_refused() {
+fn corrupt_replayed_or_foreign_packets_are_rejected() {
     let (a, b) = introduced();
     let sent = packet(&a, &b, "x");
     let first = a.seal(&b, &sent);

@@ -26,7 +26,7 @@ fn put(site: &mut Site, backends: &[u8]) {
 }
 
 #[test]
-fn callers_wait_for_a_task_and_are_heard_of() {
+fn callers_wait_for_a_task_and_are_reported() {
     let mut site = Site::dual();
     put(&mut site, &[]);
     let service = site.overlay.ip(100);
@@ -69,7 +69,7 @@ fn callers_wait_for_a_task_and_are_heard_of() {
 }
 
 #[test]
-fn only_services_that_somebody_may_wake_let_callers_wait() {
+fn only_wakeable_services_hold_callers() {
     let mut site = Site::new();
     site.apply(&[site.vip(&[])], &[]);
     assert_unreachable(&site.containers[0], site.overlay.ip(100), 8080);

@@ -78,7 +78,7 @@ fn a_removed_backend_gets_no_new_connection() {
 }
 
 #[test]
-fn a_client_that_waits_for_a_silent_backend_is_answered_by_another() {
+fn client_of_an_unresponsive_backend_is_served_by_another() {
     let mut site = Site::new();
     let _servers = site.serve();
     let silent = [site.vip(&[21])];
@@ -94,7 +94,7 @@ fn a_client_that_waits_for_a_silent_backend_is_answered_by_another() {
 }
 
 #[test]
-fn a_udp_flow_moves_on_when_nobody_holds_its_backend() {
+fn udp_flow_moves_when_its_backend_is_released() {
     let mut site = Site::new();
     start_udp(&site.containers[1], 8080, "b");
     start_udp(&site.containers[2], 8080, "c");

@@ -83,7 +83,7 @@ fn a_client_may_use_one_of_its_ports_for_several_hosts_at_once() {
 }
 
 #[test]
-fn what_is_balanced_passes_an_engines_filter_and_nothing_else_does() {
+fn only_balanced_traffic_passes_the_engine_filter() {
     let mut site = Site::new();
     let _servers = site.serve();
     for host in &site.lab.hosts {

@@ -62,7 +62,7 @@ fn a_service_that_calls_itself_never_fails() {
 }
 
 #[test]
-fn who_stands_there_three_times_gets_three_times_as_many() {
+fn backend_with_three_slots_gets_triple_the_traffic() {
     let (mut lab, overlay, containers) = site();
     let _servers = serve(&containers);
     let mut want = want(from_ref(&overlay), 0, 2);
@@ -102,7 +102,7 @@ fn a_sticky_client_comes_to_one_backend_by_whichever_host() {
 }
 
 #[test]
-fn an_element_that_somebody_changed_is_put_back() {
+fn externally_changed_element_is_restored() {
     let (mut lab, overlay, containers) = site();
     let _servers = serve(&containers);
     let want = |backends: &[u8]| {

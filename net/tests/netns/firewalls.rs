@@ -150,7 +150,7 @@ fn a_host_that_drops_by_iptables_is_opened_for_our_bridges_alone() {
 
 /// swarmr cannot override a drop in the host's own table, so it reports the commands that open it.
 #[test]
-fn a_table_that_drops_is_told_with_what_opens_it() {
+fn dropping_table_is_reported_with_the_fix() {
     let (mut site, _servers) = site();
     filter(
         &site,

@@ -82,7 +82,7 @@ fn a_container_reaches_a_published_port_and_its_own_service() {
 }
 
 #[test]
-fn who_listens_over_ipv4_only_is_reached_by_way_of_the_host() {
+fn ipv4_only_listener_is_reached_through_the_host() {
     let mut site = Site::dual();
     let old = inside(&site.containers[0], || {
         TcpListener::bind("0.0.0.0:8080").unwrap()
@@ -126,7 +126,7 @@ fn taking_a_backend_out_fails_no_connection() {
 }
 
 #[test]
-fn a_client_that_waits_for_a_silent_backend_is_answered_by_another() {
+fn client_of_an_unresponsive_backend_is_served_by_another() {
     let mut site = Site::dual();
     let _servers = site.serve();
     site.held = vec![12, 21];
@@ -140,7 +140,7 @@ fn a_client_that_waits_for_a_silent_backend_is_answered_by_another() {
 }
 
 #[test]
-fn a_udp_flow_moves_on_when_nobody_holds_its_backend() {
+fn udp_flow_moves_when_its_backend_is_released() {
     let mut site = Site::dual();
     start_udp(&site.containers[1], 8080, "b");
     start_udp(&site.containers[2], 8080, "c");
@@ -159,7 +159,7 @@ fn a_udp_flow_moves_on_when_nobody_holds_its_backend() {
 }
 
 #[test]
-fn what_is_balanced_passes_an_engines_filter_and_nothing_else_does() {
+fn only_balanced_traffic_passes_the_engine_filter() {
     let mut site = Site::dual();
     let _servers = site.serve();
     for host in &site.lab.hosts {
@@ -186,7 +186,7 @@ fn what_is_balanced_passes_an_engines_filter_and_nothing_else_does() {
 
 /// Engines before 27 do not filter IPv6.
 #[test]
-fn strangers_reach_no_container_past_the_balancer() {
+fn outside_clients_cannot_bypass_the_balancer() {
     let mut site = Site::dual();
     let _servers = site.serve();
     site.apply(&[], &[site.port(80, &[11, 21])]);

@@ -295,7 +295,7 @@ fn port_53_of_the_host_is_free_for_another_server() {
 }
 
 #[test]
-fn strangers_get_no_answer_from_a_gateway() {
+fn gateway_ignores_outside_clients() {
     let (lab, open, _) = site(&[]);
     let outside = lab.outside();
     crate::lab::ip(&outside, "route add 10.0.1.0/24 via 192.168.77.1");

@@ -96,7 +96,7 @@ fn damage_is_repaired() {
 }
 
 #[test]
-fn who_only_looks_changes_nothing() {
+fn check_without_repair_changes_nothing() {
     let (mut lab, ..) = pair(false);
     let host = &mut lab.hosts[0];
     assert_eq!(host.compare(), [""; 0]);
@@ -126,7 +126,7 @@ fn without_indexes(state: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_bridge_that_is_made_anew_is_joined_again_without_being_asked() {
+fn recreated_bridge_is_rejoined_automatically() {
     let (mut lab, overlay, first, second) = pair(false);
     let bridge = overlay.bridge();
     let _server = Server::start(&first, 8080, "a");
@@ -152,7 +152,7 @@ fn a_network_waits_for_its_bridge_and_the_others_do_not() {
 }
 
 #[test]
-fn a_new_containers_port_can_hairpin_without_being_asked() {
+fn new_container_port_gets_hairpin_automatically() {
     let (mut lab, overlay, ..) = pair(false);
     let bridge = overlay.bridge();
     lab.add_container(0, &[(&bridge, overlay.ip(12))]);
@@ -163,7 +163,7 @@ fn a_new_containers_port_can_hairpin_without_being_asked() {
 }
 
 #[test]
-fn tunnel_packets_from_a_stranger_are_dropped() {
+fn tunnel_packets_from_unknown_hosts_are_dropped() {
     let (lab, overlay, first, _) = pair(false);
     let _server = Server::start(&first, 8080, "a");
     let stranger = lab.outside();

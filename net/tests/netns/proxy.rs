@@ -84,7 +84,7 @@ fn telling(proxy: ProxyProtocol, port: DesiredPort) -> DesiredPort {
 }
 
 #[test]
-fn servers_are_told_of_clients_from_everywhere() {
+fn proxy_protocol_reports_clients_from_every_origin() {
     let mut site = Site::dual();
     let _servers = [
         Told::start(&site.containers[1], "b"),

@@ -258,7 +258,7 @@ fn without_its_device_nothing_leaves_and_it_is_made_again() {
 }
 
 #[test]
-fn the_kernels_tunnel_needs_nobody_and_leaves_nothing_behind() {
+fn kernel_tunnel_needs_no_process_and_leaves_nothing_behind() {
     if !kernel_can() {
         return;
     }

@@ -121,7 +121,7 @@ fn a_torn_sector_ends_the_file() {
 }
 
 #[test]
-fn each_fault_fires_once_and_does_what_it_says() {
+fn each_fault_fires_once_with_its_effect() {
     for (fault, arrives) in [(Fault::Write, 0), (Fault::ShortWrite, 5), (Fault::Full, 5)] {
         let disk = SimDisk::default();
         let file = disk.path("/file").open(Open::New).unwrap();
@@ -142,7 +142,7 @@ fn each_fault_fires_once_and_does_what_it_says() {
 }
 
 #[test]
-fn what_a_failed_sync_was_for_is_read_until_the_cache_is_dropped() {
+fn data_of_a_failed_sync_is_readable_until_the_cache_is_dropped() {
     let disk = SimDisk::default();
     let file = disk.path("/file").open(Open::New).unwrap();
     disk.fail(0, Fault::Sync);
@@ -161,7 +161,7 @@ fn what_a_failed_sync_was_for_is_read_until_the_cache_is_dropped() {
 }
 
 #[test]
-fn who_had_the_disk_before_the_power_was_cut_cannot_use_it_any_more() {
+fn power_cut_invalidates_old_handles() {
     let disk = SimDisk::default();
     let file = disk.path("/file");
     write(&file, b"x");

@@ -117,7 +117,7 @@ fn an_interrupted_write_leaves_nothing_behind() {
 }
 
 #[test]
-fn what_is_received_is_adopted_or_leaves_nothing_behind() {
+fn received_snapshot_is_installed_or_cleaned_up() {
     let (here, there) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let sender = open(there.path(), 0).unwrap();
     let sent = sender.save(&meta(20), b"twenty").unwrap();

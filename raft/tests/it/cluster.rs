@@ -37,7 +37,7 @@ async fn a_cluster_of_one_writes_reads_and_remembers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_first_member_must_be_the_one_that_is_asked() {
+async fn first_member_must_be_the_local_node() {
     let mut cluster = Cluster::new(CALM);
     cluster.start(1).await;
     let result = cluster.nodes[&1].raft.initialize(member(2)).await;
@@ -53,7 +53,7 @@ async fn a_directory_that_is_in_use_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_members_agree_and_followers_say_who_leads() {
+async fn three_members_agree_and_followers_report_the_leader() {
     let cluster = Cluster::of(3, CALM).await;
     for key in 0..50 {
         cluster.set(key, key * 2).await;
@@ -226,7 +226,7 @@ async fn concurrent_proposals_share_flushes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_too_large_or_no_frame_is_refused_and_does_no_harm() {
+async fn oversized_or_malformed_frames_are_rejected_harmlessly() {
     let cluster = Cluster::of(1, CALM).await;
     let raft = &cluster.nodes[&1].raft;
     let size = MAX_PROPOSAL_BYTES + 1;
@@ -285,12 +285,12 @@ impl raft::Machine for Fragile {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_machine_that_panics_stops_its_member_which_says_so() {
+async fn state_machine_panic_stops_the_member_with_an_error() {
     stops_at(b"13").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_entry_that_its_machine_does_not_understand_stops_a_member_which_says_why() {
+async fn unknown_entry_stops_the_member_with_the_reason() {
     let why = stops_at(b"15").await;
     assert!(why.contains("from a later version"), "{why}");
 }

@@ -7,7 +7,7 @@ use raft::{MembershipError, Role};
 use crate::support::{CALM, Cluster, PATIENCE, encode, member, pointed_at};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_joins_as_a_learner_and_gets_its_vote_when_told() {
+async fn member_joins_as_a_learner_and_votes_when_promoted() {
     let mut cluster = Cluster::of(1, CALM).await;
     cluster.set(1, 1).await;
     cluster.start(2).await;
@@ -147,7 +147,7 @@ async fn followers_refuse_changes_and_point_at_the_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn changes_asked_for_at_once_happen_one_after_the_other() {
+async fn concurrent_changes_are_serialized() {
     let mut cluster = Cluster::of(1, CALM).await;
     for id in 2..=5 {
         cluster.start(id).await;
@@ -183,7 +183,7 @@ async fn leadership_moves_to_the_member_that_was_named() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn leadership_moves_while_writes_go_on_and_none_of_them_is_lost() {
+async fn leadership_transfer_loses_no_concurrent_writes() {
     let cluster = Cluster::of(3, CALM).await;
     let leader = cluster.leader().await;
     let raft = cluster.nodes[&leader].raft.clone();

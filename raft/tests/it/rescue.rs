@@ -9,7 +9,7 @@ use crate::support::{CALM, Cluster, PATIENCE, Store, encode, member};
 const ANEW: u64 = 100;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_member_goes_on_with_all_that_was_acknowledged() {
+async fn one_member_recovers_all_acknowledged_writes() {
     let mut cluster = Cluster::new(CALM);
     cluster.snapshot_every = 40;
     cluster.keep_behind = 10;

@@ -26,7 +26,7 @@ async fn ask_until_it_stops(raft: Raft, nth: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 6)]
-async fn what_is_asked_of_a_member_that_stops_is_answered() {
+async fn requests_to_a_stopping_member_get_a_response() {
     for round in 0..ROUNDS {
         let mut cluster = Cluster::of(1, CALM).await;
         let raft = &cluster.nodes[&1].raft;

@@ -85,7 +85,7 @@ fn a_follower_reads_nothing_before_its_machine_is_there() {
 }
 
 #[test]
-fn who_was_started_again_gives_no_vote_while_a_lease_may_rest_on_its_last() {
+fn restarted_member_does_not_vote_while_a_lease_may_be_active() {
     play(|cluster| async move {
         let before = find(&cluster, 2)?.process;
         // Member 2 receives nothing more from the leader.
@@ -124,7 +124,7 @@ fn a_member_whose_disk_went_back_has_soon_what_it_lost_and_the_leader_leads_on()
 }
 
 #[test]
-fn a_member_whose_disk_went_back_helps_nobody_to_lead_who_lacks_what_it_lost() {
+fn member_with_a_rolled_back_disk_elects_no_leader_missing_its_entries() {
     play(|cluster| async move {
         let leader = find(&cluster, 1)?;
         let (before, _) = lose_writes(&cluster, &leader).await?;

@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn who_still_votes_is_heard_by_the_group_alone() {
+    fn former_manager_that_still_votes_has_voter_rank() {
         let certified = Certified {
             role: Role::Manager,
             as_of: Some(1),

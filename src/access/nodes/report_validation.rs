@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn who_says_too_much_of_itself_is_not_written_down() {
+    fn oversized_self_reports_are_not_stored() {
         let hostname = "h".repeat(DESCRIPTION_BYTES_MAX);
         let long = NodeDescription {
             hostname: hostname.clone(),

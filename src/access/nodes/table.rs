@@ -306,7 +306,7 @@ mod tests {
     ];
 
     #[test]
-    fn each_may_ask_for_what_it_needs_and_for_nothing_else() {
+    fn each_rank_may_request_only_what_it_needs() {
         let mut may: Vec<Request> = Vec::new();
         for (rank, gains) in GAINS {
             may.extend(gains);
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn only_calls_are_judged_one_by_one() {
+    fn only_control_calls_are_authorized_individually() {
         for rule in TABLE.iter().filter(|rule| rule.protocol != CONTROL) {
             let opened = least(rule.protocol);
             assert_eq!(rule.least, opened, "{:?}: nobody would ask", rule.request);
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_no_manager_can_speak_for_itself_alone() {
+    fn non_managers_can_act_only_for_themselves() {
         // Requests about shared objects, or about none.
         let common = [
             Ping,

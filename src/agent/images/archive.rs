@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn an_archive_that_is_not_what_it_says_is_refused() {
+    fn archive_with_mismatched_content_is_rejected() {
         let list = |layers: &[&str]| Listed {
             config: "c".to_owned(),
             repo_tags: None,
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_gives_no_names_away() {
+    fn written_manifest_has_no_tags() {
         let (image, base) = (layer(9).digest, layer(1).digest);
         let manifest = String::from_utf8(manifest(image, &[base])).unwrap();
         let (image, base) = (image.hex(), base.hex());

@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_wants_is_taken_away() {
+    fn unused_layers_are_removed() {
         let folder = tempfile::tempdir().unwrap();
         let cache = LayerCache::new(folder.path().join("images"));
         let (one, coming, huge) = (layer(1, 3), layer(2, 3), layer(3, BYTES_MAX));

@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_node_at_a_time_until_it_has_all_or_is_silent() {
+    fn one_node_holds_the_lease_until_done_or_unresponsive() {
         let (one, two) = (NodeId::from_bits(1), NodeId::from_bits(2));
         let (mut lease, now) = (Lease::default(), Instant::now());
         assert!(lease.take(one, now, false));

@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn a_container_with_another_address_is_told_and_left_alone() {
+    fn container_with_another_address_is_reported_and_left_alone() {
         let assignment = assignment();
         let live = |want| !matches!(want, DesiredPhase::Stopped | DesiredPhase::Removed);
         let mut tasks = assignment.tasks.iter().filter(|it| live(it.want));

@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_is_off_by_what_the_quickest_answer_says() {
+    fn clock_offset_comes_from_the_fastest_response() {
         let ahead = told(
             &[(5_000, 20), (5_000, 900), (5_000, 2_000), (5_000, 40)],
             None,
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_was_set_is_well_again_and_small_changes_are_not_told() {
+    fn corrected_clock_recovers_and_small_changes_are_not_reported() {
         let before = Some(Nanos::from_secs(5));
         assert_eq!(told(&[(5_400, 0); 4], before), before);
         assert_eq!(

@@ -259,7 +259,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_written_is_read_again() {
+    fn written_state_is_read_back() {
         let dir = tempfile::tempdir().unwrap();
         let (store, kept) = Store::open(dir.path().join("agent"), None).unwrap();
         assert!(kept.assignment.is_none() && kept.records.is_empty());
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn what_agents_keep_is_written_as_its_releases_understand_it() {
+    fn agent_state_format_is_compatible_with_releases() {
         fn again<T: Serialize + serde::de::DeserializeOwned>(
             bytes: &[u8],
         ) -> Result<Vec<u8>, codec::DecodeError> {

@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_renewed_and_the_former_one_stays_for_a_while() {
+    fn keys_rotate_and_the_previous_one_is_kept_briefly() {
         let first = TunnelKeys::default().at(at(0), &[], || key(1));
         assert_eq!(first.secrets(), [key(1)]);
         let told = known(&first);

@@ -255,7 +255,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_containers_name_tells_how_far_its_task_is() {
+    fn container_name_encodes_the_task_stage() {
         assert_eq!(stage_of("web.1.abc"), u32::MAX);
         assert_eq!(stage_of("web.1.abc.init-1"), 0);
         assert_eq!(stage_of("web.1.abc.init-12"), 11);

@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_read_no_more_is_soon_not_known() {
+    fn stale_readings_expire() {
         let mut gauge = Gauge::default();
         let start = Instant::now();
         let connections = Usage {

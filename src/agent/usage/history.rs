@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_day_takes_what_is_said_and_goes_no_further_back() {
+    fn history_keeps_one_day_in_bounded_memory() {
         let mut history = History::default();
         let windows = 25 * 3600 / WINDOW_S;
         for window in 0..windows {
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_measured_is_missing_and_spoils_no_average() {
+    fn missing_samples_do_not_affect_averages() {
         let mut history = History::default();
         history.note(100, &usage(1.0, 5));
         history.note(103, &usage(3.0, 5));
@@ -291,7 +291,7 @@ mod tests {
         }
 
         #[test]
-        fn a_figure_is_right_to_two_fifths_of_a_percent(figure in 1e-6_f64..1e18) {
+        fn values_are_accurate_to_two_fifths_of_a_percent(figure in 1e-6_f64..1e18) {
             let sample = [halved(Some(figure)); METRICS];
             let [read, ..] = mean([sample].iter());
             let off = (read.unwrap() - figure).abs() / figure;

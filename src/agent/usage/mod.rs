@@ -318,7 +318,7 @@ mod tests {
     const DB: ServiceId = ServiceId::from_bits(8);
 
     #[test]
-    fn tasks_are_told_of_one_by_one_and_remembered_by_service() {
+    fn usage_is_reported_per_task_and_stored_per_service() {
         let clock = Arc::new(SystemClock);
         let statuses = TaskStatusTable::new(NodeId::from_bits(1), BTreeMap::new());
         let runtime = Arc::new(FakeRuntime::default());

@@ -133,7 +133,7 @@ endless +Inf
     }
 
     #[test]
-    fn gauges_are_added_and_counters_told_by_their_growth() {
+    fn gauges_are_summed_and_counters_become_rates() {
         let start = Instant::now();
         let first = ScrapedMetrics::read(TEXT, &wanted(), start, None);
         assert_eq!(metrics(&first), [("queue", 7.5)]);
@@ -148,7 +148,7 @@ endless +Inf
     }
 
     #[test]
-    fn what_is_told_can_always_be_passed_on() {
+    fn scraped_values_stay_finite() {
         let start = Instant::now();
         let huge = "# TYPE calls_total counter\nqueue 1.7e308\nqueue 1.7e308\ncalls_total ";
         let first = ScrapedMetrics::read(&format!("{huge}0\n"), &wanted(), start, None);

@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_empty_queue_is_looked_at_again() {
+    async fn empty_queue_is_checked_again() {
         let long = Duration::from_secs(60);
         assert_eq!(looks(&[Some(0)], long).await, (true, 5));
         let empties = [Some(0), Some(3), Some(1), Some(0)];
@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_accepts_nothing_or_is_not_seen_is_not_waited_for() {
+    async fn idle_or_invisible_listeners_are_not_waited_for() {
         assert!(!looks(&[Some(1)], PAUSE).await.0);
         assert_eq!(looks(&[None], WITHIN).await, (false, 1));
     }

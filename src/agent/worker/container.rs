@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn many_placeholders_that_stand_for_much_are_refused() {
+    fn excessive_placeholder_expansion_is_rejected() {
         let much = "x".repeat(500 << 10);
         let variable = "A={{.Service.Labels.much}}".to_owned();
         for (count, is_made) in [(2, true), (20, false)] {
@@ -401,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn a_task_without_an_overlay_is_on_the_engines_bridge_or_where_it_asks_to_be() {
+    fn task_without_an_overlay_uses_the_bridge_or_its_requested_network() {
         let mut config = config(ContainerSpec::default());
         assert_eq!(made(&config).networking, Networking::EngineDefault);
         for (target, networking) in [("host", Networking::Host), ("none", Networking::None)] {
@@ -415,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_given_is_refused_and_named() {
+    fn unsupported_settings_are_rejected_by_name() {
         let mut config = config(ContainerSpec::default());
         Arc::make_mut(&mut config.spec).task_template.runtime = Some("plugin".to_owned());
         let refused =

@@ -179,7 +179,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_lie_in_memory_as_long_as_their_tasks_need_them() {
+    fn files_stay_in_memory_while_their_tasks_need_them() {
         if !nix::unistd::Uid::effective().is_root() {
             eprintln!("skipped: not root");
             return;

@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lengths_are_told_in_dockers_words() {
+    fn durations_use_docker_wording() {
         const HOUR: i64 = 3600;
         let table = [
             (0, "Less than a second"),

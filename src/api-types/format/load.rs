@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_are_short() {
+    fn values_are_formatted_compactly() {
         let numbers = [Some(0.0), Some(0.254), Some(12.0), None].map(number);
         assert_eq!(numbers, ["0", "0.25", "12", "-"]);
         assert_eq!(bytes(Some(u64::MAX)), "8192PiB");
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_counts_for_nothing() {
+    fn aggregates_ignore_missing_values() {
         let figures = [Some(1.0), None, Some(2.0)];
         assert_eq!((mean(&figures), most(&figures)), (Some(1.5), Some(2.0)));
         assert_eq!((mean(&[None]), most(&[])), (None, None));

@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_measured_has_few_digits() {
+    fn measurements_are_rounded() {
         let sizes = [0, 4_350, 96 << 20, 25_276_510_208, 123_900_000].map(rough_size);
         assert_eq!(sizes, ["0B", "4.2KiB", "96MiB", "23.5GiB", "118MiB"]);
     }

@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rehearsal_is_told_step_by_step() {
+    fn dry_run_is_printed_step_by_step() {
         let step = |seconds, action: &str, node: &str, message: &str| Step {
             after: Nanos::from_secs(seconds),
             action: action.to_owned(),

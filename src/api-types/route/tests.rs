@@ -99,7 +99,7 @@ fn every_change_can_be_named() {
 }
 
 #[test]
-fn a_path_tells_what_can_be_asked_of_it() {
+fn path_determines_its_allowed_methods() {
     assert_eq!(methods_of("/services"), [Method::GET]);
     assert_eq!(methods_of("/services/web"), [Method::GET, Method::DELETE]);
     assert!(methods_of("/swarmr/v1/nothing").is_empty());

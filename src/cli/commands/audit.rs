@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_table_tells_who_did_what_and_what_came_of_it() {
+    fn table_shows_actor_action_and_outcome() {
         let record = |refused: Option<&str>| AuditRecord {
             number: 1,
             at: Timestamp(1_763_877_323_500_677_043),

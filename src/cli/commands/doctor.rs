@@ -164,14 +164,14 @@ mod tests {
     }
 
     #[test]
-    fn how_nodes_encrypt_is_told_where_they_do() {
+    fn encryption_method_is_shown_where_used() {
         let said = screen(&nodes());
         let last = said.lines().last().unwrap();
         assert_eq!(last, "Networks are encrypted by the kernel on two");
     }
 
     #[test]
-    fn what_is_left_or_unknown_is_a_failure() {
+    fn remaining_drift_or_unknown_nodes_fail() {
         let error = verdict(&nodes()).unwrap_err().message;
         assert!(
             error.contains("1 items differ from the desired state; 1 of 3"),
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_mended_before_is_told_with_its_time() {
+    fn earlier_repairs_are_shown_with_their_time() {
         let mut nodes = nodes();
         nodes[1].examination = serde_json::from_value(json!({"Mended": [
             {"At": "2026-11-24T10:00:00Z", "Part": "rules", "What": "restore backends"}

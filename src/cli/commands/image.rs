@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_engine_says_of_a_file_is_told() {
+    fn engine_output_for_a_file_is_reported() {
         let good = b"{\"stream\":\"Loaded image: web:1\\n\"}\r\n{\"stream\":\"Loaded image: web:2\\n\"}\r\n";
         assert_eq!(
             loaded(good).unwrap(),

@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_screen_tells_who_leads_who_is_missing_and_what_to_do() {
+    fn status_shows_leader_missing_nodes_and_advice() {
         let report = StatusReport {
             at: Timestamp(180_000_000_000),
             node: "h1".into(),
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_quorum_stands_out_and_a_healthy_cluster_is_called_so() {
+    fn lost_quorum_is_highlighted_and_health_is_stated() {
         let mut report = StatusReport {
             cluster: "abc".into(),
             has_quorum: false,

@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_node_is_stands_below_what_its_engine_is() {
+    fn node_info_follows_engine_info() {
         let info: Data =
             serde_json::from_str(r#"{"ServerVersion":"20.10.24","NCPU":2,"Swarm":{},"Name":"h1"}"#)
                 .unwrap();

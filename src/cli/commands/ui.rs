@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_is_told_how_to_get_there_from_elsewhere() {
+    fn advice_explains_remote_access() {
         let advice = |links: &[&str]| {
             advice(&PageLinks {
                 links: links.iter().map(|&link| link.to_owned()).collect(),

@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn changes_are_told_as_docker_tells_them() {
+    fn changes_use_docker_wording() {
         let made = line(DeployMode::Apply, Verb::Create, "network s_default", "");
         assert_eq!(made, "Creating network s_default\n");
         let told = line(

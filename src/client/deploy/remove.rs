@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn who_depends_on_others_goes_first() {
+    fn dependents_are_removed_first() {
         let mut left = vec![
             service("db", &[]),
             service("api", &["db"]),

@@ -312,7 +312,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn how_a_service_scales_is_said_key_by_key_or_in_words() {
+    fn autoscaling_accepts_a_mapping_or_a_string() {
         let read = |mut own: Json| -> Option<Autoscale> {
             expand_autoscale(&mut own).unwrap();
             serde_json::from_value::<Extension>(own).unwrap().autoscale

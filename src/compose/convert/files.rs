@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn modes_are_octal_where_they_say_so() {
+    fn modes_are_octal_when_marked() {
         for (text, expected) in [
             ("0440", Some((0o440, false))),
             ("0o440", Some((0o440, false))),

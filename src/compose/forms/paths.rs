@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_begin_where_their_file_lies() {
+    fn paths_are_relative_to_their_file() {
         let folder = Folder {
             path: "/srv/app".to_owned(),
             home: Some("/root".to_owned()),

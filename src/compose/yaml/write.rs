@@ -129,7 +129,7 @@ mod tests {
     use crate::yaml::read;
 
     #[test]
-    fn what_is_written_looks_as_people_write_it() {
+    fn output_is_conventional_yaml() {
         let text = "services:\n  web:\n    image: nginx:1.27\n    ports:\n      - target: 80\n        \
                     mode: host\n    command:\n      - sh\n      - -c\n    labels:\n      a: \"1\"\n      \
                     b: \"yes\"\n    init: true\n    dns: []\n    x: null\n";

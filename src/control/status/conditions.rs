@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_off_is_told_by_how_much() {
+    fn clock_skew_is_reported_with_its_size() {
         let warnings = report([None, None, Some(-3_601), None]).warnings;
         let [key, clock] = warnings.as_slice() else {
             panic!("{warnings:?}");

@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_an_address_is_refused_with_what_could() {
+    fn invalid_address_is_rejected_with_alternatives() {
         let listen_on = listen("", &machine()).unwrap();
         let error = advertise("wlan7", listen_on, &machine()).unwrap_err();
         assert!(error.to_string().contains("10.0.0.5 on eth0"), "{error}");

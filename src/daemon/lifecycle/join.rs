@@ -348,7 +348,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clock_that_is_far_off_is_told_with_both_times() {
+    fn large_clock_skew_is_reported_with_both_times() {
         let there: Timestamp = "2026-11-23T12:00:00Z".parse().unwrap();
         let told = |seconds| compare_clocks(there + Nanos::from_secs(seconds), there);
         for seconds in [0, 3_600, -3_600] {
@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn managers_are_dialled_on_dockers_port_unless_told_otherwise() {
+    fn manager_port_defaults_to_the_docker_port() {
         for (text, wanted) in [
             ("h1", "h1:2377"),
             ("h1:99", "h1:99"),

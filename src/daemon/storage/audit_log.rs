@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn records_are_written_once_and_a_torn_line_anew() {
+    fn records_are_written_once_and_a_torn_line_is_rewritten() {
         let folder = tempfile::tempdir().unwrap();
         let folder = folder.path().join("audit");
         assert_eq!(write(&folder, None, state_of(2).trail()).unwrap(), 2);
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_files_make_room() {
+    fn oldest_files_are_deleted_to_free_space() {
         let folder = tempfile::tempdir().unwrap();
         let folder = folder.path();
         let state = state_of(8);

@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_manager_hears_what_a_node_measures() {
+    async fn manager_receives_node_usage() {
         assert_eq!(load_of(door(true)).await, Ok(Example.load()));
         let want = HistoryQuery {
             of: Subject::Task(TaskId::from_bits(5)),

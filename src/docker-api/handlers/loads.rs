@@ -255,7 +255,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn steps_are_what_nodes_can_tell_apart() {
+    fn steps_match_the_resolution_of_nodes() {
         let now = Timestamp(1_000_003 * NS_PER_S);
         let span = |ago_s: i64, step_s| {
             let since = Timestamp(now.0 - ago_s * NS_PER_S);

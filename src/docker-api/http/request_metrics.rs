@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_are_told_apart_by_what_they_ask_for_and_not_by_names() {
+    fn requests_are_labelled_by_route_not_by_object_name() {
         let requests = Requests::default();
         for (path, status) in [
             ("/v1.41/services/web", StatusCode::OK),

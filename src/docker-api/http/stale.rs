@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_tells_how_old_it_may_be() {
+    fn response_reports_its_staleness() {
         let mut headers = HeaderMap::new();
         let silence = Some(Duration::from_millis(12_345));
         add(

@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_reads_what_anybody_reads_but_no_key_twice() {
+    fn accepts_any_json_without_duplicate_keys() {
         let text = r#"{"a":[1,-2,0.5,"x",null,true,{}],"b":{"a":18446744073709551615}}"#;
         let Unique(value) = serde_json::from_str(text).unwrap();
         assert_eq!(value, serde_json::from_str::<Value>(text).unwrap());

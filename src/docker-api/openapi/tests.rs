@@ -137,7 +137,7 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-fn bodies_look_as_the_types_read_them() {
+fn body_schemas_match_the_types() {
     let document = document();
     let schema = |name: &str| &document["components"]["schemas"][name];
     let service = &schema("ServiceSpec")["properties"];

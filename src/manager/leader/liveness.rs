@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_was_not_silent_before_it_joined() {
+    fn unresponsive_time_starts_no_earlier_than_the_join() {
         let mut liveness = Liveness::new(watch::channel(Arc::default()).1, None);
         liveness.last_check -= NO_SESSION_TIMEOUT;
         let without_it = Instant::now();

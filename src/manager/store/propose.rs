@@ -317,7 +317,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_lost_attempt_did_is_no_reason_to_refuse_the_next_one() {
+    fn retry_is_not_rejected_for_the_effect_of_a_lost_attempt() {
         let (kind, name) = (Kind::Network, "app".to_owned());
         let remove = Op::RemoveNetwork {
             id: NetworkId::from_bits(1),

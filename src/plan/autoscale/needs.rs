@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn what_starts_is_no_reason_for_more_nor_for_fewer() {
+    fn starting_tasks_do_not_cause_scaling() {
         assert_eq!(needs(&[(1.0, false), (9.0, true)], 2), 2);
         assert_eq!(needs(&[(1.0, false), (0.0, true)], 2), 2);
         assert_eq!(needs(&[(2.0, false), (0.9, true)], 2), 3);
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn figures_are_as_long_as_they_need_be() {
+    fn values_use_only_the_digits_needed() {
         let reporting = [0.0, 0.045, 0.5, 7.0, 9.999, 85.4].map(short);
         assert_eq!(reporting, ["0", "0.04", "0.5", "7", "10", "85"]);
     }

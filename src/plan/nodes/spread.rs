@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn branches_fill_evenly_whatever_their_size() {
+    fn branches_fill_evenly_regardless_of_size() {
         let nodes: &[&[&str]] = &[&["a"], &["b"], &["b"], &["b"]];
         assert_eq!(place(nodes, &[0, 0, 0, 0], 6), [3, 1, 1, 1]);
     }
@@ -415,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_taken_out_is_found_no_more() {
+    fn removed_entries_are_not_found() {
         let mut tree = Tree::default();
         let first = add(&mut tree, &["a"], 0, Some(rank(0)));
         let second = add(&mut tree, &["b"], 0, Some(rank(1)));
@@ -425,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_put_aside_comes_in_its_turn() {
+    fn set_aside_entries_keep_their_order() {
         let mut tree = Tree::default();
         let first = add(&mut tree, &["a"], 0, None);
         let second = add(&mut tree, &["a"], 0, Some(rank(1)));

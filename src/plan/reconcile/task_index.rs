@@ -252,7 +252,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tasks_lie_by_slot_and_age() {
+    fn tasks_are_ordered_by_slot_and_age() {
         let rows: [&[(u64, i64)]; 4] = [
             &[],
             &[(2, 5), (1, 9), (2, 3), (1, 1), (0, 4)],

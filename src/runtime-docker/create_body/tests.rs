@@ -53,7 +53,7 @@ fn devices_are_handed_on() {
 }
 
 #[test]
-fn what_docker_services_lack_is_said_in_the_engines_words() {
+fn service_extensions_map_to_engine_fields() {
     let mut want = want(json!({"Image": "web:1", "Privileges": {"NoNewPrivileges": true}}));
     let said = json!({
         "Privileged": true, "ShmSize": 1 << 20, "IpcMode": "host", "PidMode": "host", "UsernsMode": "host",
@@ -106,7 +106,7 @@ fn rendered(want: &DesiredContainer, minor: usize) -> (Value, Value) {
 }
 
 #[test]
-fn a_plain_container_says_no_more_than_it_must() {
+fn plain_container_has_a_minimal_body() {
     let (body, connect) = rendered(&want(json!({"Image": "web:1"})), 53);
     assert_eq!(
         body,

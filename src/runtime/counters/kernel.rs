@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_not_known_and_the_machines_network_is_no_containers() {
+    fn missing_counters_are_unknown_and_host_network_is_not_counted() {
         let files = [("proc/42/cgroup", "0::/docker/ID\n")];
         let (root, kernel) = kernel(&[&files[..], &NETWORK].concat());
         let network = root.path().join("proc/42/ns/net");

@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rates_are_averages_over_the_time_between_two_looks() {
+    fn rates_are_averaged_between_two_samples() {
         let before = Counters {
             cpu_ns: Some(1_000_000_000),
             received_bytes: Some(500),
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_first_look_gives_no_rates() {
+    fn first_sample_gives_no_rates() {
         let now = Counters {
             cpu_ns: Some(5),
             memory_bytes: Some(64),

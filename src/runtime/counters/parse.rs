@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn what_passes_the_loopback_leaves_nobody() {
+    fn loopback_traffic_is_not_counted() {
         let text = "\
 Inter-|   Receive                                                |  Transmit
  face |bytes    packets errs drop fifo frame compressed multicast|bytes    packets errs drop fifo colls carrier compressed

@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_time_that_said_something_of_a_bound_counts() {
+    fn latest_schedule_that_sets_a_bound_wins() {
         let autoscale = Autoscale {
             min: Some(2),
             max: 20,

@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_weight_is_what_the_label_says_if_it_says_one() {
+    fn weight_comes_from_a_valid_label() {
         let connections = Connections {
             weight_label: "size".to_owned(),
             ..Connections::default()

@@ -175,7 +175,7 @@ mod tests {
                          metrics=:9090/metrics,scale-down-after=5m";
 
     #[test]
-    fn what_is_said_takes_the_place_of_what_there_was() {
+    fn given_settings_replace_existing_ones() {
         let whole = autoscale(WHOLE, None).unwrap().unwrap();
         assert_eq!((whole.min, whole.max), (Some(2), 20));
         assert_eq!(
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_setting_says_what_would_be() {
+    fn invalid_setting_lists_the_valid_ones() {
         for (text, part) in [
             ("", "KEY=VALUE"),
             ("5", "KEY=VALUE"),

@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn gpus_are_asked_for_by_number_or_by_id() {
+    fn gpus_are_requested_by_count_or_id() {
         assert_eq!(gpus("2"), Ok(DeviceRequest::gpus(2)));
         assert_eq!(gpus("all"), Ok(DeviceRequest::gpus(-1)));
         let chosen = gpus("device=0,3").unwrap();

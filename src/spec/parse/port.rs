@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_port_is_refused() {
+    fn invalid_ports_are_rejected() {
         for (text, reason) in [
             ("", ALLOWED),
             ("http", ALLOWED),
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_of_different_length_are_told_apart() {
+    fn ranges_of_different_length_are_reported() {
         let error = port("8000-8010:8000-8009").unwrap_err().to_string();
         assert!(
             error.ends_with("(got 11 published ports and 10 targets)"),

@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn ratios_lie_between_0_and_1() {
+    fn ratios_are_between_0_and_1() {
         assert_eq!(ratio("0.25"), Ok(0.25));
         for text in ["-0.1", "1.1", "NaN", "", "x"] {
             assert_eq!(ratio(text).unwrap_err().what, "ratio", "{text}");

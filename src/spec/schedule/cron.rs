@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_expression_says_why() {
+    fn invalid_expression_is_explained() {
         for (text, part) in [
             ("", "got 0 fields"),
             ("* * * *", "got 4 fields"),

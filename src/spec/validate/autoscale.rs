@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_somebody_can_wake_may_sleep() {
+    fn only_wakeable_services_may_scale_to_zero() {
         let sleepy = json!({"Min": 0, "Max": 5});
         let port = |protocol: &str, mode: &str| {
             json!({"EndpointSpec": {"Mode": mode, "Ports": [

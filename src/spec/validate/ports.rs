@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_said_of_ports_is_about_one_and_possible() {
+    fn port_options_must_be_valid_and_match_one_port() {
         let entry = |published: u16, ips: &[&str]| serde_json::json!({"TargetPort": 80, "PublishedPort": published, "HostIPs": ips});
         let problems = |entry: &[serde_json::Value]| {
             let spec = serde_json::json!({

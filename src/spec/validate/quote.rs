@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_cannot_be_told_apart_is_shown_as_its_number() {
+    fn ambiguous_characters_are_escaped() {
         let shown = |name: &str| quoted_with(name, |it| it.is_ascii_alphanumeric());
         for (name, expected) in [
             ("web", r#""web""#),

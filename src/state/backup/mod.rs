@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_read_can_be_restored() {
+    fn parsed_backup_can_be_restored() {
         let contents = read_back(&cluster(&ClusterVersion::NEWEST.to_string())).unwrap();
         let found = (contents.cluster, contents.nodes, contents.networks);
         assert_eq!(found, (ClusterId::from_bits(1), 1, 1));

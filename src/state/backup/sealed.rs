@@ -106,7 +106,7 @@ mod tests {
     const KEY: BackupKey = BackupKey::new([7; 32]);
 
     #[test]
-    fn what_is_sealed_opens_again_whatever_its_length() {
+    fn sealing_round_trips_at_any_length() {
         for length in [0, 1, PIECE_BYTES, PIECE_BYTES + 1, 3 * PIECE_BYTES] {
             let plain: Vec<u8> = (0..length).map(|byte| byte as u8).collect();
             let sealed = seal(&plain, &KEY, [9; SALT_BYTES]).unwrap();

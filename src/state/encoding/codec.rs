@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn what_json_may_hold_is_read_and_nothing_much_deeper() {
+    fn nesting_limit_is_just_above_that_of_json() {
         for (levels, is_read) in [(150, true), (600, false)] {
             let read = decode::<Value>(&encode(&nested(levels)).unwrap());
             assert_eq!(read.is_ok(), is_read, "{levels} levels");

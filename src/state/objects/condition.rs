@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_is_nearly_full_before_the_next_snapshot_has_no_room() {
+    fn disk_is_nearly_full_before_the_next_snapshot_cannot_fit() {
         assert_eq!(find(256, None, 0, None), None);
         let short = find(255, None, 0, None).unwrap();
         assert_eq!(
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_short_stays_so_until_there_is_some_more_and_is_told_again_when_it_differs() {
+    fn shortage_has_hysteresis_and_updates_on_large_changes() {
         let short = find(200, None, 0, None).unwrap();
         assert_eq!(find(180, None, 0, Some(&short)).as_ref(), Some(&short));
         assert_eq!(find(100, None, 0, Some(&short)).unwrap().free, 100 * MIB);

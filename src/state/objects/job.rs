@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn what_goes_on_and_the_newest_run_are_never_forgotten() {
+    fn active_and_newest_runs_are_never_pruned() {
         let mut job = job(&[true, false, true, true]);
         job.trim(2);
         let numbers: Vec<u64> = job.runs().map(|run| run.number).collect();

@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_saw_may_have_been_needed() {
+    fn gaps_in_samples_are_treated_conservatively() {
         let mut needs: Vec<_> = (0..50).map(|step| (step * 5, 4)).collect();
         needs.push((400, 4));
         assert_eq!(noted(&needs).0.highest(at(400), WINDOW), Some(10));

@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_key_is_refused() {
+    fn invalid_keys_are_rejected() {
         for text in ["", "0", &"g".repeat(64), &"0".repeat(63), &"é".repeat(32)] {
             assert_eq!(TunnelKey::try_from(text.to_owned()).unwrap_err().0, text);
         }

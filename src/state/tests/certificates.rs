@@ -221,7 +221,7 @@ fn a_node_is_its_key() {
 }
 
 #[test]
-fn a_node_that_left_for_good_or_is_removed_holds_nothing_up() {
+fn departed_or_removed_node_blocks_nothing() {
     for leaves in [true, false] {
         let mut log = settled();
         log.change_root(root("B"));
@@ -272,7 +272,7 @@ fn a_rotation_is_called_off_or_overtaken() {
 }
 
 #[test]
-fn another_life_of_certificates_is_told_at_once_and_other_settings_are_not() {
+fn only_a_certificate_lifetime_change_is_pushed_at_once() {
     let mut log = settled();
     let mut update = |life: Option<Nanos>, history: i64| {
         let mut spec = log.cluster().spec.clone();
@@ -315,7 +315,7 @@ fn a_removed_node_is_turned_away_for_as_long_as_its_certificate_may_be_good() {
 }
 
 #[test]
-fn who_goes_while_the_root_is_replaced_is_turned_away_under_the_next_one_too() {
+fn node_removed_during_rotation_is_rejected_under_the_new_root() {
     let mut log = settled();
     for id in 3..=5 {
         log.worker(id);

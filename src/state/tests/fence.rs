@@ -29,7 +29,7 @@ fn fence(log: &mut Log, since: Timestamp) -> bool {
 }
 
 #[test]
-fn a_node_is_fenced_for_the_silence_that_was_counted() {
+fn node_is_fenced_only_for_the_measured_outage() {
     let mut log = strict();
     let before = since(&log);
     assert!(!fence(&mut log, before), "it is not down");

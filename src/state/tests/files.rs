@@ -144,7 +144,7 @@ fn services_move_to_the_new_version_in_one_step_and_can_return() {
 }
 
 #[test]
-fn nobody_returns_to_a_secret_that_was_removed() {
+fn rollback_to_a_removed_secret_is_rejected() {
     let mut log = Log::started();
     create(&mut log, 1, "a", "old");
     log.create(1, with_secret(named("web"), 1, "a"));

@@ -76,7 +76,7 @@ impl Log {
 }
 
 #[test]
-fn what_is_newer_waits_for_the_last_manager_which_is_named() {
+fn new_features_wait_for_the_last_manager_and_name_it() {
     let mut log = older_managers(3);
     assert_eq!(
         (log.state.level(), log.state.next_level()),
@@ -201,7 +201,7 @@ fn nothing_is_kept_that_managers_of_the_first_level_would_not_keep() {
 }
 
 #[test]
-fn a_state_of_a_later_release_is_told_from_others() {
+fn state_of_a_later_release_is_recognized() {
     let later: ClusterVersion = "99".parse().expect("a level");
     let mut log = Log::started();
     assert_eq!(log.state.check_level(), Ok(()));

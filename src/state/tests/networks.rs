@@ -35,7 +35,7 @@ fn a_network_in_use_stays() {
 }
 
 #[test]
-fn a_task_needs_room_for_its_nodes_address_too() {
+fn task_also_needs_a_free_address_for_its_node() {
     let mut log = Log::started();
     log.worker(2);
     create_network(&mut log, 2, "app", "10.9.0.0/29");
@@ -163,7 +163,7 @@ fn connections_are_held_to_tasks_that_stop_and_not_to_those_of_a_node_that_is_do
 }
 
 #[test]
-fn a_task_weighs_what_its_nodes_label_says() {
+fn task_weight_comes_from_its_node_label() {
     let mut log = Log::started();
     create_network(&mut log, 8, "app", "");
     let mut spec = on_network(named("web"), 8);

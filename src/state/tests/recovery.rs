@@ -46,7 +46,7 @@ fn three_managers() -> Log {
 }
 
 #[test]
-fn one_is_the_whole_group_and_the_others_are_told_one_by_one() {
+fn survivor_is_the_only_member_and_the_others_are_notified_individually() {
     let mut log = three_managers();
     log.recover(1);
     assert_eq!((log.members(), log.former()), (vec![1], vec![2, 3]));
@@ -65,7 +65,7 @@ fn one_is_the_whole_group_and_the_others_are_told_one_by_one() {
 }
 
 #[test]
-fn tasks_go_on_as_if_nothing_had_happened() {
+fn tasks_keep_running_after_recovery() {
     let mut log = three_managers();
     let before: Vec<_> = log.state.tasks().cloned().collect();
     log.recover(1);
@@ -74,7 +74,7 @@ fn tasks_go_on_as_if_nothing_had_happened() {
 }
 
 #[test]
-fn ids_of_lost_tasks_are_not_drawn_again() {
+fn ids_of_lost_tasks_are_not_reused() {
     let mut log = three_managers();
     let seed = |log: &Log| log.state.cluster().expect("a cluster").seed;
     let before = seed(&log);
@@ -90,7 +90,7 @@ fn a_node_that_was_not_there_takes_over_from_a_backup() {
 }
 
 #[test]
-fn who_was_lost_once_and_is_the_one_left_now_is_a_former_manager_no_more() {
+fn survivor_is_no_longer_a_former_manager() {
     let mut log = three_managers();
     log.recover(1);
     log.recover(2);

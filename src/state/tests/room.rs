@@ -41,7 +41,7 @@ impl Log {
 }
 
 #[test]
-fn writing_ends_before_a_majority_has_no_room() {
+fn writes_stop_before_a_majority_runs_out_of_space() {
     let mut log = Log::with_managers(3);
     log.tell_room(1, true);
     assert_eq!(log.state.no_room(), None, "two can write without it");
@@ -58,7 +58,7 @@ fn writing_ends_before_a_majority_has_no_room() {
 }
 
 #[test]
-fn of_two_managers_both_need_room_and_a_worker_needs_none() {
+fn both_of_two_managers_need_space_and_workers_do_not() {
     let mut log = Log::with_managers(2);
     log.worker(7);
     log.tell_room(7, true);
@@ -68,7 +68,7 @@ fn of_two_managers_both_need_room_and_a_worker_needs_none() {
 }
 
 #[test]
-fn a_manager_that_is_only_down_stops_nobody() {
+fn manager_that_is_merely_down_blocks_no_writes() {
     let mut log = Log::with_managers(3);
     log.observe(2, NodeState::Down);
     log.observe(3, NodeState::Down);
@@ -76,7 +76,7 @@ fn a_manager_that_is_only_down_stops_nobody() {
 }
 
 #[test]
-fn a_leader_with_little_room_is_followed_by_one_with_more() {
+fn leader_low_on_space_hands_over_to_one_with_more() {
     let mut log = Log::with_managers(3);
     assert_eq!(log.state.roomier_than(node(1)), None, "it has enough");
     log.tell_room(1, true);
@@ -87,7 +87,7 @@ fn a_leader_with_little_room_is_followed_by_one_with_more() {
 }
 
 #[test]
-fn what_gives_room_back_waits_for_none() {
+fn operations_that_free_space_are_not_blocked() {
     let steer = |steer| Op::SteerService {
         id: service(1),
         steer,

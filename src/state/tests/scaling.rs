@@ -64,7 +64,7 @@ fn send(log: &mut Log, version: u64, replicas: Option<u64>, image: &str) {
 }
 
 #[test]
-fn who_sends_back_the_number_that_he_was_shown_has_not_asked_for_it() {
+fn echoed_replica_count_is_not_a_scale_request() {
     let mut log = autoscaled();
     let first = log.version_of(1);
     let mut seen = written(&log);
@@ -94,7 +94,7 @@ fn who_sends_back_the_number_that_he_was_shown_has_not_asked_for_it() {
 }
 
 #[test]
-fn what_was_decided_upon_something_else_is_not_taken() {
+fn stale_scaling_decision_is_rejected() {
     let mut log = autoscaled();
     let seen = written(&log);
     update(&mut log, 1, ServiceChange::Spec(of(Some(5), "a")));
@@ -107,7 +107,7 @@ fn what_was_decided_upon_something_else_is_not_taken() {
 }
 
 #[test]
-fn what_is_only_remembered_shows_nowhere() {
+fn recording_peaks_does_not_change_the_version() {
     let mut log = autoscaled();
     let (version, seen) = (log.version_of(1), written(&log));
     assert!(scale(&mut log, seen, None));

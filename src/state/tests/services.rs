@@ -38,7 +38,7 @@ fn a_service_that_was_removed_is_not_made_again_by_the_same_request() {
 }
 
 #[test]
-fn tasks_of_a_removed_service_are_stopped_as_its_spec_says() {
+fn tasks_of_a_removed_service_stop_according_to_its_spec() {
     let mut log = Log::started();
     log.worker(2);
     log.create(1, named("web"));
@@ -78,7 +78,7 @@ fn an_update_names_the_version_it_read() {
 }
 
 #[test]
-fn what_becomes_of_tasks_is_no_reason_to_read_a_spec_again() {
+fn status_changes_do_not_make_a_spec_version_stale() {
     let mut log = Log::started();
     log.create(1, named("web"));
     let read = log.version_of(1);

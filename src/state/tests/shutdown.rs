@@ -31,7 +31,7 @@ fn start(log: &mut Log, n: u64) {
 }
 
 #[test]
-fn a_machine_that_goes_down_gets_no_task_before_it_has_started_anew() {
+fn host_that_shuts_down_gets_no_tasks_until_it_restarts() {
     let mut log = Log::started();
     log.worker(2);
     log.create(1, named("web"));
@@ -54,7 +54,7 @@ fn a_machine_that_goes_down_gets_no_task_before_it_has_started_anew() {
 }
 
 #[test]
-fn who_says_it_again_gets_no_more_time_for_it() {
+fn repeated_shutdown_notice_does_not_extend_the_deadline() {
     let mut log = Log::started();
     log.worker(2);
     let deadline = shut_down(&mut log).drained_by().unwrap();
@@ -68,7 +68,7 @@ fn who_says_it_again_gets_no_more_time_for_it() {
 }
 
 #[test]
-fn it_is_told_what_becomes_of_a_machine() {
+fn node_reason_follows_the_host_shutdown() {
     let mut log = Log::started();
     log.worker(2);
     assert_eq!(seen(&log).reason(), "");

@@ -70,7 +70,7 @@ fn plans_are_skipped_where_the_state_has_moved_on() {
 }
 
 #[test]
-fn observed_and_wanted_states_only_move_forward() {
+fn observed_and_desired_states_only_move_forward() {
     let mut log = Log::started();
     log.create(1, named("web"));
     log.running(1, 1, 1);
@@ -116,7 +116,7 @@ fn a_node_reports_its_own_tasks_only() {
 }
 
 #[test]
-fn what_was_never_placed_has_ended_once_it_is_not_wanted() {
+fn unscheduled_task_ends_when_no_longer_desired() {
     let mut log = Log::started();
     log.create(1, named("web"));
     let new = new_task(&log.state, 1, 1, 1);

@@ -47,7 +47,7 @@ impl Log {
 }
 
 #[test]
-fn what_was_asked_for_is_done_once() {
+fn request_is_applied_once() {
     let mut log = Log::started();
     let made = log.ask_for(1, 1, "web");
     let Reply::Written { version } = made else {
@@ -89,7 +89,7 @@ fn a_refusal_is_remembered_too() {
 }
 
 #[test]
-fn a_key_stands_for_one_request() {
+fn key_identifies_one_request() {
     let mut log = Log::started();
     log.ask_for(1, 1, "web");
     let with = |digest| Origin {
@@ -110,7 +110,7 @@ fn a_key_stands_for_one_request() {
 }
 
 #[test]
-fn actions_are_named_as_the_commands_are_and_tell_no_secret() {
+fn actions_are_named_after_commands_and_contain_no_secret() {
     let mut log = Log::started();
     log.ask_for(1, 1, "web");
     let steer = Op::SteerService {
@@ -205,7 +205,7 @@ fn written_down() -> (AuditLog, Vec<String>) {
 }
 
 #[test]
-fn whatever_is_done_to_the_lines_is_found() {
+fn any_tampering_is_detected() {
     let (trail, lines) = written_down();
     let problems = |lines: &[String]| examine(&lines.join("\n"), &trail).problems;
     let said = |lines: &[String], wanted: &[&str]| assert_eq!(problems(lines), wanted);

@@ -39,7 +39,7 @@ pub(super) fn delivered(name: &str, until: Timestamp) -> Op {
 }
 
 #[test]
-fn an_alert_stands_until_it_is_ended_and_outlives_a_snapshot() {
+fn alert_fires_until_resolved_and_survives_a_snapshot() {
     let mut log = Log::started();
     let (h2, h3) = (alert("node-down", "h2"), alert("node-down", "h3"));
     log.apply(Op::ChangeAlerts {
@@ -60,7 +60,7 @@ fn an_alert_stands_until_it_is_ended_and_outlives_a_snapshot() {
 }
 
 #[test]
-fn deliveries_go_on_where_they_were_and_never_back() {
+fn deliveries_resume_and_never_move_back() {
     let mut log = Log::started();
     assert!(matches!(
         log.apply(create_webhook("ops")),

@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_takes_the_role_that_the_api_wants() {
+    fn removal_requires_the_same_role_as_the_api() {
         for removal in Removal::ALL {
             let wanted = match removal {
                 Removal::Node | Removal::Token | Removal::Client => ClientRole::Admin,

@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_a_line_says_of_itself_counts() {
+    fn level_comes_only_from_the_level_marker() {
         for (line, level) in [
             ("an error in a sentence", Level::Usual),
             ("0 errors, no ERRORS", Level::Usual),

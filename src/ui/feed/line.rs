@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_event_tells_what_changed_and_why() {
+    fn event_shows_the_change_and_its_reason() {
         let event = |kind: &str, found: &[(&str, &str)]| Event {
             kind: kind.to_owned(),
             action: "update".to_owned(),

@@ -167,7 +167,7 @@ fn compare(ctx: &ViewContext, views: &[(&str, View)]) -> Vec<String> {
 }
 
 #[test]
-fn views_are_drawn_as_they_were() {
+fn views_render_unchanged() {
     let mut first = ctx(cluster());
     first.data.load = Some(Arc::new(Ok(load())));
     let task = View::Task(TaskId::of(WEB, 1).to_string());
@@ -272,7 +272,7 @@ fn only_admins_see_what_lets_others_in() {
 }
 
 #[test]
-fn what_is_not_there_is_said_by_name() {
+fn missing_object_is_reported_by_name() {
     let missing = View::Service("nobody".to_owned()).render(&ctx(cluster()));
     let missing = missing.unwrap_err().to_string();
     assert_eq!(missing, "service nobody not found");

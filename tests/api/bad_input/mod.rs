@@ -17,7 +17,7 @@ fn judge(asked: &str, answer: &Answer, status: u16, says: &str) {
 }
 
 #[tokio::test]
-async fn every_problem_of_a_service_is_told_at_once() {
+async fn all_problems_of_a_service_are_reported_at_once() {
     let server = Server::manager();
     let body = json!({
         "Name": "-", "TaskTemplate": {"ContainerSpec": {"Image": "Bad"}, "Resources": {"Limits": {"MemoryBytes": 1}}},

@@ -55,7 +55,7 @@ fn service_id(server: &Server, name: &str) -> ServiceId {
 }
 
 #[tokio::test]
-async fn services_look_as_an_engine_shows_them() {
+async fn services_match_the_engine_format() {
     for version in RECORDED {
         let recorded = Recorded::load(version);
         let server = Server::start(FakeControl::manager(&recorded), EngineAddress::Fake);
@@ -131,7 +131,7 @@ async fn defaults_are_inserted_where_an_engine_inserts_them() {
 }
 
 #[tokio::test]
-async fn tasks_look_as_an_engine_shows_them() {
+async fn tasks_match_the_engine_format() {
     for version in RECORDED {
         let recorded = Recorded::load(version);
         let server = Server::start(FakeControl::manager(&recorded), EngineAddress::Fake);
@@ -186,7 +186,7 @@ async fn tasks_look_as_an_engine_shows_them() {
 }
 
 #[tokio::test]
-async fn nodes_networks_secrets_and_configs_look_as_an_engine_shows_them() {
+async fn nodes_networks_secrets_and_configs_match_the_engine_format() {
     for version in RECORDED {
         let recorded = Recorded::load(version);
         let server = Server::start(FakeControl::manager(&recorded), EngineAddress::Fake);
@@ -243,7 +243,7 @@ async fn nodes_networks_secrets_and_configs_look_as_an_engine_shows_them() {
 }
 
 #[tokio::test]
-async fn the_cluster_looks_as_an_engine_shows_it() {
+async fn cluster_matches_the_engine_format() {
     for version in RECORDED {
         let recorded = Recorded::load(version);
         let server = Server::start(FakeControl::manager(&recorded), EngineAddress::Fake);

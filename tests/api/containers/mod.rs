@@ -246,7 +246,7 @@ async fn a_request_becomes_a_connection_to_a_port_of_a_container_on_another_node
 }
 
 #[tokio::test]
-async fn what_cannot_be_done_from_another_node_is_refused_with_its_name() {
+async fn unsupported_cross_node_request_is_rejected_with_the_node_name() {
     let cluster = Cluster::start().await;
     let path = format!("/containers/{}", container(cluster.theirs));
     let refused = cluster.server.ask("DELETE", &path, "").await.expect(409);

@@ -126,7 +126,7 @@ fn refused<T>(answer: Result<T, ClientError>) -> (u16, String) {
 }
 
 #[tokio::test]
-async fn whoever_is_removed_is_locked_out_at_once() {
+async fn removed_client_is_locked_out_at_once() {
     let elsewhere = Elsewhere::start().await;
     let (client, other) = (
         elsewhere.client("viewer").await,
@@ -147,7 +147,7 @@ async fn whoever_is_removed_is_locked_out_at_once() {
 }
 
 #[tokio::test]
-async fn strangers_do_not_get_in() {
+async fn unknown_clients_are_rejected() {
     let elsewhere = Elsewhere::start().await;
     let now = SystemTime::now();
     let cluster = elsewhere.recorded.cluster.to_string();

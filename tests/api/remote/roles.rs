@@ -208,7 +208,7 @@ async fn each_role_may_do_what_it_is_for() {
 }
 
 #[tokio::test]
-async fn no_request_is_open_to_a_lower_role_than_its_line_in_the_table_says() {
+async fn every_request_requires_the_role_in_the_table() {
     let elsewhere = Elsewhere::start().await;
     for role in [ClientRole::Viewer, ClientRole::Operator] {
         let client = elsewhere.client(&role.to_string()).await;
@@ -242,7 +242,7 @@ async fn only_admins_prune_the_networks_of_a_nodes_engine() {
 }
 
 #[tokio::test]
-async fn the_audit_trail_tells_what_clients_did_and_what_they_may_not() {
+async fn audit_log_records_allowed_and_denied_requests() {
     let elsewhere = Elsewhere::start().await;
     let (viewer, operator, admin) = (
         elsewhere.client("viewer").await,
@@ -294,7 +294,7 @@ async fn the_audit_trail_tells_what_clients_did_and_what_they_may_not() {
 }
 
 #[tokio::test]
-async fn nobody_gets_into_privileged_containers_by_way_of_other_nodes_or_files() {
+async fn privileged_containers_are_not_reachable_through_other_nodes_or_files() {
     let elsewhere = Elsewhere::start().await;
     let (server, cluster) = (&elsewhere.server, elsewhere.recorded.cluster);
     let operator = elsewhere.client("operator").await;

@@ -9,7 +9,7 @@ use super::super::look::{agreed, cluster, run};
 use super::super::refusal::{command, judge_all, request};
 
 #[test]
-fn a_backup_that_cannot_be_used_says_why() {
+fn unusable_backup_is_explained() {
     let local = cluster(1, 1).unwrap();
     let node = &local[0];
     let folder = tempfile::tempdir().unwrap();

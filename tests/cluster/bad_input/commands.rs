@@ -7,7 +7,7 @@ use super::super::refusal::{BadCommand, command, judge_all};
 use super::furnish;
 
 #[test]
-fn commands_about_services_that_cannot_be_done_say_why() {
+fn invalid_service_commands_are_explained() {
     let local = cluster(1, 1).unwrap();
     let node = &local[0];
     furnish(node);
@@ -204,7 +204,7 @@ fn commands_about_services_that_cannot_be_done_say_why() {
 }
 
 #[test]
-fn commands_about_everything_else_that_cannot_be_done_say_why() {
+fn other_invalid_commands_are_explained() {
     let local = cluster(1, 1).unwrap();
     let node = &local[0];
     furnish(node);

@@ -80,7 +80,7 @@ fn requests_that_no_proper_client_sends_are_answered() {
 }
 
 #[test]
-fn who_is_refused_for_a_head_may_send_the_body_and_ask_again() -> Result<()> {
+fn client_rejected_on_headers_may_send_the_body_and_retry() -> Result<()> {
     let local = cluster(1, 1)?;
     // The body exceeds the socket buffer, so the client is still writing when the server has its
     // response.
@@ -102,7 +102,7 @@ fn who_is_refused_for_a_head_may_send_the_body_and_ask_again() -> Result<()> {
 }
 
 #[test]
-fn who_is_refused_and_not_heard_out_is_told_that_the_connection_ends() -> Result<()> {
+fn rejection_with_an_unread_body_announces_connection_close() -> Result<()> {
     let local = cluster(1, 1)?;
     let bodies = [
         "Content-Length: 1000000000",

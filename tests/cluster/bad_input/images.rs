@@ -30,7 +30,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
 }
 
 #[test]
-fn an_image_that_cannot_be_had_says_what_helps_and_the_old_one_serves() -> Result<()> {
+fn unavailable_image_gives_advice_and_the_old_one_keeps_serving() -> Result<()> {
     let local = cluster(1, 1)?;
     let node = &local[0];
     run(node, "service create -d --name web --replicas 2 web:1");

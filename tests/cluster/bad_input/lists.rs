@@ -97,7 +97,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
 }
 
 #[test]
-fn every_list_says_which_filters_and_fields_it_has() {
+fn every_list_names_its_filters_and_fields() {
     let local = cluster(1, 1).unwrap();
     let node = &local[0];
     furnish(node);

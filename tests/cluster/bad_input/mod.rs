@@ -38,7 +38,7 @@ fn furnish(node: &LocalNode) {
 
 /// Each subject has a table of its own.
 #[test]
-fn a_mistake_is_told_alike_by_command_line_and_by_api() {
+fn cli_and_api_report_the_same_error() {
     let local = cluster(1, 1).unwrap();
     let node = &local[0];
     furnish(node);
@@ -60,7 +60,7 @@ fn a_mistake_is_told_alike_by_command_line_and_by_api() {
 }
 
 #[test]
-fn what_only_looks_wrong_is_done() {
+fn unusual_but_valid_input_is_accepted() {
     let local = cluster(1, 1).unwrap();
     let node = &local[0];
     // Ports lead to tasks on internal networks, too.
@@ -183,7 +183,7 @@ fn an_ambiguous_name_is_not_guessed() {
 }
 
 #[test]
-fn a_daemon_that_is_not_there_is_told_apart_from_one_that_refuses() {
+fn absent_daemon_is_distinguished_from_one_that_refuses() {
     let local = super::look::daemons(1).unwrap();
     let node = &local[0];
     node.kill().unwrap();

@@ -7,7 +7,7 @@ use super::super::refusal::{judge_all, request};
 use super::{bad_service, furnish};
 
 #[test]
-fn requests_that_cannot_be_done_say_why() {
+fn invalid_requests_are_explained() {
     let local = cluster(1, 1).unwrap();
     let node = &local[0];
     furnish(node);

@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn more_fields_are_fine_as_long_as_they_say_nothing() {
+    fn extra_fields_are_allowed_if_empty() {
         #[derive(Serialize)]
         struct Older {
             name: &'static str,

@@ -16,7 +16,7 @@ async fn a_handshake_has_as_many_bytes_as_the_simulation_charges() {
 }
 
 #[tokio::test]
-async fn nothing_is_said_sooner_than_the_simulation_thinks() {
+async fn real_handshake_is_no_faster_than_simulated() {
     let mut doors = Doors::open().unwrap();
     // A busy host can only increase the measurement.
     let one_way = Duration::from_millis(100);

@@ -100,7 +100,7 @@ fn after_a_moment_in_which_all_stood_still_crashes_are_found_as_soon_as_ever() {
 
 /// A node can have its own reason to doubt another, such as a manager that has lost its leader.
 #[test]
-fn who_is_doubted_is_looked_at_at_once_and_a_living_one_comes_to_no_harm() {
+fn doubted_node_is_probed_at_once_and_survives_if_alive() {
     let roster = Swarmr::roster(60);
     let seven = |id: &&NodeId| id.0 as u64 == 7;
     let seven = *roster.members().iter().find(seven).expect("it is a member");
@@ -124,7 +124,7 @@ fn who_is_doubted_is_looked_at_at_once_and_a_living_one_comes_to_no_harm() {
 }
 
 #[test]
-fn who_was_stopped_is_suspected_and_refutes() {
+fn paused_node_is_suspected_and_refutes() {
     for seed in 1..=3 {
         let mut world = cluster(60, 0.01, seed);
         world.told.clear();
@@ -197,7 +197,7 @@ fn a_node_that_starts_again_is_met_again() {
 }
 
 #[test]
-fn changes_reach_everybody_at_once_and_also_where_much_is_lost() {
+fn changes_reach_all_nodes_quickly_even_under_heavy_loss() {
     for (loss, limit) in [
         (0.0, SECOND / 50),
         (0.01, 3 * SECOND / 10),
@@ -234,7 +234,7 @@ fn the_same_seed_gives_the_same_run() {
 }
 
 #[test]
-fn nobody_outside_the_cluster_is_believed_or_answered() {
+fn nodes_outside_the_cluster_are_ignored() {
     let drain = |gossip: &mut Gossip| std::iter::from_fn(|| gossip.take()).collect::<Vec<_>>();
     let members = [1, 2, 3].map(NodeId);
     let all = Arc::new(MemberRings::new(members.into_iter().chain([NodeId(66)])));

@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_average_is_read_from_what_ping_says() {
+    fn average_is_parsed_from_ping_output() {
         let said = "20 packets transmitted\nrtt min/avg/max/mdev = 0.020/0.031/0.100/0.010 ms";
         assert!((average_us(said).unwrap() - 31.0).abs() < 0.001);
         assert!(average_us("no answer").is_err());

@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_command_is_told_with_its_code_and_both_outputs() {
+    fn command_is_shown_with_its_exit_code_and_both_outputs() {
         let mut command = Command::new("bash");
         let output = Output::of(command.args(["-c", "echo out; echo err >&2; exit 3"])).unwrap();
         assert_eq!((output.code, output.stdout.as_str()), (Some(3), "out\n"));

@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn a_condition_that_never_comes_true_says_what_it_saw_last() {
+    fn timeout_reports_the_last_observation() {
         let error = eventually("the moon", Duration::ZERO, || {
             Err::<(), _>(anyhow!("clouds"))
         });

@@ -25,7 +25,7 @@ const IN_TIME: u32 = 45;
 const WINDOW_SECONDS: u32 = 5;
 
 #[test]
-fn schedules_rest_and_are_made_up_for_as_told() {
+fn schedules_pause_and_catch_up_as_configured() {
     show(Stage::new().unwrap(), &RULES);
 }
 

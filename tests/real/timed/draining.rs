@@ -11,7 +11,7 @@ use super::losses::nodes_ready;
 use crate::real::{PATIENCE, all_answered, cluster, dense_stream, running, serve};
 
 #[test]
-fn tasks_that_come_and_go_on_purpose_lose_no_request() {
+fn planned_task_changes_lose_no_request() {
     let hosts = cluster(3).unwrap();
     nothing_lost(&hosts).unwrap();
 }

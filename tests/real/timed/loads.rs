@@ -10,7 +10,7 @@ use crate::real::{PATIENCE, cluster};
 const HELD_BYTES: u64 = 60_000_000;
 
 #[test]
-fn who_burns_cores_and_who_holds_memory_is_seen_from_another_host() {
+fn cpu_and_memory_usage_is_visible_from_another_host() {
     let hosts = cluster(3).unwrap();
     seen(&hosts).unwrap();
 }

@@ -62,7 +62,7 @@ fn power_again(hosts: &Hosts) -> Result<()> {
 }
 
 #[test]
-fn an_update_goes_on_without_the_leader_that_began_it() {
+fn update_continues_without_the_leader_that_began_it() {
     let hosts = cluster(3).unwrap();
     goes_on(&hosts).unwrap();
 }

@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn who_filters_is_seen() {
+    fn foreign_filter_rules_are_detected() {
         let own = "-A INPUT -i b -m comment --comment swarmr -j ACCEPT\n";
         let quiet = ["-P INPUT ACCEPT\n", "-P FORWARD ACCEPT\n", ""];
         assert_eq!(read(quiet), standing(None, false));
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn differences_are_told_rule_by_rule() {
+    fn differences_are_reported_per_rule() {
         let rules = |names: &[&str]| {
             let named = names.iter().map(|name| format!("DOCKER-USER {name}"));
             named.collect::<Vec<_>>()

@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_port_that_somebody_has_is_named_with_its_holder() {
+    async fn port_conflict_names_the_holder() {
         let other = std::net::TcpListener::bind("0.0.0.0:0").unwrap();
         let port = other.local_addr().unwrap().port();
         let mut holds = Holds::default();

@@ -114,7 +114,7 @@ fn check_leads(ruleset: &Ruleset) {
 }
 
 #[test]
-fn smaller_classes_are_asked_first_and_sticky_ones_last() {
+fn smaller_classes_match_first_and_sticky_ones_last() {
     let rules = &rendered().chains["services"].rules;
     let asked = |rule: &String| {
         let (_, rest) = rule.split_once("@services_").unwrap();
@@ -126,7 +126,7 @@ fn smaller_classes_are_asked_first_and_sticky_ones_last() {
 }
 
 #[test]
-fn callers_wait_at_a_door_of_their_own_network() {
+fn callers_are_held_at_a_listener_on_their_own_network() {
     let (overlay, address) = (overlay(), ip(100));
     let vip = DesiredVip {
         name: "web".to_owned(),

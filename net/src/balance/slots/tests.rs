@@ -172,7 +172,7 @@ fn a_change_of_one_service_names_no_other() {
 }
 
 #[test]
-fn what_cannot_be_reached_is_left_out() {
+fn unreachable_backends_are_omitted() {
     let mut places = BackendSlots::default();
     let far = Ipv4Addr::new(198, 51, 100, 1);
     let internal = Ipv4Addr::new(10, 0, 2, 11);

@@ -98,7 +98,7 @@ fn a_caller_sees_the_names_of_its_own_networks_only() {
 }
 
 #[test]
-fn the_network_asked_on_comes_first() {
+fn network_of_the_query_comes_first() {
     assert_eq!(address(BOTH, GATE_A, "twin"), "V4([10.0.1.7])");
     assert_eq!(address(BOTH, GATE_B, "twin"), "V4([10.0.2.8])");
 }
@@ -111,7 +111,7 @@ fn a_container_that_is_not_listed_yet_is_known_by_its_subnet() {
 }
 
 #[test]
-fn strangers_are_refused() {
+fn unknown_clients_are_refused() {
     let stranger = Ipv4Addr::new(203, 0, 113, 9);
     assert_eq!(address(stranger, GATE_A, "web"), "Refused");
     assert_eq!(address(stranger, GATE_A, "example.com"), "Refused");
@@ -148,7 +148,7 @@ fn addresses_have_names_and_unknown_ones_of_ours_are_not_passed_on() {
 }
 
 #[test]
-fn services_say_where_their_ports_are_served() {
+fn services_resolve_to_their_port_locations() {
     let found = ask(HERE, GATE_A, "_http._TCP.web", Kind::Served);
     assert_eq!(found, r#"Served([Served { target: "web.1", port: 80 }])"#);
     assert_eq!(address(HERE, GATE_A, "_http._tcp.web"), "Empty");

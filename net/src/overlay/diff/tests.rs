@@ -174,7 +174,7 @@ fn a_container_that_is_gone_is_forgotten_in_the_shrinking_half() {
 }
 
 #[test]
-fn a_tunnel_with_the_wrong_port_is_made_anew_with_all_its_entries() {
+fn tunnel_with_the_wrong_port_is_recreated_with_its_entries() {
     let (mut desired, observed) = settled();
     desired.networks[0].port = 4790;
     let plan = diff(&desired, &observed);

@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test]
-async fn a_door_can_call_itself() {
+async fn endpoint_can_call_itself() {
     let cluster = Cluster::new("c1");
     let endpoint = cluster.serving_manager("m1");
     let connection = endpoint
@@ -14,7 +14,7 @@ async fn a_door_can_call_itself() {
 }
 
 #[tokio::test]
-async fn a_door_on_the_wildcard_serves_and_dials() {
+async fn wildcard_endpoint_serves_and_dials() {
     let cluster = Cluster::new("c1");
     let wildcard = "0.0.0.0:0".parse().unwrap();
     let credentials = Credentials::new(cluster.identity("m1", Role::Manager)).unwrap();
@@ -55,7 +55,7 @@ async fn a_name_is_resolved_and_a_bad_one_explained() {
 }
 
 #[tokio::test]
-async fn nobody_there_is_said_within_the_deadline() {
+async fn absent_peer_is_reported_within_the_deadline() {
     let cluster = Cluster::new("c1");
     let client = cluster.endpoint("w1", Role::Worker);
     let nobody = std::net::UdpSocket::bind(loopback()).unwrap();
@@ -69,7 +69,7 @@ async fn nobody_there_is_said_within_the_deadline() {
 }
 
 #[tokio::test]
-async fn closing_tells_peers_ends_handlers_and_frees_the_port() {
+async fn closing_notifies_peers_stops_handlers_and_frees_the_port() {
     let cluster = Cluster::new("c1");
     let server = cluster.serving_manager("m1");
     let port = address(&server);
@@ -94,7 +94,7 @@ async fn closing_tells_peers_ends_handlers_and_frees_the_port() {
 }
 
 #[tokio::test]
-async fn a_handler_that_does_not_end_is_dropped_when_the_door_closes() {
+async fn stuck_handler_is_dropped_when_the_endpoint_closes() {
     let cluster = Cluster::new("c1");
     let server = cluster.endpoint("m1", Role::Manager);
     let alive = Arc::new(());
@@ -118,7 +118,7 @@ async fn a_handler_that_does_not_end_is_dropped_when_the_door_closes() {
 }
 
 #[tokio::test]
-async fn a_handler_that_has_the_door_does_not_keep_it() {
+async fn handler_does_not_keep_the_endpoint_alive() {
     let cluster = Cluster::new("c1");
     let server = cluster.endpoint("m1", Role::Manager);
     let port = address(&server);
@@ -137,7 +137,7 @@ async fn a_handler_that_has_the_door_does_not_keep_it() {
 }
 
 #[tokio::test]
-async fn dropping_the_last_handle_closes_the_door() {
+async fn dropping_the_last_handle_closes_the_endpoint() {
     let cluster = Cluster::new("c1");
     let server = cluster.serving_manager("m1");
     let port = address(&server);
@@ -200,7 +200,7 @@ async fn a_port_in_use_is_named() {
 }
 
 #[tokio::test]
-async fn a_peer_that_falls_silent_is_lost_after_the_idle_timeout() {
+async fn unresponsive_peer_is_lost_after_the_idle_timeout() {
     let cluster = Cluster::new("c1");
     let limits = Limits {
         keep_alive: Duration::from_millis(50),

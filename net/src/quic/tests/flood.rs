@@ -122,7 +122,7 @@ async fn connections_without_a_certificate_are_bounded_per_address() {
 }
 
 #[tokio::test]
-async fn a_stranger_cannot_hold_more_streams_than_allowed() {
+async fn unauthenticated_peer_cannot_exceed_the_stream_limit() {
     let cluster = Cluster::new("c1");
     let server = cluster.endpoint("m1", Role::Manager);
     let (router, _) = counting(Router::new(), OPEN, Access::Anonymous);

@@ -114,7 +114,7 @@ async fn a_worker_cannot_pass_for_a_manager_to_one_who_joins() {
 }
 
 #[tokio::test]
-async fn without_an_identity_a_door_neither_dials_members_nor_lets_anyone_in() {
+async fn endpoint_without_identity_neither_dials_members_nor_accepts() {
     let cluster = Cluster::new("c1");
     let server = cluster.serving_manager("m1");
     let nobody = Endpoint::bind_anonymous(loopback()).unwrap();

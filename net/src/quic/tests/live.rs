@@ -44,7 +44,7 @@ async fn a_root_that_is_added_is_trusted_from_the_next_handshake_on() {
 }
 
 #[tokio::test]
-async fn who_came_under_a_root_that_was_given_up_can_be_sent_away() {
+async fn peers_under_a_retired_root_can_be_disconnected() {
     let (old, new) = (Cluster::new("c1"), Cluster::new("c1"));
     let server = old.serving_manager("m1");
     let both = format!("{}{}", old.ca.root_pem(), new.ca.root_pem());
@@ -130,7 +130,7 @@ async fn disconnect_closes_connections_that_we_dialled_too() {
 }
 
 #[tokio::test]
-async fn a_removed_node_is_refused_at_the_door_and_when_dialled() {
+async fn removed_node_is_rejected_inbound_and_outbound() {
     let cluster = Cluster::new("c1");
     let server = cluster.serving_manager("m1");
     let removed = cluster.endpoint("w1", Role::Worker);

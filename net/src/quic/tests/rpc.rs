@@ -43,7 +43,7 @@ async fn a_short_call_takes_about_one_packet() {
 }
 
 #[tokio::test]
-async fn a_silent_peer_costs_the_caller_its_deadline_and_no_more() {
+async fn call_to_an_unresponsive_peer_ends_at_the_deadline() {
     let silent = Router::new().route(ECHO, Access::Node, |connection| async move {
         serve_calls(connection, 4, 100, |_, _| std::future::pending()).await;
     });
@@ -195,7 +195,7 @@ async fn handlers_that_never_end_do_not_outlive_their_connection() {
 }
 
 #[tokio::test]
-async fn a_call_on_a_closed_connection_says_that_nothing_was_sent() {
+async fn call_on_a_closed_connection_reports_nothing_sent() {
     let (_server, _client, connection) = pair(echo_routes()).await;
     connection.close("done");
     let error = ask(&connection, "?").await.unwrap_err();

@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn handshakes_are_heard_and_data_is_not() {
+    async fn handshakes_are_observed_and_data_is_not() {
         let port = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let to = port.local_addr().unwrap();
         let handshakes = match HandshakeCapture::open(to.port()) {

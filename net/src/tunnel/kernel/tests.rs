@@ -95,7 +95,7 @@ fn a_peer_is_reached_by_its_oldest_key_until_it_uses_the_next() {
 }
 
 #[test]
-fn a_host_keeps_its_key_until_it_gives_it_up_and_then_greets_everybody() {
+fn host_keeps_its_key_until_rotation_then_handshakes_with_all_peers() {
     let peers = || vec![peer(2, &[20]), peer(3, &[30])];
     let mut state = State::default();
     state.becomes(&desired(&[1], peers()));
@@ -110,7 +110,7 @@ fn a_host_keeps_its_key_until_it_gives_it_up_and_then_greets_everybody() {
 }
 
 #[test]
-fn where_a_peer_was_heard_is_believed_until_it_is_said_to_have_moved() {
+fn observed_peer_address_holds_until_a_move_is_announced() {
     let mut state = State::default();
     let before = desired(&[1], vec![peer(2, &[20])]);
     state.becomes(&before);

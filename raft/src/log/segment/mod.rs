@@ -338,7 +338,7 @@ mod tests {
 
     /// Computing a checksum at every byte offset would make this take a minute.
     #[test]
-    fn much_noise_behind_the_last_record_is_judged_soon() {
+    fn long_garbage_after_the_last_record_is_checked_quickly() {
         let (mut bytes, _) = segment(&[&[10]]);
         let good = bytes.len() as u64;
         let noise = std::iter::successors(Some(1_u64), |last| {

@@ -132,7 +132,7 @@ fn the_last_record_cut_at_every_byte_costs_only_itself() {
 }
 
 #[test]
-fn a_flipped_bit_refuses_the_start_and_says_where_and_what_to_do() {
+fn flipped_bit_fails_startup_with_location_and_advice() {
     let (dir, path) = three_entries();
     let whole = fs::read(&path).unwrap();
     let last = whole.len() - (record::HEADER_BYTES + 50 + Seal::EXTRA_BYTES);
@@ -278,7 +278,7 @@ fn a_purge_deletes_whole_segments_and_keeps_vote_and_commit_position() {
 }
 
 #[test]
-fn a_purge_beyond_the_end_leaves_an_empty_log_that_goes_on_after_it() {
+fn purge_beyond_the_end_leaves_an_empty_log_that_continues_there() {
     let dir = tempfile::tempdir().unwrap();
     let mut opened = open(dir.path()).unwrap();
     run(async {

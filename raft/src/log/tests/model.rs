@@ -90,7 +90,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 24, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_log_is_always_what_was_asked_of_it_and_so_it_is_after_a_restart(
+    fn log_matches_the_model_across_restarts(
         steps in proptest::collection::vec(step(), 1..40),
     ) {
         let dir = tempfile::tempdir().unwrap();

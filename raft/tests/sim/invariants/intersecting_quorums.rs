@@ -57,7 +57,7 @@ fn always_meet(one: &[BTreeSet<MemberId>], other: &[BTreeSet<MemberId>]) -> bool
 }
 
 #[test]
-fn quorums_that_can_miss_each_other_are_told() {
+fn disjoint_quorums_are_reported() {
     let voters = |sets: &[&[MemberId]]| -> Voters {
         let sets = sets.iter().map(|set| set.iter().copied().collect());
         sets.collect()

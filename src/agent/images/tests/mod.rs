@@ -214,7 +214,7 @@ async fn every_node_gets_each_layer_once_and_not_all_from_the_first() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_nobody_has_is_refused_with_what_to_do() {
+async fn missing_image_fails_with_advice() {
     let nodes = nodes(2);
     let refused = nodes[1].obtain().await.unwrap_err().to_string();
     assert!(
@@ -253,7 +253,7 @@ async fn lie(ask: ImageRequest, image: &Built) -> ImageResponse {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_sends_something_else_is_not_believed() {
+async fn wrong_content_from_a_node_is_rejected() {
     let nodes = nodes(3);
     let image = Built::new(&[layer(3, 100_000)]);
     nodes[1].engine.add(image.clone(), NAME);

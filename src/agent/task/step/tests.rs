@@ -56,7 +56,7 @@ fn next_permitted(permit: Permit, observed: ObservedState, record: &TaskRecord) 
 }
 
 #[test]
-fn what_must_not_run_twice_starts_and_goes_on_only_with_a_leaders_word() {
+fn at_most_once_task_runs_only_with_leader_confirmation() {
     use ObservedState::Present;
     let (ready, running) = (record(TaskState::Ready), record(TaskState::Running));
     for permit in [Permit::Awaited, Permit::Lost] {
@@ -84,7 +84,7 @@ fn told(step: &Step) -> Option<(TaskState, &str)> {
 }
 
 #[test]
-fn a_wanted_task_goes_from_assigned_to_running_one_step_at_a_time() {
+fn task_advances_from_assigned_to_running_step_by_step() {
     use ObservedState::{Absent, Present};
     use TaskState::*;
     let rows = [
@@ -124,7 +124,7 @@ fn a_task_that_is_to_be_ready_is_created_and_parked() {
 }
 
 #[test]
-fn what_is_not_known_is_looked_at_first() {
+fn unknown_state_is_observed_first() {
     for want in [
         None,
         Some(DesiredPhase::Running),
@@ -292,7 +292,7 @@ fn a_task_is_never_run_twice() {
 }
 
 #[test]
-fn a_draining_task_goes_on_running_and_one_that_never_started_just_ends() {
+fn draining_task_keeps_running_and_an_unstarted_one_ends() {
     let serving = next(
         DesiredPhase::Draining,
         ObservedState::Present(RUNNING),
@@ -377,7 +377,7 @@ fn of_a_forgotten_task_nothing_stays() {
 }
 
 #[test]
-fn nobody_is_sent_to_an_application_that_does_not_listen_yet() {
+fn no_traffic_before_the_application_listens() {
     let record = record(TaskState::Starting);
     let at = |health, state, open| {
         step(&StepInput {

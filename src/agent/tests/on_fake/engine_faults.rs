@@ -90,7 +90,7 @@ async fn containers_that_die_with_their_engine_are_failures_when_it_is_back() {
 }
 
 #[tokio::test]
-async fn a_task_that_waits_for_an_absent_engine_says_so_and_runs_when_it_is_there() {
+async fn task_reports_an_absent_engine_and_runs_when_it_appears() {
     let (mut node, task) = Node::with_task("web:1");
     node.engine.go_down(true);
     let agent = node.start();

@@ -67,7 +67,7 @@ async fn an_init_container_that_fails_fails_its_task() {
 }
 
 #[tokio::test]
-async fn a_new_agent_goes_on_after_the_init_containers_that_have_run() {
+async fn restarted_agent_resumes_after_completed_init_containers() {
     let (mut node, task) = with_inits(&[("one", "slow:1", &[]), ("two", "slow:1", &[])]);
     let assignment = node.fixture.assignment();
     let runs = async |engine: &FakeRuntime, suffix: &str| {

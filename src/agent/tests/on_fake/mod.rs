@@ -84,7 +84,7 @@ async fn a_task_is_created_on_its_networks_and_runs() {
 }
 
 #[tokio::test]
-async fn what_a_process_uses_is_not_made_up() {
+async fn process_usage_is_not_fabricated() {
     let me = std::process::id();
     let (mut node, task) = Node::with_task(&format!("process-{me}:1"));
     let agent = node.start();
@@ -99,7 +99,7 @@ async fn what_a_process_uses_is_not_made_up() {
 }
 
 #[tokio::test]
-async fn every_state_on_the_way_is_told_or_overtaken_in_order() {
+async fn states_are_reported_or_superseded_in_order() {
     let (mut node, task) = Node::with_task("web:1");
     let agent = node.start();
     agent.assign(node.fixture.assignment());
@@ -115,7 +115,7 @@ async fn every_state_on_the_way_is_told_or_overtaken_in_order() {
 }
 
 #[tokio::test]
-async fn the_tables_are_in_force_before_a_task_is_told_to_run() {
+async fn tables_are_applied_before_a_task_is_reported_running() {
     let (mut node, task) = Node::with_task("web:1");
     node.driver.set_failing(true);
     let agent = node.start();
@@ -138,7 +138,7 @@ async fn the_tables_are_in_force_before_a_task_is_told_to_run() {
 /// Simulates a node that was disconnected while its task was replaced, and receives the drain and
 /// the stop at once.
 #[tokio::test]
-async fn a_task_ends_only_when_nobody_here_is_sent_to_it() {
+async fn task_stops_only_after_local_traffic_is_withdrawn() {
     let (mut node, task) = Node::with_task("web:1");
     let agent = node.start();
     agent.assign(node.fixture.assignment());
@@ -178,7 +178,7 @@ async fn an_older_assignment_and_another_nodes_are_ignored() {
 }
 
 #[tokio::test]
-async fn a_prepared_task_starts_when_it_is_wanted() {
+async fn prepared_task_starts_when_desired_running() {
     let (mut node, task) = Node::with_task("web:1");
     node.fixture.want(task, DesiredPhase::Ready);
     let agent = node.start();
@@ -220,7 +220,7 @@ async fn a_stopped_task_is_shut_down_and_its_container_kept_until_it_is_forgotte
 }
 
 #[tokio::test]
-async fn a_removed_task_is_told_to_be_shut_down_and_loses_its_container() {
+async fn removed_task_reports_shutdown_and_loses_its_container() {
     let (mut node, task) = Node::with_task("web:1");
     let agent = node.start();
     agent.assign(node.fixture.assignment());

@@ -44,7 +44,7 @@ fn publishing() -> (Node, TaskId) {
 }
 
 #[tokio::test]
-async fn a_task_runs_once_its_application_listens_and_says_what_it_waits_for() {
+async fn task_reports_what_it_waits_for_and_runs_once_listening() {
     let (mut node, task) = publishing();
     node.engine.listen([8080]);
     let agent = node.start();
@@ -62,7 +62,7 @@ async fn a_task_runs_once_its_application_listens_and_says_what_it_waits_for() {
 }
 
 #[tokio::test]
-async fn it_is_told_whether_an_application_takes_connections_over_ipv6() {
+async fn ipv6_listening_is_reported() {
     for six in [true, false] {
         let (mut node, task) = publishing();
         match six {
@@ -83,7 +83,7 @@ async fn it_is_told_whether_an_application_takes_connections_over_ipv6() {
 }
 
 #[tokio::test]
-async fn a_task_that_ends_before_it_listens_is_never_said_to_run() {
+async fn task_that_exits_before_listening_is_never_reported_running() {
     let (mut node, task) = publishing();
     node.engine.end_before_listening(task);
     let agent = node.start();

@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_is_told_how_many_managers_to_choose() {
+    fn init_sets_the_number_of_managers() {
         let own = |words: &str| {
             let spec = request(&parsed(words)).unwrap().spec;
             serde_json::to_value(spec.swarmr).unwrap()
@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn what_init_cannot_take_is_refused_before_anything_happens() {
+    fn invalid_init_options_are_rejected_before_any_change() {
         for (words, reason) in [
             ("--data-path-port 80", "expected 1024 to 49151"),
             ("--cert-expiry 5m", "at least 1h"),

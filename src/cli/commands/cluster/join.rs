@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_manager_is_dialled_on_dockers_port_unless_told_otherwise() {
+    fn manager_port_defaults_to_the_docker_port() {
         let table = [
             ("10.0.0.1", "10.0.0.1:2377"),
             ("10.0.0.1:2400", "10.0.0.1:2400"),

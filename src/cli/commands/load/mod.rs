@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn looks_are_remembered_for_those_who_are_still_there() {
+    fn samples_are_kept_only_for_current_rows() {
         let report = report();
         let all = rows(&report, Kind::Tasks, SortMetric::Cpu);
         let mut history = History::default();

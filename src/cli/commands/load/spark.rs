@@ -26,7 +26,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bars_stand_for_shares_and_gaps_for_what_is_missing() {
+    fn bars_show_shares_and_gaps_show_missing_values() {
         let values = [Some(0.0), Some(1.0), None, Some(2.0), Some(9.0)];
         assert_eq!(bars(&values, 2.0), "▁▅ ██");
         assert_eq!(bars(&[Some(0.0)], 0.0), "▁");
@@ -34,7 +34,7 @@ mod tests {
     }
 
     #[test]
-    fn many_figures_share_places() {
+    fn long_series_are_downsampled() {
         let values: Vec<_> = (0..100)
             .map(|number| Some(f64::from(number / 50)))
             .collect();

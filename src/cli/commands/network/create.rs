@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gateway_needs_the_subnet_it_lies_in() {
+    fn gateway_requires_its_subnet() {
         let error = requested("--gateway 10.9.0.1 app").unwrap_err().message;
         assert!(error.contains("needs a --subnet"), "{error}");
         let failure = requested("--subnet 10.9.0.0/24 --gateway 10.8.0.1 app").unwrap_err();

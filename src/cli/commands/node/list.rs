@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_ready_node_says_is_told_beside_the_table() {
+    fn ready_node_messages_are_shown_beside_the_table() {
         let mut nodes = cluster();
         for node in &mut nodes {
             node.status.message = "two hosts share this node's identity".to_owned();
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_that_is_away_on_purpose_is_said_to_be() {
+    fn planned_host_shutdown_is_shown() {
         let mut nodes = cluster();
         for node in &mut nodes {
             node.swarmr = Some(serde_json::from_value(json!({"Shutdown": true})).unwrap());

@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_firewall_that_is_on_is_told_with_the_command_that_opens_it() {
+    fn active_firewall_is_reported_with_the_fix() {
         let ufw = "-P INPUT DROP\n-A INPUT -j ufw-before-input\n";
         assert_eq!(next(ufw, ""), ["open them: ufw allow 2377,2378,4789/udp"]);
         let some = format!("{ufw}-A ufw-user-input -p udp -m udp --dport 2377:2378 -j ACCEPT\n");

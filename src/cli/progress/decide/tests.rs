@@ -187,7 +187,7 @@ fn an_unschedulable_task_shows_its_reason() {
 }
 
 #[test]
-fn of_several_tasks_in_a_slot_the_wanted_one_counts() {
+fn desired_task_represents_its_slot() {
     let mut tracker = Tracker::new(false);
     let mut snapshot = replicas(1, &["running"]);
     snapshot.tasks.push(TaskView {

@@ -136,7 +136,7 @@ fn an_import_into_other_machines_makes_all_that_swarmr_can_have() {
 }
 
 #[test]
-fn services_whose_secrets_nobody_tells_are_named() {
+fn services_with_unavailable_secrets_are_named() {
     let plan = plan(&dockers(), &elsewhere(), &wishes(&[], &[]));
     let lacking: Vec<&str> = plan.lacking().into_iter().collect();
     assert_eq!(lacking, ["shop_key", "token"]);
@@ -206,7 +206,7 @@ fn networks_with_the_same_addresses_cannot_be_on_the_same_machines() {
 }
 
 #[test]
-fn subnets_are_kept_where_nobody_else_has_them() {
+fn subnets_are_kept_unless_in_use() {
     let mut wishes = wishes(&[], &[]);
     wishes.keeps_subnets = true;
     let mut here = elsewhere();
@@ -222,7 +222,7 @@ fn subnets_are_kept_where_nobody_else_has_them() {
 }
 
 #[test]
-fn who_moves_one_service_gets_one() {
+fn moving_one_service_imports_only_that_one() {
     for here in [elsewhere(), same_machines()] {
         let plan = plan(&dockers(), &here, &wishes(&["shop_key"], &["shop_web"]));
         let services = plan.items.iter().filter(|it| it.kind == Kind::Service);
@@ -233,7 +233,7 @@ fn who_moves_one_service_gets_one() {
 }
 
 #[test]
-fn what_differs_is_told_and_stays() {
+fn differences_are_reported_and_left_unchanged() {
     let wishes = wishes(&["shop_key"], &[]);
     let mut old = dockers();
     let here = carried_out(&plan(&old, &elsewhere(), &wishes), elsewhere());
@@ -254,7 +254,7 @@ fn what_differs_is_told_and_stays() {
 }
 
 #[test]
-fn what_was_moved_has_no_tasks_and_can_come_back() {
+fn moved_service_has_no_tasks_and_can_move_back() {
     let old = dockers();
     for name in ["shop_web", "agent"] {
         let spec = serde_json::to_value(&old.service(name).unwrap().spec).unwrap();
@@ -273,7 +273,7 @@ fn what_was_moved_has_no_tasks_and_can_come_back() {
 }
 
 #[test]
-fn an_import_goes_on_where_it_was_interrupted() {
+fn interrupted_import_resumes() {
     let wishes = wishes(&["shop_key"], &["shop_web"]);
     let (mut old, here) = (dockers(), same_machines());
     let here = carried_out(&plan(&old, &here, &wishes), here);

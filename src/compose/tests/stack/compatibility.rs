@@ -185,7 +185,7 @@ fn every_encoding_and_line_ending_gives_the_same_services() {
 }
 
 #[test]
-fn variables_are_looked_up_in_the_order_of_compose() {
+fn variable_precedence_matches_compose() {
     let compose =
         format!("{SERVICE}env_file: [e, f]\n    environment: [URL=$URL, OWN=own, GONE]\n");
     let files = [

@@ -87,7 +87,7 @@ fn files_of_todays_specification() {
 }
 
 #[test]
-fn files_for_one_machine_say_what_has_no_effect() {
+fn single_host_files_warn_about_ignored_settings() {
     compare("machine", &request(&["machine.yml"], &[]));
 }
 

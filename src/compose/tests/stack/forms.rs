@@ -126,7 +126,7 @@ fn an_empty_variable_leaves_the_default() {
 }
 
 #[test]
-fn what_a_service_cannot_express_goes_to_the_engine() {
+fn settings_without_a_service_field_pass_to_the_engine() {
     let host = "/0/Swarmr/HostConfig";
     let cdi = json!({"DeviceRequests": [{"Driver": "cdi", "DeviceIDs": ["a.example/gpu=0:1"]}]});
     let reserved = "deploy: {resources: {reservations: {devices: \
@@ -264,7 +264,7 @@ fn nothing_is_dropped_silently() {
 }
 
 #[test]
-fn the_printed_file_means_the_same_elsewhere() {
+fn printed_file_is_portable() {
     let optional = "depends_on: {b: {required: false}}\n  b: {image: b, profiles: [p]}";
     for (keys, expands, printed) in [
         ("user: $N", true, "user: \"3\"\n"),

@@ -18,7 +18,7 @@ fn findings_of(text: &str) -> String {
 }
 
 #[test]
-fn every_mistake_is_told_with_its_line_and_what_is_allowed() {
+fn every_error_has_its_line_and_the_allowed_values() {
     let web = "services:\n  web:\n    image: a\n    ";
     let table: &[(&str, &str, &str)] = &[
         ("a tab", "services:\n\tweb:\n", "c.yml:2: "),
@@ -270,7 +270,7 @@ fn every_mistake_is_told_with_its_line_and_what_is_allowed() {
 }
 
 #[test]
-fn files_that_are_no_text_or_are_missing_are_told() {
+fn binary_or_missing_files_are_reported() {
     let from = |content: &Content| {
         let answer = settle(
             &request(&["c.yml"], &[]),
@@ -297,7 +297,7 @@ fn files_that_are_no_text_or_are_missing_are_told() {
 }
 
 #[test]
-fn files_that_name_others_again_and_again_are_told() {
+fn excessive_file_references_are_reported() {
     let mut files: Files = [("/app/.env".to_owned(), Content::Missing)].into();
     for level in 0..14 {
         let next = vec![format!("/app/{}.yml", level + 1); 20].join(", ");
@@ -317,7 +317,7 @@ fn files_that_name_others_again_and_again_are_told() {
 }
 
 #[test]
-fn a_service_from_the_file_that_includes_its_own_is_told() {
+fn service_from_the_including_file_is_reported() {
     let text = |text: &str| Content::Bytes(text.into());
     let files = Files::from([
         ("/app/.env".to_owned(), Content::Missing),
@@ -339,7 +339,7 @@ fn a_service_from_the_file_that_includes_its_own_is_told() {
 }
 
 #[test]
-fn variables_that_stand_for_much_in_many_places_are_told() {
+fn excessive_variable_expansion_is_reported() {
     let much = "x".repeat(1_000_000);
     let text = format!(
         "services: {{a: {{image: a, command: [{}]}}}}\n",

@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_has_its_line() {
+    fn errors_carry_their_line() {
         for (text, expected) in [
             (
                 "a: 1\nb: 2\na: 3\n",

@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn of_very_many_tasks_only_some_are_told() {
+    fn task_spans_are_capped() {
         let web = ServiceId::from_bits(1);
         let mut builder = SpanBuilder::new(web, Timestamp(0));
         for task in 0..2 * MAX_TASKS {
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn each_new_task_is_told_by_its_steps() {
+    fn each_new_task_has_spans_for_its_steps() {
         let (web, db) = (ServiceId::from_bits(1), ServiceId::from_bits(2));
         let mut builder = SpanBuilder::new(web, Timestamp(10));
         for event in [

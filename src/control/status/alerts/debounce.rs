@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn what_passes_soon_is_no_alert_and_what_flickers_is_one() {
+    fn brief_conditions_do_not_alert_but_flapping_ones_do() {
         let mut story = story();
         let off = |second| (CLOCK_OFF, "h2", second);
         assert_eq!(story.at(0, &[off(0)]), []);
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn among_very_many_alerts_there_is_room_for_an_urgent_one() {
+    fn urgent_alert_fits_among_many_others() {
         let mut story = story();
         let names: Vec<String> = (0..2 * MAX_ALERTS).map(|node| format!("h{node}")).collect();
         let down = names.iter().map(|name| (NODE_DOWN, name.as_str(), 0_i64));
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_state_says_since_when_needs_no_memory() {
+    fn timestamped_conditions_need_no_debouncer_state() {
         let mut story = story();
         let down = [(NODE_DOWN, "h3", 0)];
         assert_eq!(story.at(59, &down), []);

@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_with_a_tenth_of_its_disk_left_is_told_of() {
+    fn node_with_a_tenth_of_its_disk_free_alerts() {
         let mut state = State::default();
         let first = begun_by(add_node(1, Role::Manager));
         state.apply(

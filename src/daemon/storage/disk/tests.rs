@@ -35,7 +35,7 @@ fn a_directory_is_of_its_cluster_and_of_none_that_is_newer() {
 }
 
 #[test]
-fn the_former_key_stays_until_every_file_is_sealed_anew() {
+fn previous_key_stays_until_every_file_is_resealed() {
     let folder = tempfile::tempdir().unwrap();
     let disk = StateDirectory::open(folder.path()).unwrap();
     fs::write(folder.path().join("raft/FORMAT"), "").unwrap();

@@ -148,7 +148,7 @@ fn a_worker_that_is_upgraded_has_files_to_seal_too() {
 }
 
 #[test]
-fn who_lacks_the_keys_is_told_what_to_do() {
+fn missing_keys_fail_with_advice() {
     let disk = Disk::new();
     let keyring = disk.start();
     let written = keyring.seal_private_key("pem").unwrap();

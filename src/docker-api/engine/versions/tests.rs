@@ -31,7 +31,7 @@ fn with_endpoint(settings: Value) -> Value {
 const CREATE: &str = "POST /containers/create";
 
 #[test]
-fn what_an_engine_would_ignore_is_refused_by_name() {
+fn settings_that_an_engine_would_ignore_are_rejected_by_name() {
     let sysctls = json!({"DriverOpts": {"com.docker.network.endpoint.sysctls": "a=1"}});
     let bind = |options: Value| {
         with_mount(json!({"Type": "bind", "Source": "/a", "Target": "/b", "BindOptions": options}))

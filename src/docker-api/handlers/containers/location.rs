@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_containers_name_tells_its_task() {
+    fn container_name_identifies_its_task() {
         let task = TaskId::from_bits(5);
         assert_eq!(task_named(&format!("web.1.{task}")), Some(task));
         assert_eq!(task_named(&format!("a.b.1.{task}.init-2")), Some(task));

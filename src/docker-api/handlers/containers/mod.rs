@@ -234,7 +234,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_command_in_a_container_tells_its_node() {
+    fn exec_identifies_its_node() {
         let node = NodeId::from_bits(9);
         let read = read_exec(&format!("4af0.{node}"));
         assert_eq!(read, Some((node, "4af0".to_owned())));

@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn tasks_are_told_to_who_asks_for_them() {
+    fn task_events_are_sent_on_request() {
         let task = event("task");
         assert!(!pick("{}", "").fits(&task));
         assert!(pick("{}", "&tasks=1").fits(&task));
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn other_nodes_are_asked_only_for_containers() {
+    fn other_nodes_are_queried_only_for_containers() {
         let req = |filters: &str| pick(filters, "").of_containers();
         assert_eq!(req("{}").as_deref(), Some(r#"{"type":{"container":true}}"#));
         assert!(req(r#"{"type":["network","container"]}"#).is_some());

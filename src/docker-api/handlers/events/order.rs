@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_does_not_answer_is_not_waited_for_for_ever() {
+    async fn wait_for_an_unresponsive_node_is_bounded() {
         let messages = stream::iter([event(2), event(1)]).chain(stream::pending());
         let lines = ordered(messages, 1, Duration::from_millis(1));
         assert_eq!(read(lines, 2).await, ["1", "2"]);

@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_without_end_and_an_entry_that_never_comes_take_no_more_than_their_room() {
+    fn endless_lines_and_incomplete_entries_use_bounded_memory() {
         let mut cutter = EntryDecoder::new(true);
         cutter.add(&vec![b'\r'; 2 * MAX_LINE_BYTES + 1]);
         let pieces: Vec<usize> = std::iter::from_fn(|| cutter.take())
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn details_stand_between_time_and_text() {
+    fn details_come_between_time_and_text() {
         let write = |timestamps, details| {
             let style = Style {
                 timestamps,

@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_missing_is_said_after_all_that_is_there() {
+    async fn missing_logs_are_reported_last() {
         let logs = vec![log("web.1", &["1 a", "torn"]), log("web.2", &["2 b"])];
         let said = merged(logs, &["web.3: node h3 is down"]).await;
         let (entries, warning) = said.split_once("warning: incomplete log stream").unwrap();

@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_say_where() {
+    fn errors_include_their_location() {
         let error = read::<ServiceSpec>(br#"{"EndpointSpec":{"Ports":[{"TargetPort":70000}]}}"#);
         let message = error.unwrap_err().body.message;
         assert!(

@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_that_is_as_wanted_is_left_alone() {
+    fn group_in_the_desired_state_is_left_alone() {
         assert_eq!(
             decide(&cluster(&[1, 2], &[1, 2]), &[voter(1), voter(2)], id(1)),
             Next::Nothing
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_manager_of_a_group_that_is_over_hears_so_before_it_is_added() {
+    fn manager_of_a_superseded_group_is_notified_before_it_is_added() {
         let mut state = cluster(&[1, 2], &[1, 2]);
         let mut apply = |op| {
             let index = state.index() + 1;

@@ -27,7 +27,7 @@ fn replace(from: u64, to: u64, done: bool) -> Act {
 }
 
 #[test]
-fn what_one_order_explains_is_good() {
+fn linearizable_histories_pass() {
     let good: &[&[Operation]] = &[
         &[],
         &[heard(1, 2, Read(None)), heard(3, 4, Write(1))],
@@ -81,7 +81,7 @@ fn what_one_order_explains_is_good() {
 }
 
 #[test]
-fn what_no_order_explains_is_named() {
+fn non_linearizable_histories_are_reported() {
     let bad: &[(&[Operation], &str)] = &[
         (
             &[heard(1, 2, Read(Some(7)))],

@@ -22,7 +22,7 @@ fn setting(clients: Range<u64>) -> impl Strategy<Value = Setting> {
 
 proptest! {
     #[test]
-    fn what_a_real_register_did_is_explained(
+    fn real_register_histories_are_linearizable(
         setting in setting(1..12),
         tape in vec(any::<u32>(), 0..300),
     ) {
@@ -30,7 +30,7 @@ proptest! {
     }
 
     #[test]
-    fn small_histories_are_judged_as_by_trying_every_order(
+    fn small_histories_agree_with_brute_force(
         setting in setting(1..5),
         tape in vec(any::<u32>(), 0..20),
         lies in vec(any::<(usize, usize)>(), 0..3),
@@ -44,7 +44,7 @@ proptest! {
 }
 
 #[test]
-fn most_lies_are_found() {
+fn most_corrupted_histories_are_detected() {
     for writes in [0, 3, 8] {
         let setting = Setting {
             clients: 8,
@@ -62,7 +62,7 @@ fn most_lies_are_found() {
 }
 
 #[test]
-fn thousands_of_operations_are_judged_while_tens_overlap() {
+fn checks_thousands_of_operations_with_tens_overlapping() {
     for writes in [0, 3, 8] {
         let setting = Setting {
             clients: 30,

@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_program_is_said_so() {
+    fn missing_program_is_reported() {
         let error = Local::new("/nonexistent/swarmr", 1).unwrap_err();
         assert!(error.to_string().contains("/nonexistent/swarmr"), "{error}");
     }

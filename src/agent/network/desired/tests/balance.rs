@@ -51,7 +51,7 @@ fn steered(change: impl Fn(&mut NetworkService)) -> (Vec<u8>, Vec<u8>) {
 }
 
 #[test]
-fn connections_stay_on_the_node_while_something_there_serves() {
+fn connections_stay_local_while_a_local_task_serves() {
     assert_eq!(steered(|_| {}), (vec![21, 22], vec![21, 22]));
     let local = |web: &mut NetworkService| web.prefer_local = true;
     assert_eq!(steered(local), (vec![21], vec![21]));

@@ -194,7 +194,7 @@ fn an_overlay_knows_its_peers_and_who_is_behind_them() {
 }
 
 #[test]
-fn what_is_dead_here_is_out_of_everything_but_keeps_its_address() {
+fn dead_local_task_is_excluded_but_keeps_its_address() {
     let dead = BTreeSet::from([TaskId::from_bits(1), TaskId::from_bits(4)]);
     let wants = desired_state(&assignment(), &out(&dead), &Underlay::default());
     assert_eq!(wants.balance.vips[0].backends, [ip(1, 22)]);
@@ -219,7 +219,7 @@ fn a_network_may_choose_its_mtu() {
 }
 
 #[test]
-fn a_silent_node_gets_nothing_new_and_keeps_what_it_has() {
+fn unresponsive_node_keeps_connections_but_gets_no_new_ones() {
     let silent = |node: NodeId, silence| Exclusions {
         silent: BTreeMap::from([(node, silence)]),
         ..Exclusions::default()
@@ -235,7 +235,7 @@ fn a_silent_node_gets_nothing_new_and_keeps_what_it_has() {
 }
 
 #[test]
-fn who_may_be_there_is_tried_when_nobody_is_and_who_was_given_up_is_not() {
+fn suspected_nodes_are_a_last_resort_and_dead_ones_are_not() {
     let out = |silence| Exclusions {
         dead: BTreeSet::from([TaskId::from_bits(1)]),
         silent: BTreeMap::from([(THERE, silence)]),
@@ -251,7 +251,7 @@ fn who_may_be_there_is_tried_when_nobody_is_and_who_was_given_up_is_not() {
 }
 
 #[test]
-fn a_node_speaks_of_its_own_tasks_only_and_of_this_one_nobody_else_does() {
+fn nodes_are_authoritative_only_for_their_own_tasks() {
     let task = |bits| TaskId::from_bits(bits);
     let gossip = GossipHealth {
         nodes: BTreeMap::from([(HERE, PeerFailure::Gone)]),

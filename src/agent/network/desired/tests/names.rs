@@ -6,7 +6,7 @@ use swarmr_state::assignment::ServicePort;
 use super::*;
 
 #[test]
-fn names_stand_for_virtual_addresses_tasks_and_slots() {
+fn names_resolve_to_virtual_addresses_tasks_and_slots() {
     let wants = made();
     for name in ["web", "www"] {
         assert_eq!(names(&wants, 0, name).unwrap(), [ip(1, 100)]);
@@ -27,7 +27,7 @@ fn names_stand_for_virtual_addresses_tasks_and_slots() {
 }
 
 #[test]
-fn ports_say_which_tasks_serve_them() {
+fn ports_list_the_tasks_that_serve_them() {
     let mut assignment = assignment();
     assignment.networks[0].services[0].ports = vec![ServicePort {
         name: "http".to_owned(),
@@ -51,7 +51,7 @@ fn ports_say_which_tasks_serve_them() {
 }
 
 #[test]
-fn an_alias_that_two_services_share_stands_for_both() {
+fn shared_alias_resolves_to_both_services() {
     let mut assignment = assignment();
     let mut api = service("api", Some(ip(1, 101)));
     api.aliases = vec!["www".to_owned()];
@@ -78,7 +78,7 @@ fn a_caller_is_known_by_any_of_its_addresses_and_an_old_holder_by_none() {
 }
 
 #[test]
-fn on_a_network_with_ipv6_every_name_stands_for_both_and_on_the_meshs_own_for_one() {
+fn names_are_dual_stack_on_ipv6_networks_except_the_mesh() {
     let mut assignment = assignment();
     let app = &mut assignment.networks[0];
     app.subnet6 = Some("fd00:1::/64".parse().unwrap());

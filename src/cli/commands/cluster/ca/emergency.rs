@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_to_do_something_is_named_beforehand() {
+    fn nodes_that_need_action_are_listed_first() {
         let nodes = [node("h1", "ready", true), node("h2", "down", false)];
         let client = json!({
             "ID": "d84zq49y3q1bkq6fne00uydd8", "Name": "alice", "Role": "admin",

@@ -218,7 +218,7 @@ fn the_fake_engine_needs_little() {
 }
 
 #[test]
-fn what_the_daemon_puts_right_itself_prevents_nothing() {
+fn problems_that_the_daemon_fixes_do_not_block() {
     let facts = Facts {
         ip_forward: Some(false),
         ..fit()

@@ -36,7 +36,7 @@ fn a_vacant_slot_on_a_drained_node_is_none() {
 
 /// If a slot's old and new task lose their node together, only one may get a successor.
 #[test]
-fn of_two_that_lose_their_node_one_goes_on() {
+fn one_of_two_that_lose_their_node_continues() {
     let first = Shape {
         start_first: true,
         apart: true,
@@ -48,7 +48,7 @@ fn of_two_that_lose_their_node_one_goes_on() {
 
 /// The same applies if both have failed before the next reconciliation.
 #[test]
-fn of_two_that_have_failed_one_goes_on() {
+fn one_of_two_that_have_failed_continues() {
     let first = Shape {
         start_first: true,
         apart: true,

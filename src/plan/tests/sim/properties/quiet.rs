@@ -86,7 +86,7 @@ proptest! {
 
     /// Losing the leader at any moment does not change the outcome of an update.
     #[test]
-    fn an_update_is_the_same_whoever_leads(
+    fn update_is_independent_of_the_leader(
         seed in any::<u64>(),
         replicas in 1..7u64,
         mut shape in shape(),

@@ -107,7 +107,7 @@ fn named_resources_are_given_by_name() {
 }
 
 #[test]
-fn a_name_that_is_asked_for_is_not_given_as_any_other() {
+fn named_resource_is_not_also_assigned_by_count() {
     let both = reserving(vec![
         GenericResource::discrete("card", 1),
         GenericResource::named("card", "a"),
@@ -145,7 +145,7 @@ fn devices_are_given_one_by_one() {
 }
 
 #[test]
-fn a_device_asked_for_by_id_or_path_is_that_one() {
+fn device_requested_by_id_or_path_is_assigned() {
     let (given, short) = fill(&extended(Extension {
         device_requests: vec![
             DeviceRequest::gpus(1),
@@ -179,7 +179,7 @@ fn a_device_asked_for_by_id_or_path_is_that_one() {
 }
 
 #[test]
-fn what_a_node_loses_is_missed() {
+fn claims_exceed_a_node_that_loses_resources() {
     let spec = reserving(vec![GenericResource::discrete("ssd", 3)]);
     let (mut node, mut taken) = (node(), ClaimedResources::default());
     let claims = ResourceRequest::of(&spec).claim(&node, &taken).unwrap();

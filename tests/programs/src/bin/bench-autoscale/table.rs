@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_stands_for_two_samples() {
+    fn one_line_covers_two_samples() {
         let quick = [1; 95];
         let samples = [
             sample(2, 96, 1, &quick),

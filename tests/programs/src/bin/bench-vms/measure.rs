@@ -217,7 +217,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_read_from_what_ab_says() {
+    fn numbers_are_parsed_from_ab_output() {
         let said = "Failed requests:        0\nRequests per second:    412.07 [#/sec] (mean)\n";
         assert_eq!(number_after(said, "Failed requests:").unwrap(), 0.0);
         assert_eq!(number_after(said, "Requests per second:").unwrap(), 412.07);

@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_ratio_says_how_many_times_better_whichever_way_better_is() {
+    fn ratio_shows_the_improvement_in_either_direction() {
         let mut report = Report::default();
         report.add(Row::Init, Side::Swarmr, 100.0);
         report.add(Row::Init, Side::Swarm, 650.0);
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn the_median_of_an_even_count_lies_between() {
+    fn median_of_an_even_count_is_the_midpoint() {
         assert_eq!(median(&[4.0, 1.0, 3.0, 2.0]), Some(2.5));
         assert_eq!(median(&[]), None);
     }

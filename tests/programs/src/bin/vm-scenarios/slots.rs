@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tasks_of_one_slot_are_told_by_their_names() {
+    fn tasks_of_one_slot_are_identified_by_name() {
         assert_eq!(slot("shop_web.2.x7k"), slot("shop_web.2.p0q"));
         assert_ne!(slot("shop_web.2.x7k"), slot("shop_web.3.x7k"));
     }
