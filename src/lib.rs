@@ -168,7 +168,6 @@ pub mod daemon {
 /// Entry points to private decoders, only for `tests/fuzz`. Each takes arbitrary bytes and returns `None` if
 /// they are invalid. Otherwise it encodes the value again, and panics if that does not round-trip.
 #[doc(hidden)]
-
 pub mod fuzzing {
     pub use swarmr_agent::fuzzing::{image_archive, image_description, kept_tasks, tunnel_keys};
     pub use swarmr_cli::fuzzing::{output_template, streams};

@@ -44,7 +44,7 @@ const SUBJECTS: &[(&str, &str)] = &[
     ),
     (
         "cli",
-        "output connect progress host commands args reference fuzzing",
+        "output connect progress host commands args help man reference fuzzing",
     ),
     (
         "daemon",

@@ -123,11 +123,8 @@ mod tests {
     #[test]
     fn stats_text_shows_only_known_values() {
         let figures = [Some(0.0), Some(2.0), None, Some(1.0)];
-        assert_eq!(
-            stats(Some(0.5), &figures),
-            "0.5 now, 1 on average, 2 at most"
-        );
-        assert_eq!(stats(None, &figures), "1 on average, 2 at most");
+        assert_eq!(stats(Some(0.5), &figures), "0.5 now, 1 average, 2 peak");
+        assert_eq!(stats(None, &figures), "1 average, 2 peak");
         assert_eq!(stats(None, &[None]), "no data");
         assert!(!chart(None, &[]).render().into_string().contains("<svg"));
     }
@@ -138,7 +135,7 @@ mod tests {
         for figures in all {
             let stats = stats(Some(3.0), figures);
             assert!(
-                stats.starts_with("3 now") && stats.ends_with(", 3 at most"),
+                stats.starts_with("3 now") && stats.ends_with(", 3 peak"),
                 "{stats}"
             );
         }

@@ -102,7 +102,9 @@ async fn scheduled_job_runs_on_request_and_docker_clients_keep_its_schedule() {
         .await
         .expect(409);
     assert!(
-        refused.message().contains("run 1 of job goes on"),
+        refused
+            .message()
+            .contains("run 1 of job is still in progress"),
         "{}",
         refused.message()
     );

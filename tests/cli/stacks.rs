@@ -91,7 +91,7 @@ fn files_made_to_break_their_readers_are_refused_with_the_place() {
     for (text, says) in [
         (bomb, "values"),
         (format!("services: {}", "[".repeat(10_000)), ":1: "),
-        (" ".repeat(50 << 20), "more than"),
+        (" ".repeat(50 << 20), "larger than 16 MiB"),
     ] {
         let (folder, path) = file(&text);
         let ran = run_with(

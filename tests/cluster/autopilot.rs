@@ -30,7 +30,11 @@ fn permanently_lost_manager_is_replaced() {
     .unwrap();
     let lost = leader(&local).unwrap();
     let lost_id = id(&local[lost]).unwrap();
-    let says = ["itself", "swarmr.manager=never", "update --managers 0"];
+    let says = [
+        "managers automatically",
+        "swarmr.manager=never",
+        "update --managers 0",
+    ];
     let by_hand = format!("node demote {lost_id}");
     command(&by_hand, 4, &says).judge(first).unwrap();
 

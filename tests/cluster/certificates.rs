@@ -206,9 +206,12 @@ fn going_back_and_on(local: &Local, root: &str) {
     })
     .unwrap();
     run(node, "ca --rotate --detach");
-    eventually("the status names who holds it up", SOON, || {
+    eventually("the status names the node that blocks it", SOON, || {
         let status = node.swarmr(&["status"])?.stdout;
-        ensure!(status.contains("3 of 4 nodes have one"), "{status}");
+        ensure!(
+            status.contains("3 of 4 nodes have a new certificate"),
+            "{status}"
+        );
         ensure!(status.contains("ca --abort"), "{status}");
         Ok(())
     })

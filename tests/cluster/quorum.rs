@@ -91,7 +91,7 @@ fn without_a_quorum_reads_and_writes_fail_in_bounded_time() {
     ];
     judge_all(late.iter().map(|request| request.judge(node))).unwrap();
     let report = node.api().get("/swarmr/v1/status").unwrap().to_string();
-    assert!(report.contains("does not answer since 20"), "{report}");
+    assert!(report.contains("is unreachable since 20"), "{report}");
     let known = node.swarmr(&["--stale", "config", "ls"]).unwrap();
     assert!(known.stdout.contains("before"), "{known}");
     assert!(

@@ -66,7 +66,12 @@ fn restart(local: &Local, place: usize) -> Result<()> {
     ensure!(left.values().all(|it| !it.runs), "{left:?}");
     let seen = node_seen(by, &id)?;
     let message = text(&seen, "/Status/Message");
-    ensure!(message.contains("shut down"), "{seen}");
+    ensure!(
+        ["its host is shutting down", "its host was shut down"]
+            .iter()
+            .any(|it| message.contains(it)),
+        "{seen}"
+    );
     let moved = converged(by, "web", 8)?;
     ensure!(!spread(&moved).contains_key(&id), "{:?}", spread(&moved));
 

@@ -22,16 +22,13 @@ const WEB: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 1);
 const OLD_GENERATION: u32 = 4;
 
 /// Moves the test's thread, and the threads that it starts, into a new namespace.
-fn isolate() -> bool {
-    if let Err(error) = unshare(CloneFlags::CLONE_NEWNET) {
-        eprintln!("skipped: cannot create a network namespace: {error}");
-        return false;
-    }
+fn isolate() {
+    unshare(CloneFlags::CLONE_NEWNET)
+        .expect("a network namespace can be created; run the tests as root");
     let up = Command::new("ip")
         .args(["link", "set", "lo", "up"])
         .status();
     assert!(up.unwrap().success());
-    true
 }
 
 async fn send_names(folder: &Path, generation: u32, table: &Table) {
@@ -46,9 +43,7 @@ async fn send_names(folder: &Path, generation: u32, table: &Table) {
 
 #[tokio::test]
 async fn a_predecessor_is_not_retired_by_the_names_that_precede_the_rules() {
-    if !isolate() {
-        return;
-    }
+    isolate();
     let folder = tempfile::tempdir().unwrap();
     let (folder, table) = (folder.path(), names(GATEWAY, WEB));
     let (predecessor, _stop) = start(OLD_GENERATION, folder);
@@ -70,9 +65,7 @@ async fn a_predecessor_is_not_retired_by_the_names_that_precede_the_rules() {
 
 #[tokio::test]
 async fn port_53_is_served_during_a_downgrade() {
-    if !isolate() {
-        return;
-    }
+    isolate();
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     let (predecessor, _stop) = start(GENERATION, folder);
@@ -89,9 +82,7 @@ async fn port_53_is_served_during_a_downgrade() {
 
 #[tokio::test]
 async fn interception_rules_are_kept_only_for_a_successor_that_uses_them() {
-    if !isolate() {
-        return;
-    }
+    isolate();
     let address = Ipv4Addr::new(10, 0, 1, 11);
     let script = format!("ip link set lo up; ip addr add {address} dev lo; echo; exec cat");
     let mut container = Command::new("unshare")

@@ -231,7 +231,7 @@ impl Agent {
     pub async fn serve_images(&self, connection: Connection) {
         match self.images.clone() {
             Some(images) => images.serve(connection).await,
-            None => connection.close("image sharing is not available on this node"),
+            None => connection.close("this node does not share images"),
         }
     }
 

@@ -139,7 +139,7 @@ mod tests {
             panic!("{sorted:?}");
         };
         assert_eq!(cut.concerns, Concern::Encrypted);
-        let told = format!("encrypted networks are cut off: {reason}");
+        let told = format!("encrypted networks are unavailable: {reason}");
         assert_eq!(cut.message, told);
         assert_eq!(busy.concerns, Concern::Node);
     }

@@ -180,10 +180,10 @@ mod tests {
 
     #[test]
     fn files_stay_in_memory_while_their_tasks_need_them() {
-        if !nix::unistd::Uid::effective().is_root() {
-            eprintln!("skipped: not root");
-            return;
-        }
+        assert!(
+            nix::unistd::Uid::effective().is_root(),
+            "this test mounts a file system; run it as root"
+        );
         let folder = tempfile::tempdir().unwrap();
         let root = folder.path().join("memory");
         let memory = Memory::new(Some(root.clone()));

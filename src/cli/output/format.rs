@@ -122,7 +122,10 @@ mod tests {
                 quiet: false,
             };
             let error = list(COLUMNS, &[], options).unwrap_err().to_string();
-            assert!(error.contains(".Nmae: want one of .ID .Name"), "{error}");
+            assert!(
+                error.contains(".Nmae: expected one of .ID .Name"),
+                "{error}"
+            );
         }
     }
 }

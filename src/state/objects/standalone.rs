@@ -104,6 +104,10 @@ impl NodeAttachments {
         }
     }
 
+    pub const fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
     pub const fn len(&self) -> usize {
         self.reservations.len() + self.containers.len()
     }

@@ -72,7 +72,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
         wrong(
             "a constraint without a value",
             "node.role==",
-            &["Constraints[0]", "no value", "letters"],
+            &["Constraints[0]", "invalid value", "letters"],
         ),
         wrong(
             "one equals sign instead of two",
@@ -82,7 +82,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
         wrong(
             "a quote that is not closed",
             "node.labels.zone==\"a",
-            &["Constraints[0]", "no value"],
+            &["Constraints[0]", "invalid value"],
         ),
         mistake(
             "a quote that is not closed in a mount",
@@ -120,7 +120,7 @@ fn every_list_names_its_filters_and_fields() {
     });
     let by_template = TABLES.iter().map(|list| {
         let words = format!("{list} --format {{{{.Nothing}}}}");
-        command(&words, 2, &[".Nothing", "want one of ."]).judge(node)
+        command(&words, 2, &[".Nothing", "expected one of ."]).judge(node)
     });
     judge_all(by_command.chain(by_request).chain(by_template)).unwrap();
     assert_eq!(agreed(node).unwrap(), before);

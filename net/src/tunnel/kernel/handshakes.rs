@@ -64,13 +64,7 @@ mod tests {
     async fn handshakes_are_observed_and_data_is_not() {
         let port = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let to = port.local_addr().unwrap();
-        let handshakes = match HandshakeCapture::open(to.port()) {
-            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-                eprintln!("skipped: needs root");
-                return;
-            }
-            other => other.unwrap(),
-        };
+        let handshakes = HandshakeCapture::open(to.port()).expect("the tests run as root");
         let sender = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let mut message = [0; 148];
         message[0] = 4;

@@ -3,11 +3,6 @@
 //! `goldens` runs the scripts in this directory and compares their output. `properties` runs random
 //! histories and checks the invariants after every step.
 
-#![expect(
-    clippy::unwrap_used,
-    reason = "a failed unwrap shows where a test failed"
-)]
-
 mod agents;
 mod apart;
 mod autoscale;
