@@ -80,12 +80,12 @@ impl Timing {
         (self.election_max * 5).clamp(Duration::from_secs(1), Duration::from_secs(20))
     }
 
-    /// Returns the deadline for sending a snapshot chunk after which the receiver installs
-    /// `installed_bytes`.
+    /// Returns how long to wait for the response to a snapshot chunk. `installed_bytes` is the
+    /// snapshot's size for the last chunk, which makes the receiver install it, and 0 otherwise.
     ///
-    /// The member receives nothing else until it responds, so a lost message must not cost much
-    /// more than an installation. A member that was merely slow responds immediately when the
-    /// snapshot is resent.
+    /// The wait is not much longer than an installation, because the member is sent nothing else
+    /// meanwhile. Timing out early is cheap: a member that was merely slow responds immediately
+    /// when the snapshot is resent.
     pub(crate) fn snapshot_deadline(&self, installed_bytes: u64) -> Duration {
         self.bulk_deadline() * 2 + Duration::from_micros(installed_bytes)
     }

@@ -21,7 +21,8 @@ pub(super) const HOLD_LIMIT: Duration = Duration::from_secs(300);
 /// How long queries that were already redirected get to finish in a downgrade.
 pub(super) const LINGER: Duration = Duration::from_secs(2);
 
-/// Whether any of these control sockets belongs to such a generation.
+/// Returns whether any of these control sockets belongs to a data plane process that binds port 53
+/// itself (generation `LAST_GENERATION` or older).
 pub(super) fn is_bound_by_any(sockets: &[PathBuf]) -> bool {
     let generation = |socket: &PathBuf| socket.file_stem()?.to_str()?.parse::<u32>().ok();
     sockets

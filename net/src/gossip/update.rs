@@ -167,7 +167,8 @@ impl Gossip {
             let (_, reason) = suspicion.verdict(confirmers, &self.timing);
             let life = suspicion.life;
             if reason == Reason::Unresponsive && suspicion.asked_until.is_none() {
-                // The node may have refuted long ago, while this node was paused or overloaded.
+                // Ask the neighbours once more before giving up: this node may have been paused or
+                // overloaded, and have missed the suspect's announcement that it is alive.
                 let until = now + FINAL_PROBE_TIMEOUT;
                 suspicion.asked_until = Some(until);
                 self.suspicions.keep(seat, suspicion, until);

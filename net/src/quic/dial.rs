@@ -53,7 +53,7 @@ pub enum DialError {
         #[source]
         reason: ConnectionLost,
     },
-    #[error("this node has no certificate yet; it can only join")]
+    #[error("cannot connect: this node has no certificate until it has joined a cluster")]
     NoIdentity,
     #[error("no address is known for node {node_id}")]
     NoAddress { node_id: String },

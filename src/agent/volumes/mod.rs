@@ -54,7 +54,8 @@ pub struct Volumes {
     live_passes: Semaphore,
     /// The volumes that a transfer or a restore is writing to.
     claimed: Arc<Mutex<BTreeSet<String>>>,
-    /// Held while the list of volumes is read, and while a new volume must not be in it yet.
+    /// Held while listing the engine's volumes and while committing a restore, so that a restored
+    /// volume is not reported before its data is in place.
     listing: tokio::sync::Mutex<()>,
     pauser: Pauser,
     stop: CancellationToken,

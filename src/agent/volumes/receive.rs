@@ -261,7 +261,8 @@ impl PassRunner {
         Ok(summary)
     }
 
-    /// Opens a round, and returns its stream and the volume as the source has it.
+    /// Asks the source node for one round of copying. Returns the stream that carries the data, and
+    /// the volume with the source's labels and options.
     async fn request(&self) -> Result<(Duplex, EngineVolume), Failure> {
         let ((volume, id), pass) = (self.key.clone(), self.pass);
         let transfer = find(&self.volumes.transfers.borrow(), &self.key).cloned();

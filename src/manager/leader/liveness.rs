@@ -55,8 +55,8 @@ struct NodeLiveness {
     /// When this leader learned that the node's neighbours suspect it.
     missed_since: Option<Instant>,
     news: Option<(Option<String>, NodeDescription)>,
-    /// Marking the node down or unreachable was proposed, and its return is not committed yet. The
-    /// outcome of that proposal may be unknown.
+    /// Set when this leader proposes to mark the node down or unreachable, whether or not that
+    /// commits. Cleared once a change back to `Ready` is committed.
     given_up: bool,
     /// Since when this leader has known that the node is down or unreachable.
     down_since: Option<Instant>,

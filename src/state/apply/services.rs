@@ -22,7 +22,8 @@ use crate::objects::service::{Endpoint, Hold, Previous, Rollout, RolloutState, S
 use crate::objects::task::DesiredState;
 
 impl State {
-    /// Follows the spellings that begin some name, so that the cost does not grow with the number of services.
+    /// Returns whether a service has this name, ignoring case. It extends only those spellings that are a prefix of
+    /// an existing name, so the cost does not grow with the number of services.
     fn has_name_in_any_case(&self, name: &str) -> bool {
         let begins_a_name = |prefix: &String| {
             let next = self.service_names.get_next(prefix);

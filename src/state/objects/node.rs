@@ -98,7 +98,7 @@ impl Node {
         }
     }
 
-    /// The address that other nodes dial, or, where that is a name, the one for the overlay's traffic.
+    /// Returns the IP address in `addr`, or `data_path_addr` if `addr` is a host name.
     fn ip(&self) -> IpAddr {
         let dialled: Option<SocketAddr> = self.addr.parse().ok();
         dialled.map_or(IpAddr::V4(self.data_path_addr), |dialled| dialled.ip())

@@ -69,8 +69,8 @@ pub enum Rejected {
     #[error("no free address in network {network} ({subnet})")]
     AddressesExhausted { network: String, subnet: Subnet },
     #[error(
-        "attempting to demote the last manager of the swarm, or to remove it: node {name} is a cluster manager, \
-         and the only one; promote another node first"
+        "attempting to demote the last manager of the swarm, or to remove it: node {name} is a cluster manager \
+         and no other node is; promote another node first"
     )]
     LastManager { name: String },
     #[error("node {name} is a cluster manager: demote it first, or use --force")]

@@ -1,5 +1,6 @@
 //! Detects a log line's severity from a JSON or logfmt field, or from a word before the message.
-//! The stream is ignored, because many programs write everything to one. Performs no I/O.
+//! Whether the line came from stdout or stderr is ignored, because many programs write everything
+//! to one of them. Performs no I/O.
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Level {

@@ -34,7 +34,7 @@ use crate::parts::path;
 use crate::reply;
 use crate::view::View;
 
-/// Number of lines in the initial page. The script keeps more.
+/// Number of lines in the initial page. As more arrive, `feed.js` keeps up to its `MAX_LINES`.
 const LINES: usize = 300;
 /// Maximum number of lines in one batch.
 const BATCH: usize = 500;

@@ -21,7 +21,8 @@ const HOLE_BYTES: usize = 16;
 /// A record's last bytes hold its IDs or user data, so this many are assumed not to be all zeros.
 const TAIL_BYTES: usize = 24;
 
-/// Minimum size of a segment closed by the first release, which kept incomplete batches.
+/// The first release could close a segment that ended in an incomplete batch, but only at this size
+/// or more. In a smaller closed segment, an incomplete batch means damage.
 const FIRST_SEGMENT_BYTES: u64 = 16 << 20;
 
 /// The result of scanning a segment.

@@ -52,7 +52,7 @@ pub enum SocketError {
     #[error("cannot read the engine's socket {}: {error}", path.display())]
     NoEngine { path: PathBuf, error: io::Error },
     #[error(
-        "cannot create the task's API socket {}: {error}; the mount option bare-engine mounts the engine's socket instead",
+        "cannot create the task's API socket {}: {error}; to mount the engine's own socket instead, add the mount option bare-engine",
         path.display()
     )]
     Listen { path: PathBuf, error: io::Error },

@@ -57,7 +57,7 @@ pub(crate) struct DiffArgs {
     stack: String,
     #[command(flatten)]
     source: SourceFlags,
-    /// Also show what --prune would remove
+    /// Also show what "stack deploy --prune" would remove, such as services that are no longer in the Compose files
     #[arg(long)]
     prune: bool,
     #[command(flatten)]

@@ -1,4 +1,5 @@
-//! Forced updates of services that are pinned to a node's image: they pick up a rebuild.
+//! On `service update --force`, resolves the tag again if the service is pinned to the ID of an
+//! image on a node, so that a rebuilt image is used.
 //!
 //! Docker's client resolves a tag only for `--image`, so the daemon does it for every client.
 

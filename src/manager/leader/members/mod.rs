@@ -125,7 +125,8 @@ async fn execute(store: &Store, state: &Arc<State>, next: &Next) -> Result<(), S
     }
 }
 
-/// Returns an ID greater than all earlier ones, which were derived from earlier log indexes.
+/// Returns a Raft member ID that was never used. It exceeds the current members' IDs and the log
+/// index, from which the IDs of removed members were also derived.
 fn next_raft_id(store: &Store, state: &State) -> u64 {
     let given = store
         .status()

@@ -16,7 +16,8 @@ use crate::reconcile::reconciler::ServiceReconciler;
 use crate::reconcile::scheduler::affinity::Affinity;
 use crate::reconcile::scheduler::{place as general, surge};
 
-/// The nodes that have a volume which a task must not leave behind. Never empty.
+/// A volume that restricts a task's placement: the task must run on one of `nodes`, which have the
+/// volume. `nodes` is never empty.
 #[derive(Debug)]
 struct Required {
     volume: String,

@@ -98,7 +98,7 @@ pub(super) fn is_legacy(saved: &str) -> bool {
     headers.any(|header| !header.contains("nf_tables"))
 }
 
-/// The chains of `saved` that the engine writes to, by table.
+/// Parses `iptables-save` output. Returns the engine's chains and the built-in ones, by table.
 fn parse(saved: &str) -> BTreeMap<String, Table> {
     let mut tables: BTreeMap<String, Table> = BTreeMap::new();
     let mut name = "";
@@ -202,8 +202,8 @@ fn jumps_to_engine(rule: &str) -> bool {
     values(rule, "-j").any(is_engine_chain)
 }
 
-/// The rule by which engine 28 keeps neighbours from a port that is published on
-/// a loopback address.
+/// Returns whether this is the rule that Docker Engine 28 adds to stop other hosts from reaching a
+/// port that is published on a loopback address.
 fn guards_loopback(rule: &str) -> bool {
     rule.starts_with("-d 127.") && rule.contains("/32 ! -i lo ") && rule.ends_with(" -j DROP")
 }

@@ -14,7 +14,7 @@ pub(super) struct PlacementFlags {
     /// Placement strategy: spread prefers the emptiest eligible node, binpack the fullest
     #[arg(long, value_parser = values::strategy())]
     strategy: Option<Strategy>,
-    /// Place tasks near the services with this label; "none" removes all rules
+    /// Place tasks on the same node as services with this label, or on nodes that share the topology KEY's value; "preferred" makes the rule optional, "none" removes all rules
     #[arg(
         long,
         value_name = "LABEL=VALUE[,topology=KEY][,preferred]",
