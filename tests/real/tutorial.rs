@@ -51,12 +51,7 @@ if [ ! -s $PGDATA/PG_VERSION ]; then
 fi
 exec postgres -c listen_addresses='*' -c jit=off
 END"#;
-const POSTGRES_CONFIG: [&str; 4] = [
-    "ENV PATH=/bin",
-    "USER postgres",
-    "STOPSIGNAL SIGINT",
-    r#"CMD ["/bin/serve"]"#,
-];
+const POSTGRES_CONFIG: [&str; 3] = ["ENV PATH=/bin", "USER postgres", r#"CMD ["/bin/serve"]"#];
 /// Makes the test web server listen on Adminer's port.
 const ADMINER_SETUP: &str = "sed -i '/listen/s/80/8080/' /etc/nginx/nginx.conf";
 const ADMINER_CONFIG: [&str; 1] = [r#"CMD ["nginx", "-c", "/etc/nginx/nginx.conf"]"#];
