@@ -1,9 +1,10 @@
 //! Holds connections to services that are scaled to zero until a task is serving.
 //!
-//! A connection arrives at a held port, or at the service's VIP, where nftables redirects
-//! containers' traffic to a local listener. It is accepted and reported, and is relayed once the
-//! kernel has a backend for it. UDP is refused and wakes nothing, because there is no connection to
-//! hold.
+//! A connection arrives either at a published port that this host has bound, or at the service's
+//! VIP, where nftables redirects containers' traffic to a local listener. The connection is
+//! accepted, and its service is reported to the agent so that the leader starts a task. The
+//! connection is relayed once the kernel has a backend for it. UDP is refused and does not scale
+//! the service up, because there is no connection to hold.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -27,8 +28,8 @@ pub(super) const ACTIVATION_PORT: u16 = 1;
 const MAX_WAITING: usize = 512;
 /// Maximum time that a connection waits for a task.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
-/// Refused connections are retried for this long after a service wakes, because the path to it is
-/// updated in several steps.
+/// Time after a service scales up during which a refused connection to it is retried. The network
+/// path to the new task is updated in several steps.
 const SETTLE: Duration = Duration::from_secs(2);
 const RETRY: Duration = Duration::from_millis(50);
 
@@ -57,7 +58,7 @@ struct Queue {
     length: usize,
 }
 
-/// Counts one waiting connection until it is dropped.
+/// A guard that counts as one waiting connection to `service` until the guard is dropped.
 struct Caller<'a> {
     activator: &'a Activator,
     service: Ipv4Addr,

@@ -4,8 +4,8 @@ use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
 
-/// A sorted set of addresses in a single allocation. Comparing two sets of 100,000 takes about as
-/// long as dropping one tree of that size.
+/// A sorted set of addresses in a single allocation. Comparing two of these sets with 100,000
+/// addresses each takes about as long as merely dropping a tree-based set of that size.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Vec<Ipv4Addr>")]
 pub struct Addresses(Vec<Ipv4Addr>);

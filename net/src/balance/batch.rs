@@ -1,4 +1,5 @@
-//! Encodes element edits as one netlink batch and parses the kernel's responses. Pure.
+//! Encodes edits of nftables set elements as one netlink batch, and parses the kernel's responses.
+//! Pure.
 //!
 //! The kernel applies a batch atomically.
 
@@ -20,7 +21,8 @@ const FLAG_CREATE: u16 = 0x400;
 
 const FAMILY_ANY: u8 = 0;
 
-/// Attributes of a list of elements, of an element, and of a value.
+/// Netlink attribute types for a list of elements (`LIST_*`), for one element (`ELEMENT*`), and for
+/// a value.
 const LIST_TABLE: u16 = 1;
 const LIST_SET: u16 = 2;
 const LIST_ELEMENTS: u16 = 3;
@@ -34,7 +36,7 @@ const NESTED: u16 = 0x8000;
 const NOTE_COMMENT: u8 = 0;
 const GENERATION_ID: u16 = 1;
 
-/// Netlink header, then the netfilter header that follows it.
+/// Sizes of the netlink header and of the netfilter header that follows it.
 const HEADER_BYTES: usize = 16;
 const NETFILTER_BYTES: usize = 4;
 

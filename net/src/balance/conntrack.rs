@@ -40,8 +40,9 @@ pub enum Flows {
     Before(Protocol, u16),
     /// All flows from or to these removed networks, whose addresses may be reused.
     Of(Vec<Range>),
-    /// UDP flows to port 53 of these gateways that are older than the rule that
-    /// redirects them. A lookup from the same source port would miss the resolver.
+    /// UDP flows to port 53 of these gateways that are older than the rule that redirects them to
+    /// the resolver. A new DNS query from the same source port would match the old entry and not be
+    /// redirected.
     UnredirectedLookups(BTreeSet<IpAddr>),
     /// UDP flows to port 53 of these gateways that were redirected to a resolver
     /// that no longer listens.
@@ -83,8 +84,9 @@ impl Flows {
     }
 }
 
-/// Connections that were load-balanced to containers on swarmr's networks. They are collected first
-/// and classified afterwards, because there are usually fewer flows than containers.
+/// Connections that were load-balanced to containers on swarmr's networks. The flows are collected
+/// first, and only their backends are then checked for staleness, because there are usually fewer
+/// flows than containers.
 #[derive(Debug)]
 pub struct Balanced {
     /// Each flow with its backend's IPv4 address. For an IPv6 flow, that is the address from which
@@ -93,8 +95,9 @@ pub struct Balanced {
 }
 
 impl Balanced {
-    /// Finds the flows that were balanced into `ranges` and were addressed either to a VIP, which
-    /// is itself in a range, or to one of `ports`.
+    /// Finds the flows that were load-balanced to a backend in one of the subnets `ranges`. A flow
+    /// counts if it was addressed either to a VIP, which is also in one of those subnets, or to one
+    /// of the published `ports`.
     ///
     /// Works in the network namespace of the calling thread.
     pub async fn find(

@@ -2,11 +2,12 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// Netlink header, then the netfilter header that follows it.
+/// Sizes of the netlink header and of the netfilter header that follows it.
 const HEADER_BYTES: usize = 16;
 const NETFILTER_BYTES: usize = 4;
 
-/// Subsystem 1 in the high byte, message in the low one.
+/// Netlink message types: the conntrack subsystem (1) in the high byte, and the operation in the
+/// low byte.
 const CONNTRACK_NEW: u16 = 0x100;
 const CONNTRACK_GET: u16 = 0x101;
 const CONNTRACK_DELETE: u16 = 0x102;
@@ -28,7 +29,7 @@ const ID: u16 = 12;
 const ZONE: u16 = 18;
 const TUPLE_ADDRESSES: u16 = 1;
 const TUPLE_PROTOCOL: u16 = 2;
-/// Attribute types for IPv4 and IPv6.
+/// Attribute types of the source and destination addresses, each as `[IPv4, IPv6]`.
 const SOURCE: [u16; 2] = [1, 3];
 const DESTINATION: [u16; 2] = [2, 4];
 const PROTOCOL_NUMBER: u16 = 1;
@@ -64,7 +65,7 @@ pub(super) struct Flow {
 
 #[cfg(test)]
 impl Flow {
-    /// A TCP connection without a key.
+    /// Creates a TCP flow for tests. Its `key` is empty, so it identifies no kernel entry.
     pub(super) fn example(
         asked: impl Into<IpAddr>,
         port: u16,

@@ -19,14 +19,14 @@ pub struct DesiredBalancing {
     /// they are starting or about to stop. Connections that were balanced to any other overlay
     /// address are deleted, unless that address is a backend.
     pub held: Addresses,
-    /// The VIPs of services that wake on a connection. While such a service has no backends, TCP
-    /// connections to it wait. UDP, and connections to other services without backends, are
-    /// refused.
+    /// The VIPs of services that scale up from zero when a client connects. While one of these
+    /// services has no backends, TCP connections to it wait for a task and UDP packets are refused.
+    /// Any other service without backends refuses all connections.
     #[serde(default)]
     pub waking: BTreeSet<Ipv4Addr>,
-    /// Containers on networks that are not internal may connect to this host's
-    /// own addresses, except loopback and gateway addresses. If not, they reach
-    /// only the resolver and published ports.
+    /// Whether containers on networks that are not internal may connect to this host's own
+    /// addresses, except loopback and gateway addresses. If `false`, the only things that they can
+    /// reach on this host are the resolver and published ports.
     pub host_access: bool,
     /// Every known address of every cluster node.
     #[serde(default)]
@@ -50,7 +50,8 @@ pub struct DesiredVip<A = Ipv4Addr> {
     pub sticky: bool,
 }
 
-/// A published port, served by every host or by those that have a given address.
+/// A published port. Every host serves it, or, if `host_ip` is set, only the hosts that have that
+/// address.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DesiredPort<A = Ipv4Addr> {
     /// Shown as a comment in the nftables table.
@@ -63,8 +64,8 @@ pub struct DesiredPort<A = Ipv4Addr> {
     pub host_ip: Option<IpAddr>,
     /// The port in the container.
     pub target_port: u16,
-    /// This host relays connections and prepends a PROXY protocol header. With `None`, the kernel
-    /// balances them.
+    /// The PROXY protocol version. If set, this host relays the port's connections and prepends a
+    /// PROXY header to each. With `None`, the kernel load-balances them.
     #[serde(default)]
     pub proxy: Option<ProxyProtocol>,
     /// The service's VIP on the backends' overlay. Connections that the kernel cannot balance are
@@ -79,8 +80,9 @@ pub struct DesiredPort<A = Ipv4Addr> {
     pub backends6: Vec<A>,
     /// A client always reaches the same backend, through any host.
     pub sticky: bool,
-    /// The entry node replaces the client's address with its gateway address. For
-    /// backends whose replies to the client would leave by a node-local network.
+    /// Whether the node that receives a connection replaces the client's address with its own
+    /// gateway address (source NAT). This is needed if a backend would route replies to the
+    /// client's address through a node-local network instead of the overlay.
     #[serde(default)]
     pub masquerade: bool,
 }
@@ -123,8 +125,8 @@ impl DesiredBalancing {
         published.map(|port| (port.protocol, port.port)).collect()
     }
 
-    /// Returns the ports that this host must hold, with their relay settings. Nothing is relayed
-    /// into a network that is not installed.
+    /// Returns the published ports that this host must bind, with their relay settings. A port gets
+    /// no relay target if its service's network is not installed on this host.
     pub(crate) fn holds(&self, overlay: &DesiredOverlay) -> BTreeMap<PortBinding, DesiredRelay> {
         let networks = overlay.networks.iter();
         let subnets: Subnets<Ipv4Addr> = networks
@@ -176,7 +178,7 @@ impl DesiredBalancing {
         all.filter(|it| addresses.contains(it)).collect()
     }
 
-    /// Returns whether some address that was in `held` in `before` no longer is.
+    /// Returns whether some address in `before.held` is missing from `self.held`.
     pub(crate) fn holds_less(&self, before: &Self) -> bool {
         self.held != before.held && !before.held.is_subset(&self.held)
     }

@@ -7,8 +7,9 @@ use std::net::IpAddr;
 use super::PortBinding;
 use super::family::{Address, Family};
 
-/// The number of backend slots and the way one is picked. Services are grouped into one set per
-/// class, because the number is a constant in the rule.
+/// A service's number of backend slots, and whether a slot is picked at random or by the client's
+/// address. Services of the same class share one nftables set and one rule, because the number of
+/// slots must be a constant in the rule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Class {
     /// Whether a client always gets the same slot.

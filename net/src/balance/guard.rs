@@ -19,8 +19,9 @@ pub(super) fn add_filters<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut 
     add_forward(side, ruleset);
 }
 
-/// Anything that was balanced has left for a container by now, so a published
-/// port that arrives here has no backends. Over IPv6 it is left to the relay.
+/// Adds the input chain. Load-balanced packets are forwarded to a container and never reach this
+/// chain, so a packet that arrives here for a published port means that the port has no backends.
+/// Over IPv4 that packet is refused. Over IPv6 it is left to the relay.
 fn add_input(ruleset: &mut Ruleset) {
     let family = ruleset.family;
     let ip = family.word();
@@ -47,9 +48,9 @@ fn add_input(ruleset: &mut Ruleset) {
     ]);
 }
 
-/// Gateways and VIPs are addresses of this host, so the kernel would accept
-/// packets for them from any interface. They answer only their own network and
-/// the host itself.
+/// Adds the chains that filter packets to gateways and VIPs. These are addresses of this host, so
+/// the kernel would accept packets for them from any interface. The chains admit only packets from
+/// the address's own network and from the host itself.
 fn add_overlay_input<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
     let family = ruleset.family;
     let (ip, icmp, accept) = (family.word(), icmp(family), accept_own_service());
@@ -76,7 +77,8 @@ fn add_overlay_input<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Rules
     ]);
 }
 
-/// Packets from containers to the host's other addresses.
+/// Adds the chain that filters packets from containers to host addresses other than gateways and
+/// VIPs.
 fn add_host_input(host_access: bool, ruleset: &mut Ruleset) {
     let family = ruleset.family;
     let (ip, accept) = (family.word(), accept_own_service());
@@ -87,7 +89,7 @@ fn add_host_input(host_access: bool, ruleset: &mut Ruleset) {
     }
     rules.extend([
         format!("iifname @internal {reject}"),
-        // A container of another node that uses this node's gateway as its router.
+        // Reject a container on another node that uses this node's gateway as its router.
         format!("meta mark & {FROM_PEER:#x} != 0 {reject}"),
         format!("tcp dport @relayed {accept}"),
         format!("{ip} daddr . tcp dport @relayed_at {accept}"),
@@ -95,7 +97,8 @@ fn add_host_input(host_access: bool, ruleset: &mut Ruleset) {
     if host_access {
         rules.push(match family {
             Family::V4 => "fib daddr type local accept".to_owned(),
-            // The bridge's link-local address is one more gateway address.
+            // The bridge's link-local address acts as a gateway address, so host access excludes it
+            // too.
             Family::V6 => "ip6 daddr != fe80::/10 fib daddr type local accept".to_owned(),
         });
     }
@@ -103,15 +106,17 @@ fn add_host_input(host_access: bool, ruleset: &mut Ruleset) {
     ruleset.add_chains([("from_container", Chain::plain(rules))]);
 }
 
-/// Containers receive connections from their own network, and those that the
-/// balancer or the engine has translated. The engine's filter cannot be relied on
-/// for this: we open it for translated connections, and a reload removes it.
+/// Adds the forward chain. A container may receive connections from its own network, and
+/// connections that the load balancer or the engine has translated with DNAT. The engine's filter
+/// cannot enforce this, because swarmr adds accept rules to it for translated connections, and a
+/// firewall reload removes it.
 fn add_forward<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
     let mut rules = forward_head(side);
     rules.extend([
         "iifname . oifname @within accept".to_owned(),
         "iifname @internal drop".to_owned(),
-        // Containers leave an overlay by their own node only.
+        // A container's traffic may leave its overlay only through the node that runs the
+        // container.
         format!("meta mark & {FROM_PEER:#x} != 0 iifname @bridges drop"),
         "ct status dnat accept".to_owned(),
         "oifname @bridges drop".to_owned(),
@@ -120,7 +125,8 @@ fn add_forward<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
     ruleset.add_chains([("forward", Chain::hooked(hook, rules))]);
 }
 
-/// The verdict for packets that the host's own firewall must accept too.
+/// Returns the statement that accepts a packet and marks it with `OWN_SERVICE`, so that the host's
+/// firewall accepts it too.
 fn accept_own_service() -> String {
     format!("{} accept", marks::set(OWN_SERVICE))
 }

@@ -1,12 +1,13 @@
-//! The test whether a packet's destination is in the network of the bridge that
-//! it came in by. Pure.
+//! Rules that check whether a packet's destination is in the subnet of the bridge on which the
+//! packet arrived. Pure.
 
 use super::render::quoted;
 use super::segment::Segment;
 use super::{Address, Chain, Collection, Ruleset};
 
-/// Returns a rule that calls the chain `target` for packets that pass the test.
-/// It costs one lookup and one comparison, however many networks there are.
+/// Returns a rule that jumps to the chain `target` if a packet's destination is in the subnet of
+/// its input bridge, and adds the map and chains that the rule needs to `ruleset`. The check costs
+/// one lookup and one comparison, however many networks there are.
 pub(super) fn add_dispatch<A: Address>(
     target: &str,
     segments: &[Segment<A>],

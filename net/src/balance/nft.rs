@@ -19,7 +19,8 @@ use crate::in_words;
 
 /// Deadline for one transaction.
 const DEADLINE: Duration = Duration::from_secs(20);
-/// Larger changes go through `nft`, because a netlink batch must fit in a single send.
+/// Maximum number of element edits in one netlink batch. Larger changes go through the `nft`
+/// command, because a batch must fit in a single send.
 const MAX_EDITS_PER_BATCH: usize = 1000;
 
 /// The nftables ruleset could not be changed or read.
@@ -46,7 +47,8 @@ pub(super) struct Nft<A> {
     /// The last applied state. `None` before the first write and when the kernel's state is
     /// unknown.
     put: Option<AppliedState<A>>,
-    /// The table is known not to exist, including one left by an earlier process.
+    /// Whether the table is known to be absent from the kernel. Initially false, because an earlier
+    /// process may have left the table behind.
     removed: bool,
     edits: Edits,
     /// Transactions that this process has committed, modulo 2^32.
@@ -102,8 +104,9 @@ impl<A: Address> Nft<A> {
         })
     }
 
-    /// Accounts for swarmr's own change to another table. If that was the only change, this table
-    /// is still known to be correct.
+    /// Records that swarmr edited the other address family's table. `edit` is the nftables
+    /// generation before and after that edit. If nothing else has changed since this table was last
+    /// verified, it stays verified.
     pub(super) fn note_own_change(&mut self, edit: Option<(u32, u32)>) {
         if let (Some(put), Some((before, after))) = (&mut self.put, edit)
             && put.generation == Some(before)
@@ -224,8 +227,8 @@ impl<A: Address> Nft<A> {
         Ok(())
     }
 
-    /// Records how `nft` prints the applied rules. Call it when idle, once after each change of the
-    /// rules. Cancel-safe.
+    /// Lists the table and saves how `nft` prints the applied rules, as the baseline for drift
+    /// checks. Call it when idle, once after each change of the rules. Cancel-safe.
     pub(super) async fn look(&mut self) {
         let Some(put) = &mut self.put else {
             return;
@@ -241,7 +244,7 @@ impl<A: Address> Nft<A> {
         put.seen = Some(listing.map(|listing| listing.chains).unwrap_or_default());
     }
 
-    /// Returns whether [`look`](Self::look) has work to do.
+    /// Returns whether the rules have changed since [`look`](Self::look) last saved their listing.
     pub(super) fn is_unseen(&self) -> bool {
         self.put.as_ref().is_some_and(|put| put.seen.is_none())
     }

@@ -1,5 +1,6 @@
 //! Detects other nftables tables that drop traffic which swarmr's bridges need. An accept in
-//! swarmr's table does not override them, so only the operator can open them.
+//! swarmr's table does not override a drop in another table, so only the operator can allow that
+//! traffic.
 
 use std::collections::BTreeSet;
 
@@ -11,9 +12,11 @@ use super::marks::OWN_SERVICE;
 use crate::command;
 use crate::dns::LISTEN_PORT;
 
-/// The container engine's own table. The engine is configured when a bridge is created.
+/// The container engine's own table. It is not reported, because the engine is configured to allow
+/// a bridge's traffic when the bridge is created.
 const ENGINE_TABLE: &str = "docker-bridges";
-/// The tables behind iptables, which are opened with iptables rules.
+/// The nftables tables that iptables manages. They are not reported, because swarmr adds its own
+/// accept rules to them through iptables.
 const IPTABLES: [&str; 2] = ["ip filter", "ip6 filter"];
 
 /// A chain with a drop policy and no rule for swarmr's bridges.

@@ -28,12 +28,14 @@ const KEEPALIVE: Duration = Duration::from_secs(60);
 /// Relay settings for connections that reach the host's own socket.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DesiredRelay {
-    /// The service's VIP, where the kernel balances them. With `None`, they are reset.
+    /// The VIP and port to relay connections to. The kernel load-balances them from there. With
+    /// `None`, connections are reset.
     pub to: Option<SocketAddrV4>,
     /// The PROXY protocol version. With `None`, no header is sent, and IPv4 connections are not
     /// relayed because the kernel balances them.
     pub proxy: Option<ProxyProtocol>,
-    /// The service may be scaled to zero. Connections then wait for a task, over IPv4 too.
+    /// Whether the service can be scaled to zero. If so, IPv4 connections are relayed too, and
+    /// connections wait until the service has a task.
     #[serde(default)]
     pub wakes: bool,
 }

@@ -9,8 +9,9 @@ use super::{Address, Chain, Collection, DesiredPort, Family, Protocol, Ruleset};
 /// larger one.
 const DEFAULT_MTU: u32 = 1390;
 
-/// Masquerades sources that replies could not return to: a container that was picked for its own
-/// connection (hairpin), and addresses that mean something else on another host.
+/// Masquerades connections whose source address the backend could not reply to. That is the case if
+/// a container was picked as the backend of its own connection (hairpin), or if the source is a
+/// loopback address or a VIP, which every host treats as its own.
 pub(super) fn add_hairpin_nat(ruleset: &mut Ruleset) {
     declare(Set::OwnCalls, ruleset);
     let ip = ruleset.family.word();
@@ -45,7 +46,8 @@ pub(super) fn add_masqueraded<A: Address>(published: &[DesiredPort<A>], ruleset:
     if everywhere.elements.is_empty() && at.elements.is_empty() {
         return;
     }
-    // `nft` knows the type of the original port only after a match of one protocol.
+    // `nft` can infer the type of the original destination port only after a match on a single
+    // protocol, so each protocol needs its own rules.
     let key = "meta l4proto . ct original proto-dst";
     let protocols = [Protocol::Tcp, Protocol::Udp, Protocol::Sctp];
     let rules = protocols.into_iter().flat_map(|protocol| {
@@ -146,9 +148,9 @@ pub(super) fn add_mss_clamping<A: Address>(segments: &[Segment<A>], ruleset: &mu
     }
 }
 
-/// Masquerades outbound traffic. The engine does that too, but engines before 27
-/// only for IPv4, and no engine after a firewall reload. The chain runs after
-/// iptables' (priority 100), so that an operator's own SNAT wins.
+/// Masquerades outbound traffic. The engine does that too, but engines before 27 do it only for
+/// IPv4, and a firewall reload removes the engine's rules. This chain runs after the iptables NAT
+/// chain (priority 100), so that an operator's own SNAT rule takes precedence.
 pub(super) fn add_outbound_nat<A: Address>(segments: &[Segment<A>], ruleset: &mut Ruleset) {
     let ip = ruleset.family.word();
     let kind = format!("type {}; flags interval", ruleset.family.kind());
@@ -158,7 +160,8 @@ pub(super) fn add_outbound_nat<A: Address>(segments: &[Segment<A>], ruleset: &mu
     }
     let collections = &mut ruleset.collections;
     collections.insert("open_subnets".to_owned(), subnets);
-    // By input interface too: the host's own addresses may overlap a subnet.
+    // Match the input interface as well as the source address, because the host's own addresses may
+    // overlap a subnet.
     let rule = format!("oifname != @bridges iifname @bridges {ip} saddr @open_subnets masquerade");
     let outbound = Chain::hooked("nat hook postrouting priority 110", [rule]);
     ruleset.chains.insert("outbound".to_owned(), outbound);

@@ -30,7 +30,7 @@ pub(super) enum Change {
 pub(super) struct Collection {
     /// The declaration, such as `type ipv4_addr`, or `type mark : ipv4_addr` for a map.
     pub(super) kind: String,
-    /// Element and, in a map, its value.
+    /// The elements, each with its value if this is a map.
     pub(super) elements: BTreeMap<String, Option<String>>,
 }
 

@@ -8,13 +8,13 @@ use super::family::{Address, Family};
 use super::{DesiredBalancing, DesiredPort, DesiredVip, PortBinding};
 use crate::overlay::{DesiredNetwork, DesiredOverlay, Mac, mac_of};
 
-/// One overlay.
+/// One overlay network, with its addresses in one address family.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Segment<A> {
     pub(super) bridge: String,
     pub(super) vni: u32,
     pub(super) internal: bool,
-    /// In bytes.
+    /// The network's MTU in bytes.
     pub(super) mtu: u32,
     /// This host's own address.
     pub(super) gateway: A,
@@ -38,11 +38,12 @@ pub(super) struct Hop<A> {
 #[derive(Debug)]
 pub(super) struct FamilyInputs<'a, A: Address> {
     pub(super) segments: Vec<Segment<A>>,
-    /// VIPs that the bridges answer for.
+    /// The VIPs that are local addresses of this host's bridges.
     pub(super) shown: Vec<A>,
     pub(super) vips: Cow<'a, [DesiredVip<A>]>,
     pub(super) published: Cow<'a, [DesiredPort<A>]>,
-    /// Ports that this host relays, which containers may connect to as well.
+    /// Published ports whose connections this host relays in user space. Containers may connect to
+    /// these ports too.
     pub(super) relayed: Vec<PortBinding>,
     /// VIPs of services that are scaled to zero, on which this host accepts connections itself.
     pub(super) asleep: Vec<A>,
@@ -63,7 +64,7 @@ impl<A: Address> FamilyInputs<'_, A> {
 }
 
 impl<'a> FamilyInputs<'a, Ipv4Addr> {
-    /// Returns the IPv4 side, which includes all overlays.
+    /// Returns the inputs for the IPv4 table, which include all overlays.
     pub(super) fn v4(overlay: &'a DesiredOverlay, balance: &'a DesiredBalancing) -> Self {
         let networks = &overlay.networks;
         let balanced = |port: &DesiredPort| is_balanced(balance, port, Family::V4);
@@ -97,8 +98,8 @@ impl<'a> FamilyInputs<'a, Ipv4Addr> {
 }
 
 impl<'a> FamilyInputs<'a, Ipv6Addr> {
-    /// Returns the IPv6 side, with derived addresses for the overlays that have IPv6. A published
-    /// port is included only if some container accepts IPv6 connections on it.
+    /// Returns the inputs for the IPv6 table, with derived addresses for the overlays that have
+    /// IPv6. A published port is included only if some container accepts IPv6 connections on it.
     pub(super) fn v6(overlay: &'a DesiredOverlay, balance: &'a DesiredBalancing) -> Self {
         let networks = || overlay.networks.iter().filter(|it| it.subnet6.is_some());
         let segments = networks().filter_map(|network| {

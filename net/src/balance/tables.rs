@@ -1,4 +1,4 @@
-//! The tables of both families.
+//! Manages swarmr's IPv4 and IPv6 nftables tables together.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -22,7 +22,8 @@ impl Tables {
         overlay: &DesiredOverlay,
         balance: &DesiredBalancing,
     ) -> Result<Outcome, NftError> {
-        // Neither table must mistake the other's change for that of another program.
+        // Both tables share the nftables generation counter. Report each table's edit to the other,
+        // so that the edit is not mistaken for a change by another program.
         let one = self.v4.put(&FamilyInputs::v4(overlay, balance)).await?;
         self.v6.note_own_change(one.edit);
         let other = self.v6.put(&FamilyInputs::v6(overlay, balance)).await?;
@@ -50,8 +51,8 @@ impl Tables {
         self.v6.repair().await
     }
 
-    /// Records how `nft` prints the applied rules. Call it when idle, once after each change of the
-    /// rules. Cancel-safe.
+    /// Lists the tables and saves how `nft` prints the applied rules, as the baseline for drift
+    /// checks. Call it when idle, once after each change of the rules. Cancel-safe.
     pub async fn look(&mut self) {
         if self.v4.is_unseen() {
             self.v4.look().await;
@@ -61,7 +62,7 @@ impl Tables {
         }
     }
 
-    /// Returns whether [`look`](Self::look) has work to do.
+    /// Returns whether the rules have changed since [`look`](Self::look) last saved their listing.
     pub fn is_unseen(&self) -> bool {
         self.v4.is_unseen() || self.v6.is_unseen()
     }

@@ -1,8 +1,8 @@
 //! Rules that protect the ports of VXLAN and of the encrypted tunnel. Pure.
 //!
-//! A VXLAN socket decapsulates whatever reaches it, and a container's packet to
-//! another node is masqueraded to look like its own node's. So containers must
-//! reach these ports on no node.
+//! A VXLAN socket decapsulates any packet that reaches it, and masquerading makes a container's
+//! packet to another node appear to come from the container's host. Containers are therefore
+//! blocked from these ports on every node.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -16,10 +16,11 @@ use crate::tunnel;
 
 /// The bridge of the engine's default network.
 const DEFAULT_BRIDGE: &str = "docker0";
-/// The VNI of a VXLAN packet.
+/// The `nft` expression that reads the VNI of a VXLAN packet.
 const VNI: &str = "@th,96,24";
 
-/// The sets that the rules of both families use.
+/// Adds the sets of tunnel ports and of container bridges, which both the IPv4 and the IPv6 rules
+/// use.
 pub(super) fn add_tunnel_ports<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
     let mut ports = Collection::new("type inet_service");
     for port in &side.tunnel_ports {
@@ -35,7 +36,8 @@ pub(super) fn add_tunnel_ports<A: Address>(side: &FamilyInputs<'_, A>, ruleset: 
     collections.insert("container_bridges".to_owned(), bridges);
 }
 
-/// The rules of the IPv4 table, which carries all tunnels.
+/// Adds the rules that filter tunnel packets. Only the IPv4 table needs them, because all tunnels
+/// run over IPv4.
 pub(super) fn add_tunnels<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
     add_addresses(side, ruleset);
     add_inbound(side.tunnels, ruleset);
@@ -60,9 +62,9 @@ fn add_addresses<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) 
     }
 }
 
-/// Accepts a network's VXLAN packets only from its peers and by its underlay
-/// device. They are not tracked: every inner flow has an outer port of its own
-/// and would fill the conntrack table.
+/// Accepts a network's VXLAN packets only from the network's peers and on its underlay device. The
+/// packets bypass conntrack, because every inner flow has its own outer source port and they would
+/// fill the conntrack table.
 fn add_inbound(networks: &[DesiredNetwork], ruleset: &mut Ruleset) {
     let mut by_vni = Vec::new();
     for network in networks {
@@ -83,8 +85,8 @@ fn add_inbound(networks: &[DesiredNetwork], ruleset: &mut Ruleset) {
     let prerouting = [
         // The sockets also receive broadcasts and multicasts.
         "udp dport @tunnel_ports fib daddr type != unicast goto tunnel_port",
-        // 127.0.0.0/8 is routed on our bridges so that the host can reach its
-        // own published ports there; containers must not make use of it.
+        // swarmr's bridges route 127.0.0.0/8 so that the host can reach its published ports through
+        // a loopback address. Containers must not be able to use that route.
         "ip saddr 127.0.0.0/8 iifname @bridges drop",
         "ip daddr 127.0.0.0/8 iifname @bridges drop",
     ];
@@ -92,8 +94,8 @@ fn add_inbound(networks: &[DesiredNetwork], ruleset: &mut Ruleset) {
     let by_vni = by_vni.join(", ");
     local.extend(to_vxlan(networks).map(|vxlan| format!("{vxlan} {VNI} vmap {{ {by_vni} }}")));
     let from_container = [
-        // A service may use the same port number. The input chain refuses what is
-        // not translated.
+        // Allow packets to a VIP, because a service may use the same port number as a tunnel. The
+        // input chain refuses those that are not load-balanced to a backend.
         "ip daddr @vip_addresses ip saddr != 127.0.0.0/8 accept",
         "drop",
     ];
@@ -106,8 +108,8 @@ fn add_inbound(networks: &[DesiredNetwork], ruleset: &mut Ruleset) {
 }
 
 fn add_outbound(networks: &[DesiredNetwork], ruleset: &mut Ruleset) {
-    // Without its device, what should be encrypted would leave by the default
-    // route.
+    // If the WireGuard device is missing, packets that should be encrypted would leave unencrypted
+    // by the default route. Drop them.
     let device = quoted(tunnel::DEVICE);
     let mut rules = vec![format!("ip daddr @sealed_vteps oifname != {device} drop")];
     rules.extend(to_vxlan(networks).map(|vxlan| format!("{vxlan} ip daddr @vteps notrack")));
@@ -118,8 +120,8 @@ fn add_outbound(networks: &[DesiredNetwork], ruleset: &mut Ruleset) {
 fn add_forwarded(networks: &[DesiredNetwork], ruleset: &mut Ruleset) {
     let mut forwarded = vec![
         "ip daddr @nodes iifname @container_bridges drop".to_owned(),
-        // This host may be the router between two other nodes. Only the encrypted
-        // tunnel passes then, because it authenticates its sender.
+        // This host may be the router between two other nodes. It then forwards only the encrypted
+        // tunnel's packets, because that tunnel authenticates the sender.
         "ip daddr @nodes ip saddr != @nodes drop".to_owned(),
     ];
     let mut from_tunnel = Vec::new();
@@ -128,7 +130,7 @@ fn add_forwarded(networks: &[DesiredNetwork], ruleset: &mut Ruleset) {
         forwarded.extend([
             format!("{vxlan} ip daddr @nodes drop"),
             "iifname . oifname @within return".to_owned(),
-            // A node may have addresses that the cluster does not know.
+            // Match the VNI as well, because a node may have addresses that are not in `@nodes`.
             format!("{vxlan} {VNI} {{ {} }} drop", vnis.join(", ")),
         ]);
         from_tunnel.push(format!("{vxlan} accept"));
@@ -160,8 +162,9 @@ pub(super) fn input_head(family: Family) -> Vec<String> {
     }
 }
 
-/// The same for the forward chain. Over IPv4 every packet is checked, because the
-/// VNI may change within one flow.
+/// Returns the rules that the forward chain begins with, up to the one that accepts established
+/// connections. Over IPv4, packets to tunnel ports are checked even on established connections,
+/// because the VNI may change within one flow.
 pub(super) fn forward_head<A: Address>(side: &FamilyInputs<'_, A>) -> Vec<String> {
     let established = "ct state established,related accept".to_owned();
     match A::FAMILY {
@@ -175,7 +178,8 @@ pub(super) fn forward_head<A: Address>(side: &FamilyInputs<'_, A>) -> Vec<String
                 established,
             ]
         }
-        // The nodes' IPv6 addresses are not known, so any destination may be one.
+        // The nodes' IPv6 addresses are not known, so treat every destination outside the container
+        // bridges as a node.
         Family::V6 => {
             let closed = "udp dport @tunnel_ports iifname @container_bridges oifname != @container_bridges drop";
             vec![established, closed.to_owned()]

@@ -9,11 +9,13 @@ use super::DesiredState;
 use crate::balance::{Balanced, ConntrackError, Flows, Outcome, Unanswered};
 use crate::overlay::Range;
 
-/// Time allowed for a live container's reply to arrive. Clients retransmit after one second, and
-/// must reach another backend by then.
+/// Time that a removed backend has to answer a pending connection before its conntrack entry is
+/// deleted. Clients retransmit after one second, and the entry must be gone by then so that they
+/// reach another backend.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Unanswered connections that are due for a second check, in order.
+/// Connections that a removed backend has not answered yet, queued by the time at which they are
+/// checked again.
 #[derive(Debug, Default)]
 pub(super) struct ConntrackCleanup {
     unanswered: VecDeque<(Instant, Unanswered)>,
@@ -42,7 +44,7 @@ impl ConntrackCleanup {
         }
     }
 
-    /// Waits until a second check is due.
+    /// Waits until it is time to check the oldest queued connections again.
     pub(super) async fn due(&self) {
         match self.unanswered.front() {
             Some((due, _)) => sleep_until(*due).await,

@@ -20,7 +20,7 @@ pub enum Part {
     Rules,
     /// swarmr's rules in the container engine's firewall, and the engine's own rules.
     Firewall,
-    /// Drops by other firewalls, which only the operator can open.
+    /// Another firewall drops containers' traffic. Only the operator can allow it.
     HostFirewall,
     /// A published port that another program on the host uses.
     Port,
@@ -79,7 +79,7 @@ pub struct Comparison {
     pub mended: Vec<Repair>,
     /// The checks that failed, with their reasons.
     pub problems: Vec<String>,
-    /// How encrypted networks are carried, if there are any.
+    /// The WireGuard implementation (kernel or user space) in use, if any network is encrypted.
     pub carried: Option<Carried>,
 }
 

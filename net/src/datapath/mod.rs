@@ -102,22 +102,23 @@ impl DataPath {
         })
     }
 
-    /// Applies `desired` and returns the problems encountered. Once it returns, new connections follow
-    /// `desired`. Connections to containers that are neither serving nor held are deleted right
-    /// afterwards (see [`settle`](Self::settle)). Calls are applied one at a time, in order.
+    /// Applies `desired` and returns the problems encountered. Once it returns, new connections
+    /// follow `desired`. Connections to containers that are neither backends nor listed in
+    /// `DesiredBalancing::held` are deleted right afterwards (see [`settle`](Self::settle)). Calls
+    /// are applied one at a time, in order.
     pub async fn apply(&self, desired: DesiredState) -> Result<Vec<Problem>, Closed> {
         self.ask(|answer| Request::Apply(Box::new(desired), answer))
             .await
     }
 
-    /// Waits for the cleanup after earlier applies, which deletes connections to containers that
-    /// are neither serving nor held.
+    /// Waits for the conntrack cleanup after earlier applies, which deletes connections to
+    /// containers that are neither backends nor listed in `DesiredBalancing::held`.
     pub async fn settle(&self) -> Result<(), Closed> {
         self.ask(Request::Settle).await
     }
 
-    /// Arranges for these containers to be killed when the lease expires without being extended.
-    /// The fence is in effect if this returns `Ok(None)`.
+    /// Arranges for the containers in `desired` to be killed if this node's lease expires without
+    /// being extended. The fence is in effect if this returns `Ok(None)`.
     pub async fn fence(&self, desired: DesiredFence) -> Result<Option<Problem>, Closed> {
         self.ask(|answer| Request::Fence(desired, answer)).await
     }

@@ -18,7 +18,7 @@ pub(super) enum TunnelBackend {
     UserSpace,
 }
 
-/// How encrypted networks are carried.
+/// The WireGuard implementation that encrypts overlay traffic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Carried {
     ByKernel,

@@ -15,32 +15,37 @@ use crate::balance::Family;
 use crate::command::{self, CommandError};
 use crate::overlay::DesiredOverlay;
 
-/// Between the two looks that must both find a table empty. A starting engine
-/// removes its rules and writes them again, and a reload may take several steps.
+/// Delay between two checks that must both find a table flushed before the table is restored. A
+/// starting engine removes its rules and writes them again, and a firewall reload may take several
+/// steps.
 const CONFIRM_AFTER: Duration = Duration::from_millis(500);
-/// The engine creates a bridge before it writes the rules for it. For so long after a
-/// bridge has appeared, every apply looks for new rules; the periodic check finds later ones.
+/// Time after a bridge appears during which every apply copies the engine's rules again, because
+/// the engine creates a bridge before it writes the bridge's rules. The periodic drift check finds
+/// rules that are written later.
 const RULES_FOLLOW_WITHIN: Duration = Duration::from_secs(10);
 
-/// The copies of both families.
+/// The saved copies of the engine's IPv4 and IPv6 iptables rules.
 #[derive(Debug, Default)]
 pub(crate) struct EngineRules {
-    /// Our bridges at the last apply; `None` while no copy is wanted.
+    /// swarmr's bridges at the last apply. `None` while restoring the engine's rules is disabled.
     bridges: Option<Bridges>,
     /// When the bridges last changed.
     changed_at: Option<Instant>,
-    /// The nftables generation at the last copy since then.
+    /// The nftables generation at which the rules were last copied. `None` if they have not been
+    /// copied since the bridges changed.
     copied: Option<u32>,
-    /// The nftables generation at which nothing was left to restore.
+    /// The nftables generation at which the last restore check completed, leaving no rules missing.
     checked: Option<u32>,
-    /// Changes through the legacy backend of iptables do not show in that generation.
+    /// Whether iptables uses its legacy backend, whose changes do not increment the nftables
+    /// generation.
     is_legacy: bool,
     v4: Snapshot,
     v6: Snapshot,
 }
 
 impl EngineRules {
-    /// Takes note of an applied want.
+    /// Records the bridges of the desired state that was just applied. Discards the copies if
+    /// `is_wanted` is false, which means that restoring is disabled.
     pub(crate) fn follow(&mut self, is_wanted: bool, overlay: &DesiredOverlay) {
         if !is_wanted {
             *self = Self::default();
@@ -59,7 +64,7 @@ impl EngineRules {
             .is_some_and(|at| at.elapsed() < RULES_FOLLOW_WITHIN)
     }
 
-    /// Refreshes the copies, unless `generation` shows that nothing has changed.
+    /// Refreshes the copies, unless the nftables `generation` is the same as at the last copy.
     /// Restores nothing.
     pub(crate) async fn copy(&mut self, generation: Option<u32>) -> Result<(), FirewallError> {
         if generation.is_none() || generation != self.copied || self.is_legacy {
@@ -69,8 +74,8 @@ impl EngineRules {
         Ok(())
     }
 
-    /// What would be restored, in words. Read errors are left to
-    /// [`restore`](Self::restore) to report.
+    /// Returns a description of each table that needs to be restored. Ignores read errors, which
+    /// [`restore`](Self::restore) reports.
     pub(crate) async fn compare(&mut self) -> Vec<String> {
         let lost = self.refresh().await.unwrap_or_default();
         lost.iter().map(describe).collect()
@@ -124,13 +129,15 @@ fn describe((family, lost): &(Family, Restore)) -> String {
     format!("restore the Docker engine's rules in table {table} ({family})")
 }
 
-/// An engine that was switched to its nftables backend has removed its iptables rules on purpose.
+/// Returns whether the engine uses its nftables backend. An engine that was switched to that
+/// backend has removed its iptables rules on purpose.
 async fn engine_uses_nftables() -> bool {
     let arguments = ["list", "table", "ip", "docker-bridges"];
     command::run("nft", &arguments, "", DEADLINE).await.is_ok()
 }
 
-/// `None` where the host has no iptables for that family.
+/// Returns the output of `iptables-save` for `family`, or `None` if the host has no iptables for
+/// that family.
 async fn save(family: Family) -> Result<Option<String>, FirewallError> {
     let program = match family {
         Family::V4 => "iptables-save",

@@ -34,7 +34,7 @@ pub struct FirewallError(#[from] CommandError);
 pub struct Firewall {
     v4: Filter,
     v6: Filter,
-    /// Obstructions found at the last check of the bridges.
+    /// The other firewalls' chains that dropped the bridges' traffic at the last check.
     obstructions: Vec<Obstruction>,
 }
 
@@ -58,8 +58,8 @@ impl Firewall {
         Ok(())
     }
 
-    /// Returns the filters that drop traffic which swarmr's bridges need, and that only the
-    /// operator can open.
+    /// Returns the chains of other firewalls that drop traffic which swarmr's bridges need. Only
+    /// the operator can allow that traffic.
     pub(crate) fn obstructions(&self) -> &[Obstruction] {
         &self.obstructions
     }

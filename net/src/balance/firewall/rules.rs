@@ -56,7 +56,8 @@ pub(super) fn rules(bridges: &Bridges, standing: &ObservedRules) -> Vec<String> 
             }
         }
     } else if let Some(chain) = standing.forward {
-        // No other firewall knows these bridges. swarmr's own table protects them.
+        // The engine's chain is not in use, so accept all traffic of these bridges. No other
+        // firewall has rules for them, and swarmr's own table filters their traffic.
         for bridge in all() {
             rules.push(format!("{chain} -i {bridge} {end}"));
             rules.push(format!("{chain} -o {bridge} {end}"));

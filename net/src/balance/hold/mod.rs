@@ -71,8 +71,8 @@ pub struct HeldSocket {
 /// One held port. Dropping it releases the port.
 #[derive(Debug)]
 struct PortHold {
-    /// Has no socket for a protocol or family that the kernel does not support. No other process
-    /// can bind those ports either.
+    /// The bound sockets. There is none for a protocol or address family that the kernel does not
+    /// support, because no other process can bind the port there either.
     sockets: Vec<PortSocket>,
     relay: watch::Sender<DesiredRelay>,
 }
@@ -86,8 +86,9 @@ struct PortSocket {
 }
 
 impl Holds {
-    /// Binds the ports in `wanted` that are not held yet and updates their relay settings. Releases
-    /// a port only if it is now wanted on other addresses.
+    /// Binds the ports in `wanted` that are not bound yet, updates the relay settings of all of
+    /// them, and returns the failures. Releases a bound port only if `wanted` has the same port on
+    /// a different address, because the two bindings could conflict.
     pub fn take(&mut self, wanted: &BTreeMap<PortBinding, DesiredRelay>) -> Vec<HoldProblem> {
         let mut problems = Vec::new();
         self.held
@@ -257,8 +258,8 @@ impl PortHold {
     }
 }
 
-/// Returns whether the same port is wanted with a different binding, which `held` could conflict
-/// with.
+/// Returns whether `wanted` has the protocol and port number of `held` on some address. The socket
+/// of `held` could prevent binding that address.
 fn is_elsewhere(held: PortBinding, wanted: &BTreeMap<PortBinding, DesiredRelay>) -> bool {
     let (protocol, port) = (held.protocol, held.port);
     let mut from = wanted.range(PortBinding::everywhere(protocol, port)..);

@@ -14,12 +14,15 @@ use super::tunnel_guard::{add_tunnel_ports, add_tunnels};
 use super::{Address, Chain, Collection, Family, PortBinding, Ruleset};
 use crate::dns::LISTEN_PORT;
 
-/// Classes with up to this many slots always exist, so moving between them needs no new rule.
+/// Largest slot count whose non-sticky `Class` always has a set and a rule, even if unused. Scaling
+/// a service within this range therefore changes no rule.
 const PREPARED: u32 = 16;
-/// The hash seed is the same on every host, so a client gets the same slot through any of them.
+/// Seed of the hash that picks a client's slot for sticky services. It is the same on every host,
+/// so a client gets the same slot through any of them.
 const STICKY_SEED: u32 = 0x5357_524d;
-/// Published ports are not balanced on these addresses, so that the host's relay gets the
-/// connections. A container's reply could not reach a client there.
+/// IPv6 loopback and link-local addresses. The kernel does not load-balance published ports on
+/// them, because a container's reply could not reach the client. The host's relay accepts these
+/// connections instead.
 const OWN6: &str = "{ ::1, fe80::/10 }";
 
 /// Renders the table for one address family, without the elements that
@@ -136,7 +139,8 @@ fn slot_expression(class: Class, ip: &str) -> String {
     }
 }
 
-/// Adds the sets of ports that this host relays, which containers may connect to as well.
+/// Adds the sets of published ports whose connections this host relays in user space. The input
+/// filter lets containers connect to these ports too.
 fn add_relayed(relayed: &[PortBinding], ruleset: &mut Ruleset) {
     let mut everywhere = Collection::new("type inet_service");
     let mut at = Collection::new(&format!("type {} . inet_service", ruleset.family.kind()));
@@ -151,8 +155,9 @@ fn add_relayed(relayed: &[PortBinding], ruleset: &mut Ruleset) {
     collections.insert("relayed_at".to_owned(), at);
 }
 
-/// Adds the set of VIPs on which this host accepts connections itself. Each is paired with its
-/// network's bridge, because relayed traffic bypasses the isolation rules.
+/// Adds the set of VIPs of services that are scaled to zero, whose connections this host accepts
+/// itself. Each VIP is paired with its network's bridge to keep other networks out, because relayed
+/// traffic bypasses the isolation rules.
 fn add_asleep<A: Address>(asleep: &[A], segments: &[Segment<A>], ruleset: &mut Ruleset) {
     let mut addresses = Collection::new(&format!("type ifname . {}", A::FAMILY.kind()));
     for address in asleep {
@@ -194,24 +199,26 @@ fn add_balancing<A: Address>(segments: &[Segment<A>], ruleset: &mut Ruleset) {
              {elsewhere}goto ports"
         ),
     ]);
-    // The resolver leaves port 53 to containers that bind it on the host.
+    // Redirect DNS queries to the resolver's own port. The resolver does not bind port 53, so that
+    // containers can bind it on the host.
     let resolver = (ruleset.family == Family::V4).then(|| {
         format!("ip daddr @gateways meta l4proto {{ tcp, udp }} th dport 53 dnat to :{LISTEN_PORT}")
     });
     let member = resolver.clone().into_iter().chain([
         format!("{ip} daddr @vip_addresses jump balance"),
-        // Any port of a service that is scaled to zero. The host's own connections are refused
-        // instead, because the relay's connections would loop back to it.
+        // Redirect connections to any port of a service that is scaled to zero to the local
+        // listener. Connections from the host itself are refused instead, because the relay's own
+        // connections would otherwise loop back to the relay.
         format!("iifname . {ip} daddr @asleep meta l4proto tcp dnat to :{ACTIVATION_PORT}"),
     ]);
     let overlay = [
         add_dispatch("member_nat", segments, ruleset),
-        // A translation that changes nothing keeps later NAT chains away. The
-        // engine would otherwise serve its published ports at these addresses.
+        // A DNAT to the unchanged address makes the kernel skip later NAT chains. The engine would
+        // otherwise serve its published ports on gateways and VIPs.
         format!("dnat to {ip} daddr"),
     ];
-    // Do not balance another host's packet to a loopback address. The kernel drops it unless it is
-    // translated.
+    // Do not load-balance a packet that another host addressed to a loopback address. The kernel
+    // drops that packet as long as it is not translated.
     let unexpected =
         (ruleset.family == Family::V4).then(|| "ip daddr 127.0.0.0/8 accept".to_owned());
     let prerouting = unexpected.into_iter().chain([

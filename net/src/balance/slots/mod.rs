@@ -1,10 +1,11 @@
 //! The backend slots of every VIP and published port, and the element edits that a change of
-//! backends requires. Pure.
+//! backends requires. A slot is a numbered map entry that points to one backend. Pure.
 //!
-//! A packet can be evaluated while the table changes, so a later lookup may already see the new
-//! elements. Anything that an old rule can still select therefore stays until the next change. A
-//! service that moves to a smaller class also stays in its previous class, which is matched later,
-//! and slots beyond the new count point to serving containers.
+//! The table can change while the kernel evaluates a packet, so the packet's first lookup may see
+//! the old elements and its next lookup the new ones. Every element that the old state can still
+//! select therefore stays until the next change. For example, a service that moves to a `Class`
+//! with fewer slots also stays in the set of its previous class, whose rule comes later in the
+//! chain. Its surplus slots are pointed at containers that are still serving.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -24,14 +25,15 @@ enum Key<A> {
     Port(PortBinding),
 }
 
-/// The kernel state for one key.
+/// The backend slots of one VIP or published port, as stored in the kernel.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct KeySlots<A> {
     comment: String,
     /// The container's port, for a published port.
     target: u16,
     class: Option<Class>,
-    /// The previous class, if it was larger.
+    /// The previous class, if it was larger. The key stays in that class's set until the next
+    /// change, for packets that are being evaluated during the update.
     trailing: Option<Class>,
     /// The backend in each slot. Only the first `class.places` slots are picked.
     places: Vec<A>,
@@ -93,7 +95,8 @@ impl<A: Address> BackendSlots<A> {
         let subnets = Subnets::of(&side.segments);
         // A change of subnets can change the reachability of any backend.
         let whole = self.subnets != subnets;
-        // Bridges answer for these addresses, whether or not a service uses them.
+        // These VIPs are local addresses of the bridges, so they belong in the VIP set whether or
+        // not a service uses them.
         self.show(&side.shown, &mut change);
         let (gone, come) = differing(&self.vips, &side.vips, whole);
         let come = &side.vips[come];
@@ -122,7 +125,8 @@ impl<A: Address> BackendSlots<A> {
         change
     }
 
-    /// Returns the classes that services and ports, respectively, are in or have been in.
+    /// Returns the classes that are or have been in use: first those of VIPs, then those of
+    /// published ports.
     pub(super) fn classes(&self) -> (&BTreeSet<Class>, &BTreeSet<Class>) {
         (&self.services, &self.ports)
     }
@@ -325,7 +329,8 @@ fn assign_slots<A: Address>(before: &[A], backends: Vec<A>) -> Vec<A> {
     filled.flatten().collect()
 }
 
-/// Returns the range of each list between their common prefix and their common suffix.
+/// Returns the index ranges of `old` and `new` that remain after removing their common prefix and
+/// suffix. If `whole` is set, returns the full ranges.
 fn differing<T: PartialEq>(old: &[T], new: &[T], whole: bool) -> (Range<usize>, Range<usize>) {
     if whole {
         return (0..old.len(), 0..new.len());

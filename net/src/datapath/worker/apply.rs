@@ -26,10 +26,9 @@ impl Worker {
         let plan = self.build(&desired.overlay, &mut problems).await;
         let ready = in_place(&desired.overlay, plan.as_ref());
         let outcome = if is_first {
-            // The rules in the kernel may be those of a release whose resolver
-            // listened on port 53. No lookup is lost if the resolver listens before
-            // lookups are redirected, and they are marked before the host's
-            // firewall requires the mark.
+            // The rules in the kernel may come from a release whose resolver listened on port 53.
+            // This order loses no DNS query: first start the resolver, then install the rules that
+            // redirect and mark queries, and only then make the host's firewall require the mark.
             self.foreign_generation = self.tables.foreign_generation().await;
             self.name(&desired, &mut problems).await;
             let outcome = self.balance(&desired, &ready, &mut problems).await;
@@ -59,9 +58,9 @@ impl Worker {
         (problems, Change { before, outcome })
     }
 
-    /// Reapplies the latest desired state after devices appeared or disappeared, which happens
-    /// several times while a container starts. The backends are unchanged, so this skips the
-    /// conntrack dump, which would take a CPU from the container.
+    /// Reapplies the latest desired state after network devices appeared or disappeared, which
+    /// happens several times while a container starts. The backends are unchanged, so this skips
+    /// the conntrack dump, which would compete with the starting container for CPU time.
     pub(super) async fn follow_devices(&mut self) {
         if let Some(desired) = self.desired.take() {
             drop(self.apply(desired).await);
@@ -69,8 +68,8 @@ impl Worker {
         }
     }
 
-    /// Deletes the connections that the change made stale. The conntrack dump takes longer than the
-    /// whole change did.
+    /// Deletes the connections that the change made stale. This is a separate step because dumping
+    /// the conntrack table takes longer than applying the change.
     pub(super) async fn settle(&mut self, change: Change) {
         let Some(desired) = &self.desired else {
             return;
@@ -90,7 +89,8 @@ impl Worker {
         problems.extend(obstructions.map(Problem::from));
     }
 
-    /// Applies the additive half of the overlay changes.
+    /// Applies the overlay changes that add something, and returns the plan. The caller applies the
+    /// removals after it has updated the load balancer.
     async fn build(
         &mut self,
         desired: &DesiredOverlay,
@@ -201,7 +201,8 @@ impl Worker {
     }
 }
 
-/// Removes the published ports that `kept` rejects. Copies nothing if it accepts all.
+/// Removes the published ports for which `kept` returns false. Clones `balance` only if a port is
+/// removed.
 fn publish_only(
     balance: &mut Cow<'_, DesiredBalancing>,
     mut kept: impl FnMut(PortBinding) -> bool,

@@ -27,13 +27,14 @@ type Table = BTreeMap<String, Vec<String>>;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Restore {
     pub(super) table: String,
-    /// For `iptables-restore --noflush`.
+    /// The input for `iptables-restore --noflush` that restores the rules.
     pub(super) script: String,
 }
 
 impl Snapshot {
-    /// Follows the rules in `saved`, except in chains that were flushed, and returns
-    /// the tables to restore. `index_of` looks up a network interface.
+    /// Updates the snapshot from `saved`, the output of `iptables-save`, and returns the tables to
+    /// restore. Chains that were flushed keep their previous rules in the snapshot. `index_of`
+    /// returns the index of a network interface.
     pub(super) fn update(
         &mut self,
         saved: &str,
@@ -56,8 +57,9 @@ impl Snapshot {
         let mut lost = Vec::new();
         for (name, table) in live {
             let copy = self.tables.entry(name.clone()).or_default();
-            // The raw table has only rules for single containers, so it is also
-            // empty when the last one has stopped.
+            // The raw table has only per-container rules, so it is also empty after the last
+            // container has stopped. An empty table therefore counts as flushed only if a firewall
+            // reload was detected.
             let is_emptied = is_reloaded && rules(copy).count() > 0 && rules(&table).count() == 0;
             if is_emptied || is_flushed(copy, &table) {
                 let script = script(&name, copy, &table);
@@ -123,7 +125,7 @@ fn parse(saved: &str) -> BTreeMap<String, Table> {
     tables
 }
 
-/// The interfaces that the engine's own chains name.
+/// Returns the engine's bridges: the interfaces that rules in the engine's own chains match on.
 fn engine_bridges(tables: &BTreeMap<String, Table>) -> impl Iterator<Item = &str> {
     let all = tables.values().flat_map(rules);
     let own = all.filter(|(chain, _)| is_engine_chain(chain) && *chain != USER_CHAIN);
@@ -131,9 +133,9 @@ fn engine_bridges(tables: &BTreeMap<String, Table>) -> impl Iterator<Item = &str
         .filter(|name| *name != "lo")
 }
 
-/// Whether none of the permanent rules of `copy` is left. Rules that the engine
-/// has added since the flush do not count, nor does the jump to `DOCKER-USER`,
-/// which it renews with every new network.
+/// Returns whether `live` has none of the permanent rules of `copy` (see `is_permanent`). Rules
+/// that the engine has added since the flush are ignored. So is the jump to `DOCKER-USER`, which
+/// the engine adds again with every new network.
 fn is_flushed(copy: &Table, live: &Table) -> bool {
     let renewed = format!("-j {USER_CHAIN}");
     let permanent = rules(copy).filter(|(_, rule)| is_permanent(rule) && *rule != renewed);
@@ -143,7 +145,8 @@ fn is_flushed(copy: &Table, live: &Table) -> bool {
 
 /// Replaces `copy` with `live`, but keeps the chains that a partial flush emptied.
 fn merge(copy: &mut Table, mut live: Table) {
-    // Another version of the engine has other chains and moves rules between them.
+    // A different engine version has different chains and moves rules between them. An emptied
+    // chain therefore indicates a flush only if no new engine chain has appeared.
     let mut own = live.keys().filter(|it| is_engine_chain(it));
     let is_same_layout = own.all(|chain| copy.contains_key(chain));
     for (chain, rules) in std::mem::take(copy) {
@@ -157,7 +160,8 @@ fn merge(copy: &mut Table, mut live: Table) {
     *copy = live;
 }
 
-/// Adds to the table `name` what `copy` has and `live` lacks.
+/// Returns the `iptables-restore` input that adds to the table `name` the chains and rules that are
+/// in `copy` but not in `live`.
 fn script(name: &str, copy: &Table, live: &Table) -> String {
     let mut script = format!("*{name}\n");
     // Declaring a chain that exists would empty it.
@@ -166,8 +170,9 @@ fn script(name: &str, copy: &Table, live: &Table) -> String {
         let _ = writeln!(script, ":{chain} - [0:0]");
     }
     for (chain, rules) in copy {
-        // As the engine does, come before a final REJECT of the host's firewall.
-        // Elsewhere the operator's rules stay first.
+        // Insert the FORWARD rules at the top, as the engine does, so that they precede a final
+        // REJECT of the host's firewall. Append to other chains, so that the operator's rules stay
+        // first.
         let is_inserted = name == "filter" && chain == "FORWARD";
         for (position, rule) in (1..).zip(rules) {
             let is_present = has(live, chain, rule);
@@ -208,7 +213,8 @@ fn guards_loopback(rule: &str) -> bool {
     rule.starts_with("-d 127.") && rule.contains("/32 ! -i lo ") && rule.ends_with(" -j DROP")
 }
 
-/// Whether the rule stays when containers stop.
+/// Returns whether the rule is permanent: it belongs to no single container, so the engine keeps it
+/// when containers stop.
 fn is_permanent(rule: &str) -> bool {
     let is_host = |address: &str| address.ends_with("/32") || address.ends_with("/128");
     jumps_to_engine(rule) || !(rule.contains("--dport") || values(rule, "-d").any(is_host))
