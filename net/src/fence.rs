@@ -1,4 +1,5 @@
-//! Kills containers whose lease has expired, so that two of them never write to one disk.
+//! Kills containers when this node's lease expires, so that a container and its replacement on
+//! another node never write to the same disk.
 //!
 //! The agent extends the lease while it is in contact with the leader. The expiry is a [`Moment`]
 //! on this host's own clock. When it passes, every process of the containers is killed directly,
@@ -14,8 +15,8 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-/// Maximum interval between checks of the clock. A host that was suspended checks this soon after
-/// it resumes.
+/// Maximum interval between checks for lease expiry. It also bounds how long a host that resumes
+/// from suspend takes to notice an expiry.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Length of a full container ID. Shorter IDs are never matched against cgroup names, because they
 /// could match other containers.

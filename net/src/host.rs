@@ -15,7 +15,8 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::overlay::NetlinkError;
 
 const DEADLINE: Duration = Duration::from_secs(10);
-/// Routes read per address family. A BGP router has far more, which are not private ranges.
+/// Maximum number of routes kept per address family. A BGP router has far more, but those are
+/// public ranges, which do not conflict with overlay subnets.
 const ROUTES_MAX: usize = 16_384;
 /// Name prefixes of the bridges, tunnels and VXLAN devices of the overlays.
 const OVERLAY_DEVICES: [&str; 2] = ["swr-", "swx-"];
@@ -124,7 +125,8 @@ fn name_of(link: &LinkMessage) -> Option<(u32, &str)> {
     })
 }
 
-/// `None` for a device of the overlays, and for one that appeared after the links were read.
+/// Returns the name of the device at `index`. Returns `None` for an overlay's device, and for a
+/// device that appeared after the links were read.
 fn host_device(index: u32, names: &BTreeMap<u32, &str>) -> Option<String> {
     let name = names.get(&index)?;
     let is_overlay = OVERLAY_DEVICES.iter().any(|it| name.starts_with(it));
@@ -144,7 +146,8 @@ fn address(message: &AddressMessage, names: &BTreeMap<u32, &str>) -> Option<Addr
 }
 
 fn route(message: &RouteMessage, names: &BTreeMap<u32, &str>) -> Option<Route> {
-    // Other kinds are the host's own addresses, or ranges that it cannot reach anyway.
+    // Other route types describe the host's own addresses, or ranges that the host cannot reach
+    // anyway.
     if message.header.kind != RouteType::Unicast {
         return None;
     }

@@ -1,5 +1,5 @@
-//! Threads and connections inside the network namespace of a process. They can also reach servers
-//! that listen only on its loopback interface.
+//! Runs threads and opens connections inside the network namespace of another process. These
+//! connections can also reach servers that listen only on that namespace's loopback interface.
 
 use std::fs::File;
 use std::io;
@@ -44,8 +44,8 @@ impl Inside {
         })
     }
 
-    /// Runs `work` on a new thread, with the result of entering the namespace. The thread is not reused,
-    /// because it never leaves the namespace.
+    /// Spawns a thread that enters the namespace and then calls `work` with the result of that
+    /// attempt. The thread is not reused, because it never leaves the namespace.
     pub(crate) fn spawn(
         self,
         name: &str,

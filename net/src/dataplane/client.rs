@@ -20,14 +20,16 @@ pub(super) async fn greet(path: &Path) -> io::Result<UnixStream> {
     }
 }
 
-/// Makes these processes remove their tunnels, because all tunnels use the same device and port.
+/// Makes the data plane processes at `sockets` remove their WireGuard tunnels. Only one tunnel can
+/// exist on a host, because all use the same device name and port.
 pub(super) async fn yield_all(sockets: &[PathBuf]) {
     for socket in sockets {
         send_one(socket, &PlaneRequest::Tunnel(None)).await;
     }
 }
 
-/// Sends one request to a process of another generation.
+/// Sends one request to the data plane process at `path`, which may be of another generation.
+/// Removes the socket file if the request fails.
 pub(super) async fn send_one(path: &Path, ask: &PlaneRequest) {
     let told = async {
         let mut stream = UnixStream::connect(path).await?;

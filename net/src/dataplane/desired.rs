@@ -9,12 +9,13 @@ use crate::dns::Table;
 use crate::fence::DesiredFence;
 use crate::tunnel::DesiredTunnel;
 
-/// The desired state, sent again whenever the process changes. `None` means that this daemon has
-/// not set that part, so a previous daemon's setting stays in effect.
+/// The desired state, which the daemon sends again whenever it connects to a data plane process. A
+/// field is `None` until this daemon has set it, and a previous daemon's setting stays in effect
+/// until then.
 #[derive(Debug, Default)]
 pub(super) struct DesiredPlane {
     pub(super) ports: BTreeMap<PortBinding, DesiredRelay>,
-    /// All other ports are released.
+    /// The only ports that stay bound. The process releases all others.
     pub(super) only: Option<BTreeSet<PortBinding>>,
     pub(super) table: Option<Table>,
     pub(super) tunnel: Option<Option<Box<DesiredTunnel>>>,

@@ -27,7 +27,8 @@ const DEADLINE: Duration = Duration::from_secs(5);
 /// Sanity limit on the number of sockets, above what a process may have open.
 const MAX_SOCKETS: usize = 200_000;
 const RECORD: usize = 4;
-/// Replaces the address family in a record if the port is served only on the socket's own address.
+/// Value of a record's address family byte for a port that is published on a specific host address.
+/// The receiver reads that address from the socket itself.
 const OWN_ADDRESS: u8 = 1;
 
 /// Sends all of `sockets`. Blocks.
@@ -64,7 +65,7 @@ pub(super) fn take(path: &Path) -> io::Result<Vec<(HeldSocket, OwnedFd)>> {
         match take_one(&stream)? {
             (Some(socket), Some(descriptor)) => sockets.push((socket, descriptor)),
             (None, _) => return Ok(sockets),
-            // The descriptor did not fit into this process's table of open files.
+            // The kernel dropped the descriptor because this process has too many open files.
             (Some(_), None) => {}
         }
     }

@@ -14,19 +14,21 @@ use crate::dns::{Answered, ListenProblem, Table};
 use crate::fence::DesiredFence;
 use crate::tunnel::{DesiredTunnel, Traffic};
 
-/// The version of this program's data plane. Raise it with every change of the messages, and with
-/// every change that is worth replacing a running process. A process of another generation is
-/// replaced.
+/// The version of this program's data plane. The daemon replaces a running data plane process whose
+/// generation differs. Increment it whenever the messages change, and for any other change that
+/// justifies replacing a running process.
 pub(super) const GENERATION: u32 = 5;
 /// Maximum size of a message in bytes, enough for the DNS table of a large cluster.
 const MAX_MESSAGE_BYTES: u32 = 64 << 20;
 
-/// A request from the daemon. Each carries the complete desired state of its subject.
+/// A request from the daemon. A request that configures a component, such as DNS, carries that
+/// component's complete desired state.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) enum PlaneRequest {
     /// The first request on each connection.
     Hello,
-    /// Holds these ports too, and relays the connections that reach them.
+    /// Binds these published ports in addition to those already bound, and sets how connections to
+    /// them are relayed.
     Hold(BTreeMap<PortBinding, DesiredRelay>),
     /// Releases all ports except these.
     Release(BTreeSet<PortBinding>),
@@ -38,13 +40,14 @@ pub(super) enum PlaneRequest {
     Tunnel(Option<Box<DesiredTunnel>>),
     /// Kills these containers if the lease expires. An empty set removes the fence.
     Fence(DesiredFence),
-    /// Requests the sockets for a successor. This process keeps serving them too.
+    /// Requests copies of the published ports' sockets for the process that replaces this one. This
+    /// process keeps serving them too.
     HandOver,
     /// A successor has taken over. The process accepts nothing new, and exits when its relayed
     /// connections have closed.
     Retire,
-    /// Nothing is left to serve. The process exits unless it is fencing containers, which a daemon
-    /// that has just started may not know about.
+    /// The daemon has nothing left for the process to serve. The process exits, unless it is
+    /// fencing containers: a daemon that has just started may not know about those yet.
     End,
     /// Requests the metrics.
     Count,

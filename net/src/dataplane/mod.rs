@@ -1,11 +1,12 @@
-//! The services that must keep running when the daemon stops: DNS, held ports with their relays and
-//! waiting connections, the encrypted tunnel, and the fence for containers that must not run twice.
+//! The services that must keep running when the daemon stops: DNS, the sockets of published ports
+//! with their relayed and waiting connections, the encrypted tunnel, and the fence, which kills
+//! containers that must not run twice when the node's lease expires.
 //!
 //! Bridges, forwarding entries and nftables rules live in the kernel and need no process. The rest
-//! runs in a small separate process. The daemon starts it, finds it again through a Unix socket,
-//! and sends it the complete desired state, which the process keeps. [`Plane`] holds the services,
-//! [`serve`] runs the process, and [`Remote`] is the daemon's client. [`Services`] abstracts over
-//! running them in that process or in the daemon.
+//! runs in a small separate process. The daemon starts that process, reconnects to it through a
+//! Unix socket after a daemon restart, and sends it the complete desired state, which the process
+//! keeps. [`Plane`] holds the services, [`serve`] runs the process, and [`Remote`] is the daemon's
+//! client. [`Services`] abstracts over running them in that process or in the daemon.
 
 mod client;
 mod desired;

@@ -25,8 +25,8 @@ pub struct Plane {
 }
 
 impl Plane {
-    /// Binds the ports in `desired_state` that are not held yet and updates their relay settings. Does not
-    /// release ports that are no longer wanted.
+    /// Binds the ports in `desired_state` that are not bound yet, and updates their relay settings.
+    /// Other ports stay bound, unless `desired_state` has the same port on a different address.
     pub(super) fn hold(
         &mut self,
         desired_state: &BTreeMap<PortBinding, DesiredRelay>,
@@ -52,8 +52,9 @@ impl Plane {
         self.holds.called()
     }
 
-    /// Answers from `table`, on its gateways and in the containers that it marks
-    /// for interception. `upstreams` apply if the table specifies none.
+    /// Serves DNS from `table`, on its gateway addresses and inside the containers that it marks
+    /// for interception. Other names are forwarded to `upstreams` if the table specifies no
+    /// upstream servers.
     pub(super) async fn name(
         &mut self,
         upstreams: &[SocketAddr],
@@ -96,7 +97,8 @@ impl Plane {
         Ok(())
     }
 
-    /// Fences exactly these containers.
+    /// Replaces the set of containers to kill when the lease expires, and the expiry time. An empty
+    /// set removes the fence.
     pub(super) fn fence(&mut self, desired: DesiredFence) {
         match &self.fence {
             _ if desired.containers.is_empty() => self.fence = None,
@@ -121,7 +123,8 @@ impl Plane {
         self.holds.share()
     }
 
-    /// Answers on port 53 too, in case the successor's daemon does not redirect it.
+    /// Starts answering DNS on port 53 too. After a downgrade, the older daemon removes the rules
+    /// that redirect port 53 to the resolver.
     pub(super) fn prepare_handover(&mut self) {
         if let Some(names) = &mut self.names {
             names.listen_on_port_53(port_53::HOLD_LIMIT);
@@ -154,7 +157,8 @@ impl Plane {
             names.retire().await;
         };
         self.holds.release(&BTreeSet::new());
-        // This process gets no more wake-ups, so let waiting connections try now.
+        // The daemon no longer notifies this process when a service scales up. Release the waiting
+        // connections, so that they try to connect immediately.
         self.holds.sleep(&DesiredActivation::default());
         tokio::join!(retire_names, self.holds.idle());
     }

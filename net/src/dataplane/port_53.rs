@@ -1,10 +1,11 @@
-//! Handover to and from generations whose resolver binds port 53 itself.
+//! Handover of DNS to and from older data plane generations, whose resolver binds port 53 directly
+//! instead of relying on a NAT redirect.
 //!
-//! Upgrade: the old process keeps port 53 until the daemon has sent the names to
-//! the new one and has written the rules that redirect the port.
+//! Upgrade: the old process keeps port 53 until the daemon has sent the DNS table to the new
+//! process and has written the rules that redirect the port.
 //!
-//! Downgrade: the old daemon removes those rules before its process has any
-//! names, so this process listens on port 53 from the handover until it retires.
+//! Downgrade: the older daemon removes those rules before its own data plane process has a DNS
+//! table. This process therefore listens on port 53 from the handover until it shuts down.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -16,7 +17,8 @@ use crate::dns::Table;
 
 /// The last generation whose resolver binds port 53.
 const LAST_GENERATION: u32 = 4;
-/// How long port 53 is held for a successor that never completes the handover.
+/// Maximum time that this process listens on port 53 after a handover begins, in case the new
+/// process never takes over.
 pub(super) const HOLD_LIMIT: Duration = Duration::from_secs(300);
 /// How long queries that were already redirected get to finish in a downgrade.
 pub(super) const LINGER: Duration = Duration::from_secs(2);
@@ -43,7 +45,8 @@ pub(super) async fn flush_flows(table: &Table) {
     }
 }
 
-/// The same for a downgrade: deletes the entries that still lead to this process's port.
+/// Deletes the conntrack entries that still redirect DNS queries to this process's port. Used in a
+/// downgrade, where a query that reuses a source port would otherwise go to the closed port.
 pub(super) async fn flush_redirected_flows(gateways: &BTreeSet<Ipv4Addr>) {
     let gateways = gateways.iter().map(|gateway| (*gateway).into());
     if let Err(error) = Flows::RedirectedLookups(gateways.collect()).forget().await {

@@ -18,11 +18,13 @@ use super::{Plane, handover, port_53};
 use crate::balance::HeldSocket;
 use crate::in_words;
 
-/// Maximum number of concurrent connections from daemons and successors.
+/// Maximum number of concurrent connections to the control socket, from daemons and from new data
+/// plane processes.
 const MAX_CONNECTIONS: usize = 16;
 /// How long to wait after a failed accept.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// Maximum time that a retired process keeps relaying its existing connections.
+/// Maximum time that a process keeps relaying its existing connections after a new process has
+/// replaced it.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// The data plane process cannot start serving.

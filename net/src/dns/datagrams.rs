@@ -40,7 +40,8 @@ pub(super) async fn serve(
         let again = socket.try_io(Interest::READABLE, || {
             turn = BATCH_OF_THREAD.with_borrow_mut(|batch| batch.turn(socket, &mut answer));
             match turn {
-                // The queue is empty, so save the system call that would report that.
+                // A partial batch means that the receive queue is empty. Report `WouldBlock`
+                // directly, which saves the system call that would find that out.
                 Ok(received) if received < BATCH => Err(io::ErrorKind::WouldBlock.into()),
                 Err(Errno::EAGAIN) => Err(io::ErrorKind::WouldBlock.into()),
                 _ => Ok(()),
@@ -71,7 +72,8 @@ const fn is_transient(error: Errno) -> bool {
 }
 
 thread_local! {
-    /// All sockets of a thread share one batch, because a turn never yields.
+    /// The buffers for one batch. All sockets on a thread can share them, because `Batch::turn`
+    /// never yields to another task.
     static BATCH_OF_THREAD: RefCell<Batch> = RefCell::new(Batch::new());
 }
 
@@ -144,7 +146,8 @@ impl Batch {
                 continue;
             };
             let address = SocketAddrV4::new(from.ip(), from.port());
-            // No response can be sent to such a source.
+            // Skip queries from port 0 or from a broadcast or multicast address, which cannot
+            // receive a response.
             if address.port() == 0 || address.ip().is_broadcast() || address.ip().is_multicast() {
                 continue;
             }

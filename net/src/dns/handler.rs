@@ -22,18 +22,20 @@ use super::question::Question;
 use super::slots::Slots;
 use super::{Answer, Index, Kind, Served, TTL_S, largest_payload, wire};
 
-/// Queries on the slow path, in total and per container.
+/// Maximum number of concurrent UDP queries on the slow path, in total and per container.
 const MAX_PENDING: usize = 1024;
 const MAX_PENDING_PER_CLIENT: usize = 256;
-/// TCP connections, in total and per container.
+/// Maximum number of concurrent TCP connections, in total and per container.
 const MAX_CONNECTIONS: usize = 512;
 const MAX_CONNECTIONS_PER_CLIENT: usize = 64;
 
-/// Answers on one gateway address.
+/// Answers the DNS queries that arrive at one gateway address, or that are intercepted inside one
+/// container.
 #[derive(Clone)]
 pub(super) struct Handler {
     pub(super) gateway: Ipv4Addr,
-    /// Inside a container's network namespace: that container's overlay address.
+    /// The container's overlay address, if this handler intercepts queries inside a container's
+    /// network namespace.
     pub(super) intercepted: Option<Ipv4Addr>,
     pub(super) shared: Arc<Shared>,
 }
@@ -47,9 +49,9 @@ pub(super) struct Shared {
     /// Incremented with each response, to rotate the addresses of a name.
     turn: AtomicUsize,
     pub(super) counters: QueryCounters,
-    /// UDP queries on the slow path.
+    /// Limits the number of concurrent UDP queries on the slow path.
     pub(super) waiting: Slots,
-    /// TCP connections.
+    /// Limits the number of concurrent TCP connections.
     pub(super) connections: Slots,
 }
 
@@ -83,7 +85,8 @@ impl Handler {
 
     fn lookup<'a>(&self, index: &'a Index, caller: Ipv4Addr, name: &str, kind: Kind) -> Answer<'a> {
         match index.lookup(caller, self.gateway, name, kind) {
-            // The engine may know the name from the container's other networks.
+            // Forward to the engine's embedded resolver, which may know the name from the
+            // container's other networks.
             Answer::NotFound | Answer::Refused if self.intercepted.is_some() => Answer::Forward,
             answer => answer,
         }
@@ -149,7 +152,8 @@ impl Handler {
         encode(&request, &records, protocol).or(malformed)
     }
 
-    /// An upstream server's response, or the code to respond with.
+    /// Forwards the query and returns an upstream server's response. Fails with the response code
+    /// for the client: REFUSED if there are no servers, SERVFAIL if none responded.
     async fn forward(
         &self,
         caller: Ipv4Addr,

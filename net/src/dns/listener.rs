@@ -17,7 +17,7 @@ use super::datagrams::{self, Reply};
 use super::handler::Handler;
 use super::streams;
 
-/// For queries in flight when a listener closes.
+/// Maximum time that a closing listener waits for the queries in flight.
 const DRAIN_DEADLINE: Duration = Duration::from_secs(5);
 
 /// The sockets at one address. Dropping it closes them.
@@ -80,7 +80,7 @@ impl Drop for Listener {
     }
 }
 
-/// Answers at once what can be, and the rest in tasks of their own.
+/// Serves UDP queries. Answers fast-path queries inline, and spawns a task for each of the others.
 async fn answer_datagrams(socket: Arc<UdpSocket>, handler: Handler, tracker: TaskTracker) {
     let answer = |from: SocketAddrV4, message: &[u8], buffer: &mut [u8]| {
         let reply = handler.answer_fast(from, message, buffer);
@@ -108,7 +108,7 @@ async fn answer_datagrams(socket: Arc<UdpSocket>, handler: Handler, tracker: Tas
 fn bind(address: SocketAddrV4, kind: Type) -> io::Result<Socket> {
     let socket = Socket::new(Domain::IPV4, kind, None)?;
     socket.set_nonblocking(true)?;
-    // The bridge may get its address later, and lose it for a moment.
+    // Allow binding an address that the bridge does not have yet, or loses briefly.
     setsockopt(&socket, sockopt::IpFreebind, &true)?;
     // Two data plane processes listen side by side during a handover.
     setsockopt(&socket, sockopt::ReusePort, &true)?;

@@ -13,9 +13,9 @@ const PLAIN_BYTES: usize = 512;
 const NAME_BYTES: usize = 255;
 /// Class IN.
 const INTERNET: [u8; 2] = [0, 1];
-/// Type OPT, with the root's name before it (RFC 6891, 6.1.2).
+/// The first bytes of an EDNS record: the root name, then the type OPT (RFC 6891, 6.1.2).
 const OPT: [u8; 3] = [0, 0, 41];
-/// An OPT record without options.
+/// Size of an OPT record without options, in bytes.
 const OPT_BYTES: usize = 11;
 
 /// A query with one question of class IN and at most an EDNS record.
@@ -107,7 +107,8 @@ fn read_name(message: &[u8], name: &mut [u8; NAME_BYTES]) -> Option<(usize, usiz
             length += 1;
         }
         let letters = message.get(at..at + label)?;
-        // No host name starts like this, and hickory would format it differently.
+        // No host name has a label that starts with a hyphen, and hickory would format that label
+        // differently. Leave it to the slow path.
         if letters.starts_with(b"-") {
             return None;
         }

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// A pool of slots. Clones share it.
+/// A pool of permits, each for one query or connection in progress. Clones share the pool.
 #[derive(Debug, Clone)]
 pub(super) struct Slots {
     taken: Arc<Mutex<Usage>>,

@@ -31,14 +31,16 @@ pub struct Table {
 pub struct ClientConfig {
     /// The stack whose names take precedence for this container.
     pub stack: Option<String>,
-    /// Replaces the node's upstream servers. With an empty list outside names
-    /// are refused, which makes the engine try its next server.
+    /// Upstream servers that replace the node's for this container. If the list is empty, queries
+    /// for names outside the cluster are refused, which makes the engine's embedded resolver try
+    /// its next server.
     pub upstreams: Option<Vec<SocketAddr>>,
-    /// Forward outside names even if all of the container's overlays are internal.
+    /// Whether to forward queries for names outside the cluster even if all of the container's
+    /// overlays are internal.
     pub has_external_network: bool,
-    /// A process of the container. Queries to the engine's embedded resolver in
-    /// its network namespace reach this resolver first. Set on one address per
-    /// container.
+    /// The PID of a process in the container, if the container's queries must be intercepted.
+    /// Queries to the engine's embedded resolver in that process's network namespace then reach
+    /// this resolver first. Set it on only one of a container's addresses.
     pub intercept: Option<i64>,
 }
 
@@ -46,7 +48,7 @@ pub struct ClientConfig {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DnsNetwork {
     pub id: String,
-    /// Every name also resolves with a dot and this name appended.
+    /// The network's name. Every name on the network also resolves as `NAME.NETWORK`.
     #[serde(default)]
     pub name: String,
     pub subnet: Subnet,

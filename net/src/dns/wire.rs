@@ -15,7 +15,8 @@ const NAME_ERROR: u8 = 3;
 const REFUSED: u8 = 5;
 
 /// Writes the response to `question` into `buffer` and returns its length. Returns `None` if it
-/// does not fit or needs the slow path. `turn` selects the first address.
+/// does not fit or needs the slow path. `turn` is a round-robin counter that selects which address
+/// is listed first.
 pub(super) fn write(
     question: &Question<'_>,
     answer: Answer<'_>,
@@ -58,7 +59,7 @@ pub(super) fn write(
     Some(length)
 }
 
-/// Iterates over all items, starting at a different one each turn.
+/// Iterates over all items, starting at index `turn` modulo their number and wrapping around.
 fn rotated<T>(all: &[T], turn: usize) -> impl Iterator<Item = &T> {
     let (later, first) = all.split_at(turn % all.len().max(1));
     first.iter().chain(later)

@@ -8,13 +8,15 @@ use super::rings::MemberIndex;
 use super::state::Gossip;
 use super::time::Time;
 
-/// Node summaries per message. This many always fit in a datagram.
+/// Maximum number of node summaries in one message. This many always fit in a datagram.
 const SUMMARIES_PER_MESSAGE: usize = 24;
-/// Node summaries per response. The next comparison finds the rest.
+/// Maximum number of node summaries sent in response to one comparison. The next comparison finds
+/// the remaining differences.
 const MAX_SUMMARIES: usize = 4 * SUMMARIES_PER_MESSAGE;
 /// Expected number of probes that a dead node receives per interval, from all nodes together.
 const DEAD_NODE_PROBES: u64 = 8;
-/// One in this many probes of a dead node skips the kernel probe, which a firewall may block.
+/// One in this many attempts to reach a dead node pings its daemon directly. The others probe its
+/// kernel first, which a firewall may block.
 const SKIP_KERNEL_PROBE_EVERY: u64 = 6;
 
 impl Gossip {
@@ -29,7 +31,8 @@ impl Gossip {
         link.differs = (view != own).then_some((since, view));
     }
 
-    /// Starts a comparison if a difference has outlasted the updates in flight.
+    /// Starts a view comparison with the neighbour `links[at]` if the two views have differed for
+    /// longer than updates in flight can explain.
     pub(super) fn compare_if_due(&mut self, at: usize, now: Time) {
         let Some((due, view)) = self.links[at].differs else {
             return;
@@ -52,7 +55,8 @@ impl Gossip {
         }
     }
 
-    /// Responds with a summary of each node in a bucket that differs.
+    /// Compares a peer's bucket hashes with the local ones, and responds with a summary of each
+    /// member in a bucket that differs.
     pub(super) fn compare_buckets(&mut self, from: MemberIndex, theirs: &[[u8; 4]]) {
         if let Some(link) = self.link(from) {
             link.differs = None;
@@ -62,7 +66,8 @@ impl Gossip {
         if differing.is_empty() || !self.budget.allows(now) {
             return;
         }
-        // Start at a random position, so that every node is eventually covered.
+        // Start at a random member. The response is limited to `MAX_SUMMARIES`, and every member
+        // must eventually be covered.
         let count = self.table.roster.len() as u64;
         let start = self.rng.below(count);
         let seats = (start..count)
@@ -79,8 +84,8 @@ impl Gossip {
         }
     }
 
-    /// Handles `from`'s summary of a node: adopts it if it is newer, and corrects the sender if it
-    /// is older.
+    /// Handles the summary that the peer `from` sent about the member `seat`. Adopts it if it is
+    /// newer than the local record, and sends the peer a correction if it is older.
     pub(super) fn compare_brief(
         &mut self,
         from: MemberIndex,
@@ -93,7 +98,8 @@ impl Gossip {
                 self.suspect(seat, theirs.life, from, Kernel::Unknown, Some(from));
             }
         } else if theirs.dead {
-            // The node may have been dead only to one side of a partition.
+            // Treat the reported death only as a suspicion. The member may have been unreachable
+            // from just one side of a partition.
             self.declared_dead(seat, theirs.life, from);
         } else {
             self.meet(seat, theirs.life, Some(from));
@@ -121,7 +127,8 @@ impl Gossip {
         }
     }
 
-    /// Sends all neighbours a summary of the node. Any that knows a later incarnation responds.
+    /// Sends every neighbour the local summary of the member `seat`. A neighbour that knows a later
+    /// incarnation of that member responds with it.
     pub(super) fn request_all_about(&mut self, seat: MemberIndex) {
         for at in 0..self.links.len() {
             let to = self.links[at].seat;
@@ -130,8 +137,9 @@ impl Gossip {
         }
     }
 
-    /// Handles a request for a node's facts. A request of a few bytes can ask for all of them, so
-    /// it is dropped when the budget is exhausted. The next comparison catches up.
+    /// Handles a request from the peer `from` for the facts of the member `seat`. A request of a
+    /// few bytes can cause a large response, so it is dropped when the send budget is exhausted.
+    /// The next view comparison repairs the difference.
     pub(super) fn wanted(&mut self, from: MemberIndex, seat: MemberIndex, start: u64, since: u64) {
         if !self.budget.allows(self.clock.now()) {
             return;

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-/// The score is 0 when healthy. A node that was stalled, was suspected by others, or cannot reach
-/// its relays uses longer timeouts.
+/// This node's local health score, where 0 is healthy. The score rises when this node was stalled,
+/// was suspected by others, or got no response to its requests for indirect probes. A higher score
+/// lengthens its timeouts.
 #[derive(Debug, Default)]
 pub(super) struct Health {
     score: u32,

@@ -17,8 +17,8 @@ pub(super) struct Link {
     pub(super) active_probe: Option<ActiveProbe>,
     pub(super) kernel: KnownKernel,
     pub(super) queue: Queue,
-    /// If the neighbour's view differs: the time when updates in flight no longer explain that, and
-    /// its view hash.
+    /// Set while the neighbour's view hash differs from the local one. Holds the time at which to
+    /// compare views, which leaves time for updates in flight to arrive, and the neighbour's hash.
     pub(super) differs: Option<(Time, u64)>,
     ping: (u32, Option<Time>),
     round_trip: Duration,
@@ -26,7 +26,8 @@ pub(super) struct Link {
     samples: u32,
 }
 
-/// The minimum of this many initial samples is used, because they may include connection setup.
+/// Number of initial round-trip samples for which the estimate is their minimum instead of a moving
+/// average. Early samples may include connection setup.
 const FIRST_SAMPLES: u32 = 3;
 
 /// An active probe of a silent neighbour.
@@ -42,8 +43,8 @@ pub(super) struct ActiveProbe {
     pub(super) accused: bool,
 }
 
-/// Tracks whether a neighbour's kernel answers probes. Its silence is evidence only if it has
-/// answered before.
+/// Tracks whether a neighbour's kernel answers probes. An unanswered probe indicates a host failure
+/// only if the kernel has answered before, because a firewall may drop all probes.
 #[derive(Debug)]
 pub(super) struct KnownKernel {
     pub(super) answers: bool,
@@ -55,8 +56,8 @@ pub(super) struct KnownKernel {
 const MAX_KERNEL_PROBES: u32 = 5;
 pub(super) const KERNEL_PAUSE: Duration = Duration::from_secs(2);
 
-/// Pending updates for a neighbour, keyed by the node that they concern. The content is read at
-/// send time, so superseded state is never sent.
+/// Pending updates for one neighbour, keyed by the member that each update is about. The content is
+/// read at send time, so superseded state is never sent.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     about: BTreeMap<MemberIndex, Update>,
@@ -66,7 +67,7 @@ pub(super) struct Queue {
 
 #[derive(Debug, Default)]
 pub(super) struct Update {
-    /// Send the node's liveness, and all its facts after this version.
+    /// If set, send the member's liveness and all its facts that are newer than this version.
     pub(super) news_since: Option<u64>,
     pub(super) suspicions: Vec<(MemberIndex, Kernel)>,
 }
@@ -92,8 +93,8 @@ impl Link {
         }
     }
 
-    /// Remaps seats after a membership change. Returns `false` if the neighbour is no longer a
-    /// member.
+    /// Translates the stored member indexes with `moved` after a membership change. Returns `false`
+    /// if the neighbour is no longer a member.
     pub(super) fn move_to(&mut self, moved: impl Fn(MemberIndex) -> Option<MemberIndex>) -> bool {
         // Anti-entropy recovers the updates that were not sent.
         self.queue = Queue::default();

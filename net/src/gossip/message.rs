@@ -8,7 +8,7 @@ use super::node::{Life, NodeId};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Message {
-    /// A sign of life, with the hash of the sender's view.
+    /// A periodic heartbeat. It carries the hash of the sender's view (its records of all members).
     Heartbeat {
         view: [u8; 8],
     },
@@ -23,7 +23,7 @@ pub(super) enum Message {
     Ask {
         about: NodeId,
     },
-    /// Reports that the sender has just heard from the node.
+    /// Responds to `Ask`: the sender has just received a datagram from the node `about`.
     Heard {
         about: NodeId,
     },
@@ -73,14 +73,15 @@ impl Message {
     }
 }
 
-/// An update about a node: it is alive, and these are its changes in a range of versions, except
-/// those that were superseded since.
+/// An update about a node. It states that the node is alive, and lists the changes to the node's
+/// facts in a range of versions. Changes that a later version has superseded are left out.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct NodeDelta {
     pub(super) node: NodeId,
     pub(super) life: Life,
-    /// The update is part of a full resend from version 0, because removals since the requested
-    /// version have been forgotten. Older facts that it does not list are removed.
+    /// Whether the update is part of a full resend from version 0. The sender resends everything if
+    /// it has discarded the tombstones of facts removed since the requested version. The receiver
+    /// removes older facts that the resend does not list.
     pub(super) whole: bool,
     /// Exclusive start of the version range.
     pub(super) from: u64,

@@ -14,12 +14,13 @@ impl fmt::Debug for NodeId {
     }
 }
 
-/// Maximum lead of an incarnation's start time over this node's clock, in milliseconds: 200 years.
-/// No clock that is merely wrong is further ahead.
+/// Maximum time by which an incarnation's start may be ahead of this node's clock, in milliseconds
+/// (200 years). A misconfigured clock is not off by more, so a later start time is treated as
+/// forged.
 const MAX_CLOCK_LEAD: u64 = 200 * 365 * 24 * 3_600_000;
 
-/// An incarnation of a node. Claims about a later incarnation win, and only the node itself starts
-/// one.
+/// An incarnation of a node. Gossip about a later incarnation overrides gossip about an earlier
+/// one, and only the node itself may start a new incarnation.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]

@@ -21,7 +21,8 @@ pub enum Output {
     Event(Event),
 }
 
-/// A change in this node's view. Its own facts cause no events.
+/// A change in the local node's view of the other members. Changes to the local node's own facts
+/// cause no events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Event {
     /// The node may be dead and should get no new traffic.

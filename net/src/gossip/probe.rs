@@ -19,7 +19,7 @@ pub(super) struct IndirectProbe {
 /// Maximum number of pending requests for indirect probes.
 const MAX_INDIRECT_PROBES: usize = 32;
 const INDIRECT_PROBE_TTL: Duration = Duration::from_secs(1);
-/// A node that was heard from this recently needs no probe.
+/// Time after a neighbour's last datagram during which it counts as alive without a probe.
 const FRESH: Duration = Duration::from_millis(50);
 /// How late a neighbour's heartbeat may be before this node stops waiting for it and sends its own.
 const HEARTBEAT_SLACK: Duration = Duration::from_millis(30);
@@ -63,7 +63,8 @@ impl Gossip {
         }
     }
 
-    /// Handles a request for an indirect probe from another neighbour of `about`.
+    /// Handles a request from the member `by` to probe the neighbour `about` on its behalf (an
+    /// indirect probe).
     pub(super) fn asked(&mut self, by: MemberIndex, about: MemberIndex) {
         let now = self.clock.now();
         let id = self.table.roster.id(about);
@@ -82,7 +83,8 @@ impl Gossip {
         }
     }
 
-    /// Handles a relay's response: `by` has heard from the node, or is still trying.
+    /// Handles the response of `by` to a request for an indirect probe of `about`. `heard` is true
+    /// if `by` reached that member, and false if it is still trying.
     pub(super) fn relayed(&mut self, by: MemberIndex, about: MemberIndex, heard: bool) {
         let now = self.clock.now();
         let Some(link) = self.link(about) else {
@@ -102,7 +104,8 @@ impl Gossip {
         }
     }
 
-    /// Probes the node if it is a neighbour. Otherwise asks some of its neighbours to.
+    /// Probes the member `seat` if it is a neighbour of the local node. Otherwise requests a probe
+    /// from some of that member's own neighbours.
     pub(super) fn doubted(&mut self, seat: MemberIndex) {
         if self.link(seat).is_some() {
             return self.start_probe(seat);
@@ -215,8 +218,9 @@ impl Gossip {
         }
         link.beat += self.timing.beat;
         if link.beat <= now {
-            // A delay affects all links. Add jitter so that heartbeats stay staggered: the
-            // neighbour with the oldest heartbeat is then the first to notice a failure.
+            // This heartbeat is a whole period late, and so are those to the other neighbours. Add
+            // jitter so that they stay staggered. One neighbour then always has an older heartbeat
+            // than the others, and notices a failure of this node sooner.
             let sooner = self.rng.below(half.as_micros() as u64);
             link.beat = now + half + Duration::from_micros(sooner);
         }
@@ -224,9 +228,10 @@ impl Gossip {
         self.enqueue(to, &Message::Heartbeat { view });
     }
 
-    /// Answers a heartbeat with this node's own, if that is due soon. It carries the QUIC
-    /// acknowledgement, which would otherwise need an equally large packet. The responder then
-    /// waits slightly longer than its peer, so that it remains the responder.
+    /// Answers a neighbour's heartbeat with this node's own, if that is due within half a period.
+    /// The reply carries the QUIC acknowledgement, which would otherwise need a separate packet of
+    /// the same size. This node then delays its next heartbeat slightly, so that the neighbour's
+    /// arrives first again and can be answered in the same way.
     pub(super) fn answer_heartbeat(&mut self, from: MemberIndex) {
         let now = self.clock.now();
         let view = self.table.view().to_le_bytes();
@@ -263,7 +268,8 @@ impl Gossip {
         if look.round <= self.timing.rounds {
             look.next = now + pause;
             let probe_kernel = !look.kernel_answered;
-            // The first ping may just have been lost.
+            // Request indirect probes only from the second ping on, because the first ping may just
+            // have been lost.
             let relays = match look.round {
                 0 | 1 => Vec::new(),
                 _ => look.relays.clone(),
@@ -296,7 +302,8 @@ impl Gossip {
         }
     }
 
-    /// Returns this node's neighbours that also monitor `seat`.
+    /// Returns up to `RELAYS` members that are neighbours of both the local node and the member
+    /// `seat`.
     fn shared_with(&self, seat: MemberIndex) -> Vec<MemberIndex> {
         let around = self
             .table

@@ -9,8 +9,8 @@ use super::message::{NodeDelta, Reason, Stamped};
 use super::node::{Life, NodeId};
 use super::time::Time;
 
-/// The state of one member. Every node has one per member, so it stays small while there are no
-/// facts.
+/// The locally known state of one member. Every node keeps a record of every member, so the facts
+/// are boxed to keep a record without facts small.
 #[derive(Debug, Default)]
 pub(super) struct Record {
     pub(super) life: Life,
@@ -37,7 +37,8 @@ struct StoredFact {
 /// Maximum number of facts per node. Further ones are dropped.
 pub const MOST_FACTS: usize = 4_096;
 
-/// Changes per update message. This many fit in a datagram even at their maximum size.
+/// Maximum number of changes in one update message. This many fit in a datagram even at their
+/// maximum size.
 const CHANGES_PER_MESSAGE: usize = 16;
 
 /// The result of applying an update.
@@ -72,8 +73,8 @@ impl Record {
         true
     }
 
-    /// Moves to a later incarnation. A new start time discards all facts, and their removals are
-    /// returned.
+    /// Moves the record to a later incarnation. If the start time differs, the member has
+    /// restarted, so all its facts are discarded. Returns a removal for each discarded fact.
     pub(super) fn begin(&mut self, life: Life) -> Vec<Change> {
         let mut gone = Vec::new();
         if life.start != self.life.start {
@@ -181,8 +182,9 @@ impl Facts {
         })
     }
 
-    /// Removes the entries in the update's version range that it does not list. An update lists
-    /// everything in its range that is still current.
+    /// Removes the stored facts whose version is in the update's range but which the update does
+    /// not list, and returns those removals. An update lists everything in its range that is still
+    /// current.
     fn drop_unnamed(&mut self, news: &NodeDelta) -> Vec<Change> {
         let mut gone = Vec::new();
         self.by_key.retain(|key, held| {
@@ -234,8 +236,9 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever is lost and however long the gaps are, a copy that requests updates again
-        /// converges, and the changes that it reported add up to its facts.
+        /// A replica of a record converges by requesting updates again, however many updates it
+        /// missed and for however long. Replaying the changes that the replica reported yields its
+        /// current facts.
         #[test]
         fn copies_follow(
             steps in prop::collection::vec((change(), 0..20u64, 0..4u8), 0..200)

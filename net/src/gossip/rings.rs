@@ -12,7 +12,8 @@ use std::collections::BTreeSet;
 use super::node::NodeId;
 use super::rng;
 
-/// The members of the cluster according to Raft. The same list gives the same roster on every node.
+/// The members of the cluster according to Raft, arranged on the two rings. Every node builds the
+/// same rings from the same member list.
 #[derive(Debug)]
 pub struct MemberRings {
     /// Sorted.
@@ -28,7 +29,8 @@ struct Ring {
     place: Vec<u32>,
 }
 
-/// A member's index in the roster's sorted list.
+/// A member's index in the sorted ID list of [`MemberRings`]. Variables of this type are called
+/// `seat`. Indexes change when the membership changes.
 pub(super) type MemberIndex = u32;
 
 /// A neighbour of a node on one of the rings.
@@ -39,7 +41,7 @@ pub(super) struct Neighbour {
     pub(super) adjacent: bool,
 }
 
-/// Maximum distance between neighbours on a ring.
+/// Number of neighbours that a node has in each direction on each ring.
 const REACH: usize = 2;
 
 impl MemberRings {

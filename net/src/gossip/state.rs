@@ -27,9 +27,10 @@ pub struct Gossip {
     pub(super) clock: AwakeClock,
     pub(super) rng: SeededRng,
     pub(super) id: NodeId,
-    /// The start time of this process, in incarnation time and on its own clock.
+    /// The start time of this process on two clocks: as the incarnation's `Life::start` in
+    /// milliseconds, and as the state machine's `Time`.
     born: (u64, Time),
-    /// This node's seat in the roster, or `None` if it is not a member.
+    /// The local node's index in the member list, or `None` if it is not a member.
     pub(super) me: Option<MemberIndex>,
     pub(super) table: Table,
     pub(super) links: Vec<Link>,
@@ -40,11 +41,13 @@ pub struct Gossip {
     pub(super) budget: Budget,
     pub(super) compared: Time,
     pub(super) knock: Time,
-    /// When suspected or dead nodes were last notified of that.
+    /// When the local node last notified each member that the member is suspected or considered
+    /// dead.
     pub(super) told: BTreeMap<MemberIndex, Time>,
     /// A node died or came back, so the neighbours must be recomputed.
     pub(super) neighbours_moved: bool,
-    /// A load value that is being held back, and the earliest time to announce it.
+    /// The load value that has not been announced yet, if any, and the earliest time to announce
+    /// it.
     load: (Option<u8>, Time),
     packets: Vec<(MemberIndex, Packet)>,
     outputs: VecDeque<Output>,
@@ -59,7 +62,7 @@ pub enum MemberState {
     Dead,
 }
 
-/// Minimum change of the load that is announced.
+/// Minimum difference from the last announced load value for a new value to be announced.
 const LOAD_STEP: u8 = 16;
 const LOAD_PAUSE_LEAST: std::time::Duration = std::time::Duration::from_secs(5);
 
@@ -122,8 +125,8 @@ impl Gossip {
         });
     }
 
-    /// Reports outside evidence that the node may have failed. It is probed now, without waiting
-    /// for the silence timeout.
+    /// Reports evidence from outside gossip that `node` may have failed. The node is probed
+    /// immediately, without waiting for the silence timeout.
     pub fn doubt(&mut self, now: Time, node: NodeId) {
         self.turn(now, |gossip| {
             if let Some(seat) = gossip.seat(node).filter(|it| Some(*it) != gossip.me) {
@@ -313,7 +316,7 @@ impl Gossip {
         };
     }
 
-    /// Returns the current time on the clock of incarnation start times, in milliseconds.
+    /// Returns the current time in milliseconds, on the clock that `Life::start` uses.
     pub(super) fn date(&self) -> u64 {
         let (start, at) = self.born;
         let since = self.clock.now().since(at).as_millis();
@@ -337,7 +340,8 @@ impl Gossip {
         self.outputs.push_back(Output::AskKernel { node });
     }
 
-    /// Adds a message to the datagram that is sent to `to` at the end of this turn.
+    /// Adds a message to the datagram for the member `to`. The datagram is sent when it is full, or
+    /// once the current input has been processed.
     pub(super) fn enqueue(&mut self, to: MemberIndex, message: &Message) {
         let at = match self.packets.iter().position(|(seat, _)| *seat == to) {
             Some(at) => at,

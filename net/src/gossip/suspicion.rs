@@ -1,4 +1,5 @@
-//! Suspicions: their accusers and their timeouts.
+//! Suspicions that a member has failed, each with its timeout and its accusers (the members that
+//! reported the failure).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,17 +15,19 @@ pub(super) struct Suspicion {
     pub(super) life: Life,
     since: Time,
     accusers: Vec<(MemberIndex, Kernel)>,
-    /// Deadline for neighbours to report a refutation.
+    /// Deadline of the final check, in which the local node queries its neighbours for a refutation
+    /// before it declares the suspect dead. `None` until that check starts.
     pub(super) asked_until: Option<Time>,
-    /// When this node learned that others have declared the node dead.
+    /// When the local node learned that a peer has declared the suspect dead.
     pub(super) declared_dead_since: Option<Time>,
 }
 
-/// Time to refute for a node that was declared dead by a peer. It has already had the full timeout
-/// there.
+/// Time that a suspect has to refute its death after a peer reports it as dead. It is short because
+/// the full suspicion timeout has already elapsed on that peer.
 const DEAD_REFUTE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Maximum number of accusers recorded. More would change nothing.
+/// Maximum number of accusers recorded per suspicion. Further accusers would affect neither the
+/// timeout nor the outcome.
 const MAX_ACCUSERS: usize = 8;
 
 impl Suspicion {
@@ -59,7 +62,7 @@ impl Suspicion {
         room
     }
 
-    /// Remaps seats after a membership change.
+    /// Translates the accusers' member indexes with `moved` after a membership change.
     pub(super) fn move_to(&mut self, moved: impl Fn(MemberIndex) -> Option<MemberIndex>) {
         let known = self.accusers.iter();
         let still = known.filter_map(|(seat, kernel)| Some((moved(*seat)?, *kernel)));
@@ -112,7 +115,8 @@ impl Suspicions {
         self.ends.first().map(|(end, _)| *end)
     }
 
-    /// Remaps seats after a membership change.
+    /// Translates the member indexes with `moved` after a membership change, and drops suspicions
+    /// of removed members.
     pub(super) fn move_to(&mut self, moved: impl Fn(MemberIndex) -> Option<MemberIndex>) {
         for (seat, (mut suspicion, end)) in std::mem::take(self).about {
             suspicion.move_to(&moved);

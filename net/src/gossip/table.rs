@@ -25,7 +25,7 @@ impl Table {
         Self::holding(roster, BTreeMap::new())
     }
 
-    /// Switches to a new roster, keeping the records of the remaining members.
+    /// Switches to a new member list, keeping the records of the remaining members.
     pub(super) fn move_to(&mut self, roster: Arc<MemberRings>) {
         let ids = self.roster.members().iter().copied();
         let known = ids.zip(self.records.drain(..)).collect();
@@ -92,7 +92,8 @@ impl Table {
         if !theirs.len().is_power_of_two() || theirs.len() > MAX_BUCKETS {
             return Buckets { differ: Vec::new() };
         }
-        // A node with more members may have more buckets. Fold the larger set into the smaller.
+        // The two nodes may have different numbers of buckets, because the number grows with the
+        // member count. Combine the longer list's hashes by XOR to match the shorter list.
         let mut differ = vec![0u32; count];
         for (at, hash) in self.buckets().chain(theirs.iter().copied()).enumerate() {
             let own = at < self.buckets.len();
@@ -104,7 +105,8 @@ impl Table {
         }
     }
 
-    /// Toggles a record's hash in its bucket.
+    /// XORs a record's hash into its bucket. This adds the hash if it was absent, and removes it if
+    /// it was present.
     fn flip(&mut self, seat: MemberIndex) {
         let record = &self.records[seat as usize];
         let id = self.roster.id(seat);

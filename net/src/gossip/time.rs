@@ -53,8 +53,8 @@ fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// A clock that stops while this process is paused. Otherwise a resumed process would mistake its
-/// own absence for the silence of all others.
+/// A clock that stops while this process is paused. Otherwise a process that resumes would find all
+/// its neighbours' heartbeats overdue, and would suspect them all.
 #[derive(Debug)]
 pub(super) struct AwakeClock {
     /// The current time, excluding pauses.
@@ -64,7 +64,8 @@ pub(super) struct AwakeClock {
     promised: Time,
 }
 
-/// A wake-up that is at most this late is attributed to load. A later one counts as a pause.
+/// Maximum delay of a wake-up that is attributed to CPU load. A longer delay means that the process
+/// was paused.
 const TOLERANCE: Duration = Duration::from_millis(100);
 
 impl AwakeClock {

@@ -13,7 +13,8 @@ pub struct Timing {
     pub round: Duration,
     /// Number of unanswered pings that raise a suspicion. Each is accompanied by a kernel probe.
     pub rounds: u32,
-    /// Neighbours that must agree that a node and its kernel are silent.
+    /// Number of a node's neighbours that must find both its daemon and its kernel unresponsive for
+    /// the node to be declared dead immediately.
     pub confirmers: usize,
     /// Suspicion timeout once enough neighbours agree, for a node whose kernel answers or has never
     /// answered.
@@ -22,14 +23,15 @@ pub struct Timing {
     pub lone_timeout: Duration,
     /// Interval between attempts to reach dead nodes.
     pub knock: Duration,
-    /// Time during which a neighbour's different view is attributed to updates in flight.
+    /// Time for which a neighbour's view hash may differ before the views are compared. This lets
+    /// updates in flight arrive.
     pub settle: Duration,
     /// Minimum interval between view comparisons that this node starts.
     pub compare: Duration,
     /// Lifetime of the tombstone of a removed fact, for nodes that missed the removal.
     pub remember: Duration,
-    /// Multiplied by the cluster size, this gives the minimum interval between a node's load
-    /// announcements. The interval is at least five seconds.
+    /// Minimum interval between a node's load announcements, per cluster member. It is multiplied
+    /// by the cluster size, and the result is at least five seconds.
     pub load: Duration,
     /// Sustained rate limit for updates and comparisons, in bytes per second.
     pub bytes_per_second: u32,

@@ -12,7 +12,7 @@ use super::state::Gossip;
 use super::suspicion::Suspicion;
 use super::time::Time;
 
-/// Number of accusers per suspect that are disseminated.
+/// Maximum number of accusations per suspect that are passed on to neighbours.
 const ACCUSERS_DISSEMINATED: usize = 4;
 /// Minimum interval between notifications to a node that it is suspected or dead.
 const RENOTIFY_INTERVAL: Duration = Duration::from_millis(50);
@@ -130,8 +130,8 @@ impl Gossip {
         }
     }
 
-    /// Handles the claim that `from` has declared the node dead. Here it becomes a suspicion with a
-    /// shorter timeout, which the node can still refute.
+    /// Handles the claim that the peer `from` has declared the member `seat` dead. The local node
+    /// records only a suspicion with a shorter timeout, which that member can still refute.
     pub(super) fn declared_dead(&mut self, seat: MemberIndex, life: Life, from: MemberIndex) {
         self.suspect(seat, life, from, Kernel::Unknown, Some(from));
         let Some(mut suspicion) = self.suspicions.end(seat) else {
@@ -144,8 +144,9 @@ impl Gossip {
         self.suspicions.keep(seat, suspicion, end);
     }
 
-    /// Returns how many neighbours must confirm the node's death, limited to the number that are
-    /// able to.
+    /// Returns how many neighbours of the member `seat` must confirm its death. The configured
+    /// number is capped at the number of its neighbours that are neither dead nor suspected, and is
+    /// at least one.
     fn confirmers(&self, seat: MemberIndex) -> usize {
         let up = |seat: MemberIndex| self.table.is_up(seat);
         let around = self.table.roster.neighbours(seat, up);
@@ -202,7 +203,9 @@ impl Gossip {
         self.spread_delta(seat, since, from, true);
     }
 
-    /// Records a later incarnation of the node, which shows that it was alive to start it.
+    /// Records `life` as the incarnation of the member `seat` if it is later than the known one. A
+    /// new incarnation proves that the member was alive, so this also clears any suspicion or
+    /// death.
     pub(super) fn meet(&mut self, seat: MemberIndex, life: Life, from: Option<MemberIndex>) {
         let record = self.table.get(seat);
         if life <= record.life {
@@ -265,8 +268,9 @@ impl Gossip {
         }
     }
 
-    /// Refutes a peer's view of this node if it has a later incarnation or version than this node's
-    /// own.
+    /// Checks the incarnation and fact version that a peer has recorded for the local node. If
+    /// either is ahead of the local node's own, starts a later incarnation to override the peer's
+    /// record.
     pub(super) fn compare_myself(&mut self, life: Life, version: u64) {
         let Some(me) = self.me else { return };
         let own = self.table.get(me);
@@ -365,7 +369,8 @@ impl Gossip {
         }
     }
 
-    /// Notifies a sender that is suspected or considered dead, because only it can refute that.
+    /// Notifies the member `from`, which has just sent a datagram, if it is suspected or considered
+    /// dead. Only that member can refute the claim.
     pub(super) fn notify_suspect(&mut self, from: MemberIndex) {
         let record = self.table.get(from);
         let suspicion = self.suspicions.get(from);

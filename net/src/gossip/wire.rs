@@ -9,7 +9,8 @@ use bincode::config::{Configuration, Limit, LittleEndian, Varint};
 
 use super::message::Message;
 
-/// Raised with every change of the layout, together with the ALPN.
+/// Version of the datagram format. Increment it, together with the ALPN, whenever the layout
+/// changes.
 const VERSION: u8 = 1;
 
 /// Maximum datagram size, which fits in one QUIC packet on any path.

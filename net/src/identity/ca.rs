@@ -150,8 +150,9 @@ impl Ca {
         self.certify(csr_pem, &subject, validity, now)
     }
 
-    /// Like [`issue`](Self::issue), for a member. The certificate records the log index at which
-    /// `subject` had its role.
+    /// Like [`issue`](Self::issue), but for a node that is already a cluster member. The
+    /// certificate also records `subject.as_of`, the Raft log index at which the node had that
+    /// role.
     pub fn certify(
         &self,
         csr_pem: &str,

@@ -17,8 +17,8 @@ pub struct PeerIdentity {
     pub role: Role,
     /// The ID of the cluster whose root signed the certificate.
     pub cluster: String,
-    /// The log index at which the managers confirmed this identity, or `None` if the node was not a
-    /// member yet.
+    /// The Raft log index at which the managers confirmed the node's ID and role, or `None` if the
+    /// node was not a member yet when the certificate was issued.
     pub as_of: Option<u64>,
 }
 

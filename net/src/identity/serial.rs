@@ -1,5 +1,6 @@
-//! Serial numbers that encode the log index at which a manager signed the certificate. A node with
-//! newer information about the holder uses that instead.
+//! Certificate serial numbers that encode the Raft log index at which a manager signed the
+//! certificate. A node that has newer information about the certificate's holder uses that
+//! information instead of the certificate's.
 
 use rcgen::SerialNumber;
 

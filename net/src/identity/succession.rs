@@ -20,8 +20,8 @@ use super::{BACKDATE, NodeKey, Role, peer};
 
 /// Lifetime of the trial certificate that tests a rotation before anything depends on it.
 const TRIAL: Duration = Duration::from_secs(3600);
-/// Minimum remaining lifetime of a new root. No certificate outlives its root, so its expiry locks
-/// out every node.
+/// Minimum remaining lifetime that a new root must have. No certificate outlives its root, so every
+/// node would be locked out when the root expires.
 const SHORTEST_LIFE: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// A root cannot replace another.
@@ -66,7 +66,8 @@ impl Ca {
         }
         let mut params = CertificateParams::default();
         params.distinguished_name = name(root.subject())?;
-        // Earlier than any certificate issued under it, even if another manager's clock is behind.
+        // Backdate twice, so that this certificate becomes valid before any certificate that the
+        // new root issues, even on a manager whose clock is behind.
         params.not_before = (now - 2 * BACKDATE).into();
         params.not_after = self.root_ends().min(next.root_ends()).into();
         params.serial_number = Some(random_serial());

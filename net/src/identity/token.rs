@@ -64,8 +64,8 @@ impl Token {
         Self { digest, secret }
     }
 
-    /// Returns whether the secret's checksum is correct. It almost never is for a mistyped token,
-    /// nor for the valid tokens of releases whose secrets were entirely random.
+    /// Returns whether the secret's checksum is correct. A mistyped token almost always fails this
+    /// check. So does a valid token from an older release, whose secrets had no checksum.
     pub fn is_sound(&self) -> bool {
         self.secret[RANDOM_BYTES..] == check(&self.secret)
     }

@@ -140,8 +140,9 @@ impl Driver {
                 let name = connection.peer().node_id().unwrap_or_default();
                 match self.members.id(name) {
                     Some(node) => self.links.connected(node, connection),
-                    // The node may be too new to be known here. Its connection is still read, and
-                    // once it is known, replies use a connection that this node opens.
+                    // The peer may have joined too recently to be in the local member list. Its
+                    // datagrams are still read. Once it is in the list, the local node opens its
+                    // own connection to reply.
                     None => tracing::debug!(name, "gossip connection from an unknown node"),
                 }
             }

@@ -1,4 +1,5 @@
-//! Tracks which absent nodes still have a running host, by probing their kernels.
+//! Tracks which absent nodes (suspected or dead according to gossip) still have a running host, by
+//! probing their kernels.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -6,7 +7,8 @@ use std::time::Duration;
 use super::Absence;
 use crate::gossip::NodeId;
 
-/// Longer than a probe's deadline, so each probe ends before the next begins.
+/// Interval between kernel probes of an absent node. It is longer than a probe's deadline, so each
+/// probe ends before the next begins.
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(400);
 /// Unanswered probes in a row after which a host counts as lost.
 const MISSES: u32 = 3;
@@ -20,12 +22,14 @@ pub(super) struct Hosts {
 struct Host {
     has_answered: bool,
     unanswered: u32,
-    /// Final for this absence: a kernel that answers again may have rebooted without its containers.
+    /// Whether the host counts as down. This stays set for as long as the node is absent, because a
+    /// kernel that answers again may have rebooted without its containers.
     is_lost: bool,
 }
 
 impl Hosts {
-    /// Follows the gossip view. Returns the nodes that have just become absent, to be probed at once.
+    /// Updates the tracked hosts to match `absent`, the nodes that gossip suspects or has declared
+    /// dead. Returns the newly absent nodes, which the caller probes immediately.
     pub(super) fn follow(&mut self, absent: &BTreeMap<NodeId, Absence>) -> Vec<NodeId> {
         self.absent.retain(|node, _| absent.contains_key(node));
         let mut new = Vec::new();
@@ -39,7 +43,9 @@ impl Hosts {
         new
     }
 
-    /// Begins a round of probes, and returns the nodes to probe.
+    /// Returns the absent nodes whose kernels are due for another probe, and counts each probe as
+    /// unanswered until `answered` is called. A host that has missed `MISSES` probes is marked as
+    /// lost and is no longer probed.
     pub(super) fn next_round(&mut self) -> Vec<NodeId> {
         let mut probed = Vec::new();
         for (node, host) in &mut self.absent {

@@ -13,7 +13,7 @@ use tokio_util::task::TaskTracker;
 use super::driver::Input;
 use crate::gossip::NodeId;
 
-/// Deadline for a kernel to refuse a connection.
+/// Deadline for a probed kernel to answer the TCP connection attempt, normally by refusing it.
 const DEADLINE: Duration = Duration::from_millis(250);
 /// Maximum number of concurrent probes. Further ones are skipped.
 const MAX_CONCURRENT: usize = 64;

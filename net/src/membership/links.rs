@@ -67,8 +67,8 @@ impl Links {
         if let Some(standing) = self.up.get_mut(&to) {
             forget_lost(standing, &mut self.sent);
             if let Some(connection) = standing.last() {
-                // The datagram is too large for the path, or the connection has just closed. Treat
-                // it as packet loss.
+                // Sending fails if the datagram is too large for the path, or the connection has
+                // just closed. Treat that as packet loss.
                 if let Err(error) = connection.send_datagram(datagram) {
                     tracing::trace!(%name, %error, "cannot send a gossip datagram");
                 }

@@ -43,7 +43,8 @@ pub type LocalFacts = BTreeMap<TaskId, Phase>;
 #[derive(Debug, Clone, Copy)]
 pub struct Settings {
     pub me: NodeId,
-    /// Must increase with every start of the process.
+    /// The start time of this process in milliseconds, which identifies its incarnation. Must
+    /// increase with every start of the process.
     pub start: u64,
     /// Seed of this node's random generator.
     pub seed: u64,
@@ -95,7 +96,8 @@ impl Membership {
         self.view.clone()
     }
 
-    /// Reports outside evidence that a node has failed, so that its neighbours probe it now.
+    /// Reports evidence from outside gossip that `node` has failed, so that its neighbours probe it
+    /// immediately.
     pub fn doubt(&self, node: NodeId) {
         // Dropping the hint only delays detection until gossip notices by itself.
         let _ = self.inputs.try_send(Input::Doubted(node));

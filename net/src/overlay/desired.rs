@@ -16,12 +16,12 @@ pub struct DesiredOverlay {
 /// One overlay network, seen from this host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DesiredNetwork {
-    /// For messages only.
+    /// The network's ID, used only in error and log messages.
     pub id: String,
     /// The bridge that the container engine creates. Until it exists, the network is skipped and
     /// reported.
     pub bridge: String,
-    /// 1 to 2^24 - 1, the same on every host.
+    /// The VXLAN network identifier, from 1 to 2^24 - 1. It is the same on every host.
     pub vni: u32,
     /// UDP port of the tunnel, the same on every host.
     pub port: u16,
@@ -47,7 +47,7 @@ pub struct DesiredNetwork {
     pub peer_sources: Vec<Ipv4Addr>,
     /// The containers on other hosts.
     pub remotes: Vec<DesiredRemote>,
-    /// The VIPs that the bridge answers for.
+    /// The service VIPs on this network, which are added to the bridge as local addresses.
     pub vips: Vec<Ipv4Addr>,
     /// No connection leaves the network, and none enters it except through a
     /// published port.

@@ -192,8 +192,8 @@ impl Kernel {
         self.handle.link().add(link.build()).execute().await?;
         let index = self.find(name).await?;
         self.indexes.insert(name.to_owned(), index);
-        // Only the bridge may use IPv6. A VXLAN device with its own address would announce itself
-        // to every host.
+        // Disable IPv6 on the VXLAN device, because only the bridge should use it. With an IPv6
+        // address of its own, the device would announce itself to every host.
         sysctl::turn_off_ipv6(name);
         let port = LinkBridgePort::new(index).neigh_suppress(tunnel.suppresses);
         self.handle.link().change(port.build()).execute().await?;
@@ -202,8 +202,8 @@ impl Kernel {
     }
 
     async fn set_hairpin(&self, bridge: &str, port: &str, on: bool) -> Result<(), NetlinkError> {
-        // Naming the bridge makes the request fail if the port has left it, instead of changing the
-        // port elsewhere.
+        // Specify the bridge, so that the request fails if the port has been moved to another
+        // bridge. Otherwise it would change the port there.
         let message = LinkMessageBuilder::<LinkBridgePort>::default()
             .index(self.index(port)?)
             .set_port_kind(rtnetlink::packet_route::link::InfoPortKind::Bridge)

@@ -27,12 +27,12 @@ const POLL_RULESET_EVERY: Duration = Duration::from_secs(5);
 /// Debounce time for link events, which come in bursts. One container interface causes several.
 const EVENTS_SETTLE: Duration = Duration::from_millis(5);
 
-/// Idle time before the whole table is listed. Listing a large table is slow, and the next change
-/// cancels it.
+/// Time that the worker must be idle before it lists the nftables tables as a baseline for drift
+/// checks. Listing a large table is slow, and the next change cancels the listing.
 const IDLE_BEFORE_LISTING: Duration = Duration::from_millis(200);
 
-/// Pause that lets the caller of an apply continue first. The conntrack dump does not yield, and
-/// may run on the CPU that the caller needs.
+/// Pause between responding to an apply and cleaning up conntrack, so that the caller runs first.
+/// The conntrack dump does not yield, and may occupy the CPU that the caller needs.
 const AFTER_APPLY_PAUSE: Duration = Duration::from_millis(1);
 
 /// Interval for polling for waiting connections while a service is scaled to zero.
@@ -60,19 +60,22 @@ pub(super) struct Worker {
     tables: Tables,
     firewall: Firewall,
     engine_rules: EngineRules,
-    /// [`Tables::foreign_generation`] before the first apply or the last reconcile.
+    /// The value of [`Tables::foreign_generation`] at the start of the last reconcile, or of the
+    /// first apply. A different value means that another program has changed the ruleset.
     foreign_generation: Option<u32>,
-    /// DNS and held ports.
+    /// The data plane, which serves DNS and binds published ports.
     services: Services,
     carrier: TunnelBackend,
     leftovers: ConntrackCleanup,
-    /// The latest desired state. Nothing is touched before the first one.
+    /// The latest desired state. The worker changes nothing on the host until it has one.
     desired: Option<DesiredState>,
-    /// Whether any desired state was applied. `desired` is empty while it is reapplied.
+    /// Whether any desired state has been applied. `desired` cannot show this, because it is `None`
+    /// while it is being reapplied.
     has_applied: bool,
     /// UDP ports that the balancer serves.
     balanced_udp: BTreeSet<u16>,
-    /// The reasons why some ports could not be held, and so are not published.
+    /// One message for each published port that could not be bound, and so is not published on this
+    /// host.
     unheld: Vec<String>,
     /// Descriptions of the problems of the last apply.
     problems: watch::Sender<Vec<String>>,
@@ -126,7 +129,8 @@ impl Worker {
         listen.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut quiet = Instant::now() + IDLE_BEFORE_LISTING;
         loop {
-            // Pause polling while the table is listed, because each poll would cancel the listing.
+            // Stop polling for scale-to-zero connections while the tables are listed, because each
+            // poll would cancel the listing.
             let looks =
                 self.tables.is_unseen() && Instant::now() + ACTIVATION_POLL_INTERVAL >= quiet;
             tokio::select! {

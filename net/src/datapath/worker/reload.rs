@@ -21,15 +21,17 @@ impl Worker {
         let generation = self.foreign_generation;
         let result = self.engine_rules.restore(generation, &mut restored).await;
         if !restored.is_empty() {
-            // Our own rules belong in a chain that may just have come back.
+            // swarmr's own rules go into the engine's `DOCKER-USER` chain, which may just have been
+            // restored without them. Check them again.
             self.firewall.doubt();
             self.memory.add(drifts(Part::Firewall, restored).collect());
         }
         result
     }
 
-    /// Refreshes the copy if bridges have changed lately, without waiting for the
-    /// next poll: a reload may come first.
+    /// Refreshes the copy of the engine's rules if the bridges have changed recently. Waiting for
+    /// the next poll is not safe, because a firewall reload could remove the new rules before they
+    /// are copied.
     pub(super) async fn copy_engine_rules(&mut self) {
         if !self.engine_rules.expects_rules() {
             return;
@@ -40,7 +42,7 @@ impl Worker {
         }
     }
 
-    /// What [`restore_engine_rules`](Self::restore_engine_rules) would put back.
+    /// Returns the repairs that [`restore_engine_rules`](Self::restore_engine_rules) would make.
     pub(super) async fn lost_engine_rules(&mut self) -> impl Iterator<Item = Drift> + use<> {
         drifts(Part::Firewall, self.engine_rules.compare().await)
     }

@@ -24,8 +24,8 @@ use crate::tunnel::DesiredTunnel;
 /// The command that starts the data plane process.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Launch {
-    /// The program and its arguments: it must call [`serve`](super::serve)
-    /// with `folder`.
+    /// The program to run. When started with `arguments`, it must call [`serve`](super::serve) with
+    /// `folder`.
     pub program: PathBuf,
     pub arguments: Vec<OsString>,
     /// The directory of the process's socket.
@@ -57,10 +57,11 @@ pub struct Remote {
     upstreams: Vec<SocketAddr>,
     stream: Option<UnixStream>,
     desired_state: DesiredPlane,
-    /// Sockets of processes of other generations, which keep serving what this daemon has not
-    /// configured yet.
+    /// Control sockets of data plane processes of other generations. Those processes keep serving
+    /// until this daemon has configured the current one.
     former: Vec<PathBuf>,
-    /// Whether the daemon has sent its ports, which it does just before it writes its rules.
+    /// Whether the daemon has sent the published ports to the process. It does so just before it
+    /// writes its nftables rules.
     has_sent_ports: bool,
     /// Whether the process serves the desired DNS table without problems.
     named: bool,

@@ -93,7 +93,8 @@ impl Remote {
         }
     }
 
-    /// Kills the process, because an unresponsive one holds resources that its successor needs.
+    /// Kills an unresponsive data plane process, because it still holds sockets and devices that
+    /// its replacement needs.
     pub(super) fn give_up(&mut self) {
         self.named = false;
         self.tunneled = false;
@@ -109,9 +110,10 @@ impl Remote {
         }
     }
 
-    /// Retires the processes of other generations once the current one has the DNS table and the
-    /// ports. A daemon sends its first table before it writes the rules that redirect queries to
-    /// the new resolver, and the predecessor has to answer until then.
+    /// Shuts down the data plane processes of other generations, once the current process has both
+    /// the DNS table and the published ports. The table alone is not enough: a daemon sends its
+    /// first table before it writes the rules that redirect queries to the new resolver, and the
+    /// old process must answer until then.
     pub(super) async fn retire_previous(&mut self) {
         let Some(table) = self
             .desired_state
@@ -129,8 +131,9 @@ impl Remote {
         }
     }
 
-    /// Stops the process if nothing is left to serve. It keeps running until this daemon has
-    /// configured every part, because it may still serve the others.
+    /// Stops the process if nothing is left to serve. Does nothing until this daemon has set the
+    /// ports, DNS and the tunnel, because the process may still serve one of them for a previous
+    /// daemon.
     pub(super) async fn stop_if_idle(&mut self) -> Result<(), RemoteError> {
         if !self.desired_state.is_nothing() {
             return Ok(());
@@ -139,7 +142,8 @@ impl Remote {
         self.tunneled = false;
         let stream = match self.stream.take() {
             Some(stream) => Ok(stream),
-            // The process of a previous daemon.
+            // This daemon has no connection, but a process started by a previous daemon may be
+            // running.
             None => greet(&socket_in(&self.launch.folder, GENERATION)).await,
         };
         match stream {

@@ -24,7 +24,8 @@ const MAX_IN_FLIGHT: usize = 512;
 const DEADLINE: Duration = Duration::from_secs(8);
 /// How long a server may take before the next one is tried as well.
 const FAILOVER_DELAY: Duration = Duration::from_secs(2);
-/// The smallest receive buffer: some servers exceed the client's limit.
+/// Minimum size of the buffer for an upstream UDP response. Some servers send more than the
+/// client's advertised limit.
 const MIN_BUFFER_BYTES: u16 = 4096;
 const HEADER_BYTES: usize = 12;
 /// Response codes (RFC 1035, 4.1.1).
@@ -97,8 +98,8 @@ impl Forwarder {
 }
 
 impl ForwardedQuery<'_> {
-    /// Queries one server from a fresh socket. The id is random, so that a client
-    /// with predictable ids is not exposed to forged responses.
+    /// Sends the query to one server from a new socket. The query ID is replaced with a random one,
+    /// so that a client with predictable IDs is not exposed to forged responses.
     async fn exchange(&self, server: SocketAddr) -> io::Result<Vec<u8>> {
         let client_id = *self
             .message

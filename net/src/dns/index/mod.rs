@@ -18,7 +18,8 @@ pub struct Index {
 /// A local container's networks and settings, found with a single hash lookup.
 #[derive(Debug, Default)]
 struct Caller {
-    /// Positions in `Index::networks`; `None` if the table does not list them.
+    /// The container's networks, as indexes into `Index::networks`. `None` if the table does not
+    /// list them.
     networks: Option<Box<[usize]>>,
     stack: Option<Box<str>>,
     upstreams: Option<Arc<[SocketAddr]>>,
@@ -29,7 +30,7 @@ type Names = HashMap<Box<str>, Entry>;
 
 #[derive(Debug)]
 struct Network {
-    /// In canonical form.
+    /// The network's name, in lower case and without a trailing dot.
     name: Box<str>,
     subnet: Subnet,
     gateway: Ipv4Addr,
@@ -165,7 +166,8 @@ impl Index {
             let others = networks().filter(move |network| !is_asked(network));
             networks().filter(is_asked).chain(others)
         });
-        // The host itself, or a container that the table does not have yet.
+        // An unlisted client is the host itself, or a container that is not in the table yet.
+        // Assume that it is on the gateway's network if its address is in that subnet.
         let by_subnet = listed.is_none().then(|| {
             let asked = self.networks.iter().filter(is_asked);
             asked.filter(move |network| network.subnet.contains(caller))
@@ -184,8 +186,8 @@ impl Index {
     }
 }
 
-/// Finds `name` among the `names` of each network. An exact match on any network
-/// wins over a match that needs the network's name removed from the end.
+/// Looks up `name` in the `names` of each network. An exact match on any network takes precedence
+/// over a match of the form `NAME.NETWORK`.
 fn find<'a, I: Iterator<Item = &'a Network>>(
     networks: impl Fn() -> I,
     names: impl Fn(&'a Network) -> Option<&'a Names>,

@@ -1,10 +1,11 @@
 //! Interception of queries to the engine's embedded resolver.
 //!
-//! The name servers of a running container cannot be changed, and the engine
-//! answers the names of local containers without asking them. For containers
-//! where that matters, a thread in the container's network namespace listens
-//! next to the embedded resolver, and a NAT rule ([`rules`]) gives it the queries
-//! first. It relays those that it cannot answer to the embedded resolver.
+//! The name servers of a running container cannot be changed, and the embedded resolver answers the
+//! names of local containers itself instead of forwarding those queries. Some containers would
+//! therefore get wrong answers or never reach swarmr's resolver. For each of them, a thread in the
+//! container's network namespace listens next to the embedded resolver, and a NAT rule ([`rules`])
+//! redirects the container's queries to that thread. The thread relays the queries that it cannot
+//! answer to the embedded resolver.
 
 mod rules;
 
@@ -29,14 +30,16 @@ pub(super) const EMBEDDED_RESOLVER: SocketAddrV4 =
 /// The source address of relayed queries, which exempts them from interception.
 pub(super) const RELAY_SOURCE: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 12);
 const LISTEN_ADDRESS: SocketAddrV4 = SocketAddrV4::new(*EMBEDDED_RESOLVER.ip(), LISTEN_PORT);
-/// How long a new table waits for interceptors to start, and again for others to
-/// stop. The sum is below the daemon's deadline for a data plane request. Slower
-/// threads finish in the background.
+/// Maximum time that a DNS table update waits for new interceptors to start, and then again for
+/// obsolete ones to stop. The two waits together are shorter than the daemon's deadline for a data
+/// plane request. Slower threads finish in the background.
 const WAIT_LIMIT: Duration = Duration::from_secs(4);
-/// How long a retiring process waits for its interceptors to drain.
+/// Maximum time that a data plane process waits for its interceptors to stop after a new process
+/// has replaced it.
 const RETIRE_LIMIT: Duration = Duration::from_secs(15);
 
-/// A container to intercept, and the identity under which its queries are answered.
+/// A container whose DNS queries are intercepted. They are answered as if they had been sent from
+/// `address` to `gateway`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Target {
     pid: i64,
@@ -49,7 +52,8 @@ struct Target {
 enum Cleanup {
     Keep,
     Remove,
-    /// Remove them unless another process listens behind them.
+    /// Remove the rules, unless another data plane process listens on the port that they redirect
+    /// to.
     RemoveIfUnused,
 }
 
@@ -90,7 +94,8 @@ impl Interceptors {
         if timeout(WAIT_LIMIT, join_all(starting)).await.is_err() {
             tracing::warn!("DNS interception is slow to start in some containers");
         }
-        // Stopping comes second, so that a container whose address changes has no gap.
+        // Stop old interceptors only after starting the new ones, so that a container whose address
+        // changes is never without one.
         let (kept, obsolete): (BTreeMap<_, _>, BTreeMap<_, _>) = std::mem::take(&mut self.running)
             .into_iter()
             .filter(|(_, it)| !it.stop.is_closed())
@@ -111,8 +116,8 @@ impl Interceptors {
         }
     }
 
-    /// Stops all interceptors. A rule without a listener would leave its container
-    /// without DNS, so only those that a successor uses are kept.
+    /// Stops all interceptors and removes their NAT rules, except in containers where the new data
+    /// plane process is listening. A rule without a listener would leave its container without DNS.
     pub(super) async fn retire(self) {
         let stopping = self.running.into_values();
         let stopping = stopping.map(|it| it.stop(Cleanup::RemoveIfUnused));
@@ -123,7 +128,8 @@ impl Interceptors {
 }
 
 impl Interceptor {
-    /// The receiver completes when interception is in force or has failed.
+    /// Starts the interceptor thread for `target`. The returned receiver completes when
+    /// interception is active or has failed.
     fn start(target: Target, shared: Arc<Shared>) -> io::Result<(Self, oneshot::Receiver<()>)> {
         let inside = Inside::of_process(target.pid)?;
         let namespace = inside.id()?;
@@ -167,7 +173,8 @@ impl Interceptor {
         ))
     }
 
-    /// The receiver completes when the rules have been dealt with.
+    /// Signals the thread to stop. The returned receiver completes once the thread has kept or
+    /// removed its NAT rules, as `cleanup` specifies.
     fn stop(self, cleanup: Cleanup) -> oneshot::Receiver<()> {
         // A thread that has failed has nothing to clean up.
         let _ = self.stop.send(cleanup);
@@ -176,7 +183,8 @@ impl Interceptor {
 }
 
 impl Target {
-    /// Runs in the container's network namespace.
+    /// Opens the listener and installs the NAT rules. Must run in the container's network
+    /// namespace.
     async fn open(self, shared: Arc<Shared>) -> io::Result<Listener> {
         // The pid may belong to another process by now.
         if !has_address(self.address.into()) {
@@ -194,8 +202,9 @@ impl Target {
         Ok(listener)
     }
 
-    /// Runs in the container's network namespace. Dropping `stopping` reports that
-    /// the rules have been dealt with.
+    /// Closes the listener, and keeps or removes the NAT rules as `cleanup` specifies. Drops
+    /// `stopping` to signal that the rules are in their final state. Must run in the container's
+    /// network namespace.
     async fn close(self, listener: Listener, cleanup: Cleanup, stopping: oneshot::Sender<()>) {
         match cleanup {
             Cleanup::Keep => {
@@ -210,8 +219,9 @@ impl Target {
             }
             Cleanup::RemoveIfUnused => {
                 listener.close().await;
-                // Without SO_REUSEPORT this fails if a successor listens, and
-                // keeps one from starting until the rules are gone.
+                // This bind does not use SO_REUSEPORT, so it fails if a new data plane process is
+                // listening. If it succeeds, it keeps a new process from listening until the rules
+                // have been removed.
                 if let Ok(_exclusive) = UdpSocket::bind(LISTEN_ADDRESS) {
                     self.remove_rules().await;
                     rules::flush_flows().await;
@@ -233,7 +243,8 @@ impl Target {
     }
 }
 
-/// The containers to intercept. An address outside all networks has no names to serve.
+/// Returns the containers whose queries must be intercepted. Skips a container whose address is on
+/// none of the table's networks, because there are no names to serve to it.
 fn targets(table: &Table) -> BTreeSet<Target> {
     let targets = table.clients.iter().filter_map(|(&address, config)| {
         let pid = config.intercept?;

@@ -10,7 +10,8 @@ use crate::dns::DNS_PORT;
 use crate::overlay::{Range, Subnet};
 
 const TABLE: &str = "ip swarmr_dns";
-/// Just before the engine's own DNAT rule, which has the usual priority of -100.
+/// Priority of the NAT chain. It runs just before the engine's own DNAT rule, which has the usual
+/// priority of -100.
 const PRIORITY: i32 = -101;
 const DEADLINE: Duration = Duration::from_secs(10);
 
@@ -27,7 +28,8 @@ pub(super) async fn install() -> Result<(), CommandError> {
              {protocol} dport {DNS_PORT} dnat to {LISTEN_ADDRESS}\n"
         );
     }
-    // `create` fails if the table exists, and then the tracked flows are already right.
+    // `create` fails if the table already exists. In that case queries were already being
+    // redirected, so their conntrack entries need not be flushed.
     match nft(&format!("create table {TABLE}\n{rules}")).await {
         Ok(()) => {
             flush_flows().await;

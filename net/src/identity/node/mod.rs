@@ -97,8 +97,8 @@ impl NodeIdentity {
         &self.subject.cluster
     }
 
-    /// Returns the log index at which the managers confirmed this identity, or `None` if the node
-    /// was not a member yet.
+    /// Returns the Raft log index at which the managers confirmed this node's ID and role, or
+    /// `None` if the node was not a member yet when the certificate was issued.
     pub fn as_of(&self) -> Option<u64> {
         self.subject.as_of
     }
@@ -171,8 +171,8 @@ impl NodeIdentity {
             .map_err(|_| IdentityError::KeyOfAnother)
     }
 
-    /// Verifies the chain at the start of the certificate's validity. An expired certificate thus
-    /// still loads, and the caller can report the expiry.
+    /// Verifies the chain as of the time when the certificate became valid. An expired certificate
+    /// therefore still loads, and the caller can report the expiry.
     fn check_issuer(&self) -> Result<(), IdentityError> {
         let roots = self.root_store()?;
         verify(&self.chain, &roots, self.not_before).map_err(untrusted)

@@ -28,7 +28,8 @@ impl NodeIdentity {
                 }
             })
         };
-        // Roots first: new roots with the old certificate still work.
+        // Write the roots first. After a crash between the two writes, the new roots still work
+        // with the old certificate.
         write(ROOTS_FILE, 0o644, &self.roots_pem)?;
         let node = format!("{written_key}{}", self.chain_pem);
         write(NODE_FILE, 0o600, &node)

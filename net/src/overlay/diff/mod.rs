@@ -88,8 +88,9 @@ pub enum Step {
     },
 }
 
-/// Steps in two halves, so that the caller can update the load balancer between them. A path then
-/// exists before its first packet and is removed after its last.
+/// The steps to apply, in two phases. The caller applies `grow`, updates the load balancer, and
+/// then applies `shrink`. A network path therefore exists before the load balancer uses it, and is
+/// removed only after it is no longer used.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Plan {
     pub grow: Vec<Step>,
@@ -146,8 +147,9 @@ pub fn diff(desired: &DesiredOverlay, observed: &ObservedOverlay) -> Plan {
     plan
 }
 
-/// Returns whether the engine has finished creating the bridge. It adds the gateway address last,
-/// and fails if another process gets there first.
+/// Returns whether the engine has finished creating the bridge, which it does by adding the gateway
+/// address. swarmr must wait for that, because the engine fails if another process configures the
+/// bridge's address first.
 pub(super) fn is_made(desired: &DesiredNetwork, observed: &ObservedBridge) -> bool {
     let gateway = (desired.gateway.into(), desired.subnet.prefix());
     let twin = desired.twin(desired.gateway).zip(desired.subnet6);
@@ -175,7 +177,8 @@ fn diff_bridge(desired: &DesiredNetwork, observed: &ObservedBridge, plan: &mut P
             prefix,
         });
     }
-    // Addresses with a shorter prefix belong to the engine.
+    // Remove only single-host addresses (/32 and /128), which are swarmr's VIPs. Addresses with a
+    // shorter prefix belong to the engine.
     for &(address, prefix) in observed.addresses.difference(&addresses) {
         if prefix == whole(address) {
             plan.shrink.push(Step::DeleteAddress {
