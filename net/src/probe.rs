@@ -10,13 +10,13 @@ use tokio::time::{Instant, timeout_at};
 
 const IP_HEADER: usize = 20;
 const ICMP_HEADER: usize = 8;
-/// The longest IP header, followed by the ICMP header: all that is read of a reply.
+/// Bytes read from each reply: the longest possible IP header plus the ICMP header.
 const REPLY_BYTES: usize = 60 + ICMP_HEADER;
 const ECHO_REQUEST: u8 = 8;
 const ECHO_REPLY: u8 = 0;
-/// Requests per target, so that one lost packet is not taken for a fault.
+/// Maximum number of attempts per request, so that one lost packet is not reported as a fault.
 const ATTEMPTS: u32 = 3;
-/// Requests that are outstanding at a time, so that the replies fit into the socket's buffer.
+/// Maximum number of outstanding requests, so that the replies fit into the socket's buffer.
 const BATCH: usize = 64;
 
 /// One echo request.
@@ -27,8 +27,8 @@ pub struct Echo {
     pub bytes: u16,
 }
 
-/// Sends each request and returns, in the same order, whether it was answered. Every batch of 64
-/// requests gets the time `within`. Needs `CAP_NET_RAW`.
+/// Sends each request and returns, in the same order, whether it was answered. `within` is the
+/// timeout for each batch of 64 requests. Requires `CAP_NET_RAW`.
 pub async fn echo(requests: &[Echo], within: Duration) -> io::Result<Vec<bool>> {
     let socket = Socket::new(Domain::IPV4, Type::RAW, Some(Protocol::ICMPV4))?;
     socket.set_nonblocking(true)?;
@@ -50,7 +50,8 @@ async fn echo_batch(socket: &UdpSocket, batch: &[Echo], within: Duration) -> io:
         for ((sequence, echo), _) in (0..).zip(batch).zip(&answered).filter(|(_, done)| !**done) {
             let packet = request(identifier, sequence, echo.bytes);
             let sent = socket.send_to(&packet, SocketAddr::from((echo.to, 0)));
-            // A missing route or a filter rule is the kind of fault that a probe looks for.
+            // A send error, such as a missing route or a firewall rule, is a fault that the probe
+            // should detect. It counts as an unanswered request.
             if let Ok(Err(error)) = timeout_at(deadline, sent).await {
                 tracing::debug!(to = %echo.to, %error, "cannot send a probe");
             }
@@ -83,7 +84,7 @@ fn request(identifier: u16, sequence: u16, bytes: u16) -> Vec<u8> {
     packet
 }
 
-/// The sequence number of an IP packet that is an echo reply with this identifier.
+/// Returns the sequence number if `packet` is an IP packet with an echo reply for `identifier`.
 fn reply_to(identifier: u16, packet: &[u8]) -> Option<usize> {
     let header = usize::from(packet.first()? & 0x0f) * 4;
     let [kind, _, _, _, id_high, id_low, high, low] = *packet.get(header..)?.first_chunk()?;

@@ -1,4 +1,5 @@
-//! The netlink messages of addresses, neighbour and forwarding entries. Pure.
+//! Builds netlink messages for addresses, neighbour entries and forwarding entries. Performs no
+//! I/O.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -75,8 +76,8 @@ pub(super) fn forward(tunnel: u32, mac: Mac, vtep: Ipv4Addr) -> NeighbourMessage
     message
 }
 
-/// Builds the bridge's forwarding entry that sends `mac` to the VXLAN device. It is static, but
-/// moves if the container appears on another port.
+/// Builds the bridge's forwarding entry that sends `mac` to the VXLAN device. The entry is static,
+/// but the kernel moves it if frames from `mac` arrive on another bridge port.
 pub(super) fn entry(tunnel: u32, mac: Mac) -> NeighbourMessage {
     let mut message = bridge_message(tunnel, mac, NeighbourFlags::Controller);
     message.header.state = NeighbourState::Noarp;

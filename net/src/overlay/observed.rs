@@ -5,10 +5,10 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use super::{Mac, Step};
 
-/// The relevant devices, by name.
+/// The observed bridges and VXLAN devices, by name.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ObservedOverlay {
-    /// Those of the requested bridges that exist.
+    /// The bridges that were queried and exist.
     pub bridges: BTreeMap<String, ObservedBridge>,
     /// All of swarmr's VXLAN devices, desired or not.
     pub tunnels: BTreeMap<String, ObservedTunnel>,
@@ -36,9 +36,10 @@ pub struct ObservedTunnel {
     pub mtu: u32,
     pub up: bool,
     pub learning: bool,
-    /// The bridge it is a port of.
+    /// The bridge to which this device is attached.
     pub bridge: Option<String>,
-    /// ARP suppression: the bridge answers for the addresses behind the tunnel.
+    /// Whether ARP suppression is on, so that the bridge itself answers ARP requests for remote
+    /// addresses.
     pub suppresses: bool,
     /// The VTEPs to which frames for unknown addresses are flooded.
     pub floods: BTreeSet<Ipv4Addr>,

@@ -38,7 +38,7 @@ pub enum OverlayProblem {
     },
 }
 
-/// The overlays of this host.
+/// Reconciles the overlay networks of this host.
 #[derive(Debug)]
 pub struct Overlay {
     kernel: Kernel,
@@ -47,8 +47,8 @@ pub struct Overlay {
     observed: Option<ObservedOverlay>,
     /// The desired state that was last applied completely.
     done: Option<DesiredOverlay>,
-    /// Whether every sysctl could be set at the last check. If not, each plan checks again, so that
-    /// the problem is reported until it is solved.
+    /// Whether all required sysctls were set at the last check. If not, each call of `plan` tries
+    /// again, so that the problem is reported until it is solved.
     prepared: bool,
     /// The bridges that swarmr has configured.
     used: BTreeSet<String>,
@@ -67,7 +67,8 @@ impl Overlay {
         })
     }
 
-    /// Makes the next plan read the kernel's tables first.
+    /// Invalidates the cached kernel state, so that the next call of `plan` reads the kernel's
+    /// tables.
     pub fn doubt(&mut self) {
         self.observed = None;
         self.done = None;
@@ -150,7 +151,7 @@ impl Overlay {
         plan
     }
 
-    /// Executes the first half of `plan`.
+    /// Executes `plan.grow`, the first phase of the plan, and returns the errors of failed steps.
     pub async fn grow(&mut self, desired: &DesiredOverlay, plan: &Plan) -> Vec<OverlayProblem> {
         let wanted = desired
             .networks
@@ -160,7 +161,8 @@ impl Overlay {
         self.execute(&plan.grow).await
     }
 
-    /// Executes the second half of `plan`.
+    /// Executes `plan.shrink`, the second phase of the plan, and returns the errors of failed
+    /// steps.
     pub async fn shrink(&mut self, desired: &DesiredOverlay, plan: &Plan) -> Vec<OverlayProblem> {
         let problems = self.execute(&plan.shrink).await;
         let wanted: BTreeSet<String> = desired
@@ -198,7 +200,8 @@ impl Overlay {
                 return None;
             }
         };
-        // A VXLAN device left by a previous process may lead to a bridge that was not requested.
+        // A VXLAN device left by a previous process may be attached to a bridge that is no longer
+        // desired. Track that bridge too, so that it is cleaned up.
         self.used.extend(observed.bridges.keys().cloned());
         Some(observed)
     }

@@ -64,7 +64,8 @@ impl Subnet6 {
 }
 
 impl Range {
-    /// Returns the network's IPv4 address that `address` is, or is derived from.
+    /// Maps `address` to its IPv4 address in this network: an IPv4 address to itself, and an IPv6
+    /// address to the one that it was derived from. Returns `None` if it is outside the network.
     pub fn origin(self, address: IpAddr) -> Option<Ipv4Addr> {
         match address {
             IpAddr::V4(address) => self.v4.contains(address).then_some(address),

@@ -50,8 +50,8 @@ impl fmt::Display for Sysctl {
     }
 }
 
-/// Loads `br_netfilter`, which engines from 27.3 on do not load. If that fails, setting its sysctls
-/// reports the problem.
+/// Loads the `br_netfilter` module, which Docker 27.3 and later do not load. A failure is only
+/// logged here, because setting the module's sysctls then fails and reports the problem.
 pub(super) async fn load_bridge_filter() {
     if !Path::new(BRIDGED_FRAMES).exists() {
         let deadline = Duration::from_secs(10);
@@ -70,8 +70,8 @@ pub(super) fn of_host() -> Vec<Sysctl> {
     ]
 }
 
-/// Returns the host-wide sysctls for IPv6. Forwarding disables router advertisements unless
-/// `accept_ra` is 2, so devices that currently accept them are set to 2.
+/// Returns the host-wide sysctls for IPv6. With forwarding on, the kernel ignores router
+/// advertisements unless `accept_ra` is 2, so it is set to 2 on devices that currently accept them.
 pub(super) fn of_ipv6() -> Vec<Sysctl> {
     let mut sysctls = vec![Sysctl::new(BRIDGED_FRAMES6, "1")];
     if fs::read_to_string(FORWARDING6).is_ok_and(|now| now.trim() == "0") {
@@ -108,7 +108,8 @@ pub(super) fn of_bridge(bridge: &str) -> Vec<Sysctl> {
         .collect()
 }
 
-/// Resets the sysctl that is unsafe to leave on a bridge that swarmr no longer uses.
+/// Disables `route_localnet`, which is unsafe to leave enabled on a bridge that swarmr no longer
+/// uses.
 pub(super) fn release_bridge(bridge: &str) {
     let switch = Sysctl::new(of_device(bridge, "route_localnet"), "0");
     if switch.path.exists()

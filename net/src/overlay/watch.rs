@@ -58,8 +58,8 @@ impl LinkEvents {
     }
 }
 
-/// Returns whether an event matters: an address was added or removed, a link was removed, or a link
-/// is either a bridge port without hairpin mode or not a port at all, such as a bridge.
+/// Returns whether an event requires reconciliation. That is the case for address changes, removed
+/// links, and new or changed links other than bridge ports that already have hairpin mode on.
 fn matters(message: &NetlinkMessage<RouteNetlinkMessage>) -> bool {
     let NetlinkPayload::InnerMessage(message) = &message.payload else {
         return false;

@@ -1,4 +1,5 @@
-//! The server side of the QUIC endpoint, from a first packet to a running handler.
+//! The server side of the QUIC endpoint: accepts connections, authorizes them and runs their
+//! protocol handlers.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -88,7 +89,8 @@ async fn serve(shared: Arc<Shared>, incoming: Incoming, pass: Permit) {
     ));
 }
 
-/// Runs the handshake, the admission check and the hello, all within one deadline.
+/// Performs the TLS handshake, authorizes the peer and sends the hello message, all within the
+/// handshake timeout.
 async fn welcome(shared: &Arc<Shared>, incoming: Incoming) -> Option<(Connection, Route)> {
     let address = incoming.remote_address();
     let until = Instant::now() + shared.limits.handshake_timeout;
@@ -126,8 +128,9 @@ async fn welcome(shared: &Arc<Shared>, incoming: Incoming) -> Option<(Connection
     }
 }
 
-/// Registers the connection before calling the admission hook, so that a node that is removed
-/// concurrently is either refused here or disconnected by the removal.
+/// Registers and authorizes an incoming connection. It is registered before the admission hook
+/// runs, so that a node that is concurrently removed from the cluster is either refused here or
+/// disconnected by the removal.
 fn admit(shared: &Arc<Shared>, quic: &quinn::Connection) -> Result<(Connection, Route), Refusal> {
     let (alpn, route) = protocol(quic)
         .and_then(|alpn| shared.router.load().find(&alpn))
@@ -174,7 +177,7 @@ fn acquire_permit(shared: &Shared, peer: &Peer, access: Access) -> Result<Option
     Ok(None)
 }
 
-/// Raises the stream limits. Until now the peer could not open any stream.
+/// Allows an admitted peer to open streams. Before admission, its stream limits are zero.
 fn raise_stream_limits(shared: &Shared, quic: &quinn::Connection, connection: &Connection) {
     let limits = &shared.limits;
     if connection.peer().identity.is_none() {

@@ -1,4 +1,4 @@
-//! A connection that both sides accepted.
+//! An established QUIC connection, after both peers have authorized it.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -249,8 +249,8 @@ impl Connection {
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        // Streams keep the transport alive. Without this, a leaked stream would hold a connection
-        // that is in no registry.
+        // Close explicitly, because open streams keep the QUIC connection alive. Otherwise a leaked
+        // stream would keep open a connection that the registry no longer tracks.
         self.quic.close(RefusalCode::Done.number(), b"");
     }
 }

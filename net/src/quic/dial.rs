@@ -103,8 +103,8 @@ pub(crate) async fn dial(
     Err(last)
 }
 
-/// The endpoint's own socket address, if the node is calling itself. Its advertised address may
-/// belong to a NAT that does not loop packets back.
+/// Returns the local endpoint's socket address if this node is dialling itself. The node's
+/// advertised address may belong to a NAT that does not support hairpinning.
 fn local_address(shared: &Shared, expect: &Expect) -> Option<SocketAddr> {
     let Expect::Node(node) = expect else {
         return None;
@@ -169,7 +169,8 @@ async fn attempt(
     register(shared, quic, address, call)
 }
 
-/// Registers the connection before the admission check, as for incoming connections.
+/// Registers and authorizes an outgoing connection. As with incoming connections, registration
+/// comes first, so that a concurrent removal of the peer node cannot miss the connection.
 fn register(
     shared: &Shared,
     quic: quinn::Connection,

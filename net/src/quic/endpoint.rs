@@ -42,7 +42,8 @@ struct Owner {
     shared: Arc<Shared>,
 }
 
-/// State shared with the endpoint's own tasks. They hold no `Owner`, so they do not keep it open.
+/// State shared with the endpoint's background tasks. Those tasks hold no `Owner`, so they do not
+/// keep the endpoint open.
 pub(crate) struct Shared {
     pub(crate) endpoint: quinn::Endpoint,
     pub(crate) limits: Limits,
@@ -78,7 +79,8 @@ pub struct EndpointStats {
     pub anonymous: usize,
     /// Incoming handshakes in progress.
     pub pending: usize,
-    /// Total number of first packets that were answered with a Retry for address validation.
+    /// Total number of connection attempts that were answered with a QUIC Retry packet to validate
+    /// their source address.
     pub validated: u64,
     /// Total number of incoming connections that were refused or failed.
     pub refused: u64,
@@ -170,7 +172,8 @@ impl Endpoint {
         Ok(())
     }
 
-    /// Uses a first, renewed or changed identity from the next handshake on.
+    /// Sets or replaces this node's certificate and trusted roots. Takes effect at the next
+    /// handshake.
     pub fn adopt(&self, identity: NodeIdentity) -> Result<(), IdentityError> {
         self.credentials().replace(identity)
     }
@@ -179,8 +182,8 @@ impl Endpoint {
         &self.shared().credentials
     }
 
-    /// Sets the hook that authorizes every incoming or dialled node after its certificate has been
-    /// verified. The hook must not block.
+    /// Sets the admission hook, which authorizes the peer node of every incoming and outgoing
+    /// connection after its certificate has been verified. The hook must not block.
     pub fn set_admission<A>(&self, admission: A)
     where
         A: Fn(&PeerIdentity, Access, &'static str) -> Result<(), Refusal> + Send + Sync + 'static,
@@ -203,8 +206,8 @@ impl Endpoint {
         closed
     }
 
-    /// Closes the connections whose certificate no longer leads to a trusted root, and returns
-    /// their number.
+    /// Closes the connections whose peer certificate no longer chains to a trusted root, and
+    /// returns their number.
     pub fn end_untrusted(&self) -> usize {
         let Some(identity) = self.credentials().identity() else {
             return 0;
@@ -224,8 +227,8 @@ impl Endpoint {
         closed
     }
 
-    /// Closes all connections with this node, in both directions, and returns their number. The
-    /// node can reconnect unless the admission hook refuses it.
+    /// Closes all incoming and outgoing connections with the peer `node_id`, and returns their
+    /// number. The peer can reconnect unless the admission hook refuses it.
     pub fn disconnect(&self, node_id: &str) -> usize {
         let connections = self.shared().registry.of_node(node_id);
         let refusal = Refusal::new(RefusalCode::Disconnected, "disconnected by the cluster");
@@ -259,8 +262,8 @@ impl Endpoint {
         self.dial(address.into(), expect, alpn, deadline).await
     }
 
-    /// Connects without a certificate, in order to join. The peer must be a manager under the root
-    /// whose SHA-256 is `digest`.
+    /// Connects without a client certificate, in order to join a cluster. The peer must be a
+    /// manager whose certificate chains to the root certificate with the SHA-256 hash `digest`.
     pub async fn connect_pinned(
         &self,
         address: impl Into<Address>,

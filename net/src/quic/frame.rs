@@ -1,7 +1,7 @@
-//! Message framing: a four-byte big-endian length, followed by that many bytes. Pure.
+//! Message framing: a four-byte big-endian length, followed by that many bytes. Performs no I/O.
 //!
-//! The length is needed because a stream whose sender disappears ends as if it were finished, and a
-//! partial message must not pass for a complete one.
+//! A stream whose sender disappears ends as if it had been finished normally. The length prefix
+//! lets the receiver distinguish a truncated message from a complete one.
 
 use bytes::{Buf, Bytes, BytesMut};
 

@@ -27,8 +27,8 @@ pub struct FramedStream {
     receiver: FramedReceiver,
 }
 
-/// The sending half of a framed stream. Dropping it without `finish` after a cancelled `send`
-/// leaves a partial frame, which the peer reports as torn.
+/// The sending half of a framed stream. If a `send` is cancelled and the sender is then dropped
+/// without `finish`, the peer may receive a partial frame and report [`FrameError::Torn`].
 pub struct FramedSender {
     stream: SendStream,
     max_frame: usize,
@@ -119,7 +119,7 @@ impl FramedSender {
         self.flush().await
     }
 
-    /// Flushes what a cancelled `send` left, and closes this direction.
+    /// Sends any data left over from a cancelled `send`, and closes the sending direction.
     pub async fn finish(mut self) -> Result<(), FrameError> {
         self.flush().await?;
         // This fails only if the peer has already closed the stream.

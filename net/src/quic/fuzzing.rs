@@ -6,7 +6,8 @@ use super::frame;
 
 const MOST: usize = 1 << 20;
 
-/// The first byte is the chunk size. Whatever it is, the decoded messages must match the stream.
+/// Decodes frames from a stream that is split into chunks, whose size is the first input byte. For
+/// any chunk size, re-encoding the frames must reproduce the stream.
 pub fn frames(bytes: &[u8]) -> Option<()> {
     let (pieces, stream) = bytes.split_first()?;
     let mut buffer = BytesMut::new();

@@ -1,7 +1,7 @@
 //! Limits the number of concurrent handshakes from unauthenticated peers.
 //!
-//! A handshake costs this side memory and a signature before it knows the peer's identity. `HandshakeLimiter`
-//! is plain data that counts the handshakes in progress and decides about the next one.
+//! A handshake costs the server memory and a signature before the peer's identity is known.
+//! `HandshakeLimiter` counts the handshakes in progress and decides whether another may start.
 //! `SharedLimiter` puts it behind a lock and hands out permits that are released on drop.
 
 use std::collections::HashMap;
@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::limits::Limits;
 
-/// The decision about a peer's first packet.
+/// The response to a new connection attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Admit,
@@ -19,7 +19,7 @@ pub(crate) enum Verdict {
     Refuse,
 }
 
-/// The category that a permit counts against.
+/// The limit that a permit counts against.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PermitKind {
     /// A handshake whose source address may be spoofed. It is not counted per address, because a
@@ -53,7 +53,8 @@ impl HandshakeLimiter {
         }
     }
 
-    /// Decides about a first packet from `address`.
+    /// Decides whether a handshake from `address` may start. `proven` is true if that source
+    /// address has been validated.
     pub(crate) fn judge(&self, address: IpAddr, proven: bool) -> Verdict {
         let limits = &self.limits;
         if !proven {
@@ -143,7 +144,7 @@ fn network(address: IpAddr) -> IpAddr {
 #[derive(Clone, Debug)]
 pub(crate) struct SharedLimiter(Arc<Mutex<HandshakeLimiter>>);
 
-/// A permit, released on drop.
+/// A permit for one handshake or one anonymous connection, released on drop.
 #[derive(Debug)]
 pub(crate) struct Permit {
     limiter: SharedLimiter,

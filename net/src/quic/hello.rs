@@ -6,15 +6,16 @@
 
 use quinn::ConnectionError;
 
-/// Raised only when nodes of the old version could not continue after the hello.
+/// Version of the hello message. Increment it only for a change that older nodes cannot work with.
 const VERSION: u8 = 1;
 
-/// Maximum length in bytes. Anything that later versions append within it is ignored.
+/// Maximum length of a hello message, in bytes. Bytes after the version are ignored, so that later
+/// releases can append fields.
 const MAX_LEN: usize = 1024;
 
 #[derive(Debug)]
 pub(crate) enum HelloError {
-    /// The connection closed. Before the hello, the reason may be a TLS alert.
+    /// The connection closed before the hello arrived. The reason may be a TLS alert.
     Lost(ConnectionError),
     /// The peer sent an invalid hello.
     Strange { reason: String },

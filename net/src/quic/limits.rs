@@ -10,28 +10,30 @@ use quinn::{AckFrequencyConfig, IdleTimeout, MtuDiscoveryConfig, TransportConfig
 pub struct Limits {
     /// Deadline from a peer's first packet until it is admitted or refused.
     pub handshake_timeout: Duration,
-    /// With this many handshakes from unvalidated addresses in progress, further peers must
-    /// validate their address first. That costs one round trip and no local state.
+    /// Number of concurrent handshakes from unvalidated source addresses at which further peers
+    /// must validate their address first (QUIC Retry). Validation costs one round trip and no local
+    /// state.
     pub validate_above: usize,
     /// Maximum number of concurrent handshakes from validated addresses.
     pub max_pending: usize,
-    /// The same limit per IPv4 address or IPv6 /64.
+    /// Maximum number of concurrent handshakes per validated IPv4 address or IPv6 /64.
     pub max_pending_per_address: usize,
     /// Maximum number of admitted connections without a certificate.
     pub max_anonymous: usize,
-    /// The same limit per IPv4 address or IPv6 /64.
+    /// Maximum number of connections without a certificate per IPv4 address or IPv6 /64.
     pub max_anonymous_per_address: usize,
     /// A connection without a certificate is closed after this time.
     pub anonymous_lifetime: Duration,
-    /// Maximum number of connections with one node, checked when it opens another.
+    /// Maximum number of connections with one peer node, checked when that node opens a connection.
     pub max_connections_per_node: usize,
     /// Idle time after which a keepalive packet is sent.
     pub keep_alive: Duration,
-    /// Silence after which a connection is lost. Must be longer than `keep_alive`.
+    /// A connection is considered lost if no packet arrives for this long. Must be longer than
+    /// `keep_alive`.
     pub idle_timeout: Duration,
-    /// Maximum delay of the acknowledgement of a single packet, so that it can piggyback on other
-    /// data. `quinn` requests at most one round trip from its peer, or 25 ms if the round trip is
-    /// shorter.
+    /// Maximum time for which the acknowledgement of a single packet is delayed, so that it can
+    /// piggyback on other data. `quinn` caps the delay that it requests from the peer at the
+    /// round-trip time or 25 ms, whichever is longer.
     pub ack_delay: Duration,
     /// Round-trip time assumed before the first measurement. A lost first packet is retransmitted
     /// after three times this.
@@ -87,8 +89,9 @@ pub(super) const LARGEST_PAYLOAD: u16 = 1_472;
 /// Buffer for the packets of one handshake that has not been accepted yet, in bytes.
 const INCOMING_BUFFER: u64 = 32 << 10;
 
-/// Precision of MTU discovery, in bytes. It exceeds half the distance from the minimum to
-/// Ethernet's MTU, so that size is tried first, and one probe is usually enough instead of four.
+/// Precision of path MTU discovery, in bytes. It is more than half the difference between QUIC's
+/// minimum packet size and `LARGEST_PAYLOAD`, so the binary search tries the Ethernet size first
+/// and usually needs one probe instead of four.
 const PACKET_STEP: u16 = 137;
 
 impl Limits {
@@ -120,7 +123,8 @@ impl Limits {
             .max_incoming(self.max_pending)
             .incoming_buffer_size(INCOMING_BUFFER)
             .incoming_buffer_size_total(64 * INCOMING_BUFFER)
-            // Keep the peer at the address that was checked at the start.
+            // Forbid connection migration, so that the peer keeps the address that was checked at
+            // admission.
             .migration(false);
     }
 

@@ -1,11 +1,12 @@
 //! The QUIC transport that carries all control traffic between nodes over one UDP port.
 //!
-//! [`Endpoint`] owns the socket and is both server and client. The ALPN selects
-//! the protocol, [`Router`] decides who may use it, and both sides are authenticated before any of
-//! its data passes. On top of that are [`call`] for a request and its response, [`FramedStream`]
-//! for sessions, datagrams for gossip, and [`Pool`] for persistent connections to many nodes.
+//! [`Endpoint`] owns the socket and is both server and client. The ALPN selects the protocol, and
+//! [`Router`] decides which peers may use it. Both sides are authenticated before any application
+//! data is exchanged. Built on these connections are [`call`] for a request and its response,
+//! [`FramedStream`] for sessions, datagrams for gossip, and [`Pool`] for persistent connections to
+//! many nodes.
 //!
-//! The daemon creates one `Endpoint` and closes it last.
+//! The daemon creates one `Endpoint` and closes it last during shutdown.
 
 mod accept;
 mod address;

@@ -13,12 +13,12 @@ use super::limits::LARGEST_PAYLOAD;
 
 /// IPv4 and UDP headers, in bytes.
 const HEADERS: u16 = 28;
-/// Interval between filler datagrams. A probe is detected as lost only once later packets have
-/// arrived.
+/// Interval between the small datagrams that keep the connection busy. QUIC detects a lost MTU
+/// probe only once later packets have arrived.
 const FILLER_INTERVAL: Duration = Duration::from_millis(50);
-/// Number of intervals without a new probe after which discovery is complete.
+/// Discovery is complete once no new MTU probe has been sent for this many `FILLER_INTERVAL`s.
 const QUIET_INTERVALS: u32 = 40;
-/// Number of intervals after which the measurement is abandoned.
+/// The measurement is abandoned after this many `FILLER_INTERVAL`s.
 const MAX_INTERVALS: u32 = 400;
 /// Idle timeout on the responding side.
 const IDLE: Duration = Duration::from_secs(5);

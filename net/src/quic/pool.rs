@@ -1,7 +1,8 @@
 //! A pool of persistent connections to many nodes, dialled on first use.
 //!
-//! Callers name a node and a protocol. Callers of the same pair share its connection, or share the
-//! dial while there is none. `Slot` is plain data that decides the next step.
+//! The pool holds one connection per node and protocol. Concurrent callers share that connection,
+//! or wait for the same dial if it is not established yet. `Slot` is the state machine of one
+//! connection.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -62,10 +63,10 @@ enum Slot {
     },
 }
 
-/// A dial that several callers wait for.
+/// Receives the result of a dial in progress, for which several callers may wait.
 type Shared = watch::Receiver<Option<Result<Connection, DialError>>>;
 
-/// A caller's next step.
+/// The next action of a caller that needs a connection.
 enum Step {
     Use(Connection),
     Wait(Shared),
@@ -122,7 +123,8 @@ impl Pool {
     }
 
     /// Returns the open connection, or dials a new one. After a failed dial, all callers wait for a
-    /// short backoff. A caller whose deadline is sooner gets that dial's error.
+    /// short backoff. A caller whose deadline would expire during the backoff gets the failed
+    /// dial's error immediately.
     pub async fn get(
         &self,
         node_id: &str,
@@ -251,7 +253,8 @@ impl Slot {
             Self::Up(connection) if connection.lost().is_none() => {
                 Some(Step::Use(connection.clone()))
             }
-            // A dial whose task was dropped leaves no outcome.
+            // If the dial's task was dropped, the channel is closed and no result will arrive, so
+            // dial again.
             Self::Dialling(dialling) if dialling.has_changed().is_ok() => {
                 Some(Step::Wait(dialling.clone()))
             }

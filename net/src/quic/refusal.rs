@@ -34,11 +34,11 @@ pub enum RefusalCode {
     UnknownProtocol,
     /// The peer is stopping.
     ShuttingDown,
-    /// The peer closed all connections with this node.
+    /// The peer deliberately disconnected this node.
     Disconnected,
-    /// A connection without a certificate lasted too long.
+    /// A connection without a certificate exceeded its maximum lifetime.
     LifetimeOver,
-    /// A number that this version does not know.
+    /// A code that this release does not know.
     Other(u64),
 }
 

@@ -7,7 +7,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use super::connection::{Connection, Inner};
 
-/// Connections without a certificate are under `None`.
+/// Connections by the peer's node ID, then by registration number. Peers without a certificate have
+/// the key `None`.
 type ByNode = HashMap<Option<String>, HashMap<u64, Weak<Inner>>>;
 
 #[derive(Debug, Default)]

@@ -19,13 +19,13 @@ use crate::identity::NodeKey;
 /// an ID could break a later connection with the same ID.
 const CONNECTION_ID_LEN: usize = 12;
 
-/// Minimum interval between resets. It can be short because resets are smaller than the packets
-/// that they answer and so amplify nothing, and a restarted manager owes one to each of thousands
-/// of nodes.
+/// Minimum interval between stateless resets. It is short because a restarted manager must send one
+/// to each of thousands of nodes. That allows no amplification attack, because a reset is smaller
+/// than the packet that triggers it.
 const MIN_RESET_INTERVAL: Duration = Duration::from_millis(1);
 
-/// Returns the endpoint settings. If the process is killed and restarted, connections from before
-/// the node had an identity end only by their idle timeout.
+/// Returns the endpoint settings that enable stateless resets. Connections that were opened before
+/// the node had a certificate cannot be reset after a restart, and end only by their idle timeout.
 pub(crate) fn endpoint_config(credentials: Credentials) -> EndpointConfig {
     let mut config = EndpointConfig::new(Arc::new(ResetKey {
         credentials,

@@ -1,4 +1,5 @@
-//! The protocols that this node serves, and who may use them.
+//! Routes incoming connections to protocol handlers by ALPN, and checks each protocol's access
+//! level.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,7 +13,7 @@ use super::connection::Connection;
 use super::refusal::{Refusal, RefusalCode};
 use crate::identity::{PeerIdentity, Role};
 
-/// The peers that may use a protocol. Each level includes the ones after it.
+/// The peers that may use a protocol, from the least to the most restrictive level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Access {
     /// Any peer, even without a certificate. A certificate that is presented must be valid.
@@ -37,8 +38,9 @@ pub(crate) struct Route {
 
 pub(crate) type Handler = Arc<dyn Fn(Connection) -> BoxFuture<'static, ()> + Send + Sync>;
 
-/// The hook that authorizes a node at admission and at any later time. Its arguments are the peer,
-/// the access level that it claims (a demoted manager is still a node), and the protocol.
+/// The admission hook, which authorizes a peer node when it connects and whenever open connections
+/// are rechecked. Its arguments are the peer, the connection's access level and the protocol. The
+/// level matters because a demoted manager loses `Manager` access but keeps `Node` access.
 pub(crate) type Admission =
     dyn Fn(&PeerIdentity, Access, &'static str) -> Result<(), Refusal> + Send + Sync;
 
@@ -81,8 +83,8 @@ impl fmt::Debug for Router {
     }
 }
 
-/// Checks whether the certificate grants `access`. The admission hook accounts for changes since
-/// the certificate was signed.
+/// Checks whether the peer's certificate grants `access`. Removals and demotions since the
+/// certificate was signed are checked separately, by the admission hook.
 pub(crate) fn check_access(
     access: Access,
     peer: Option<&PeerIdentity>,

@@ -44,7 +44,7 @@ pub enum CallError {
     /// The peer's handler failed. The request may have been carried out.
     #[error("the peer aborted the request")]
     GivenUp,
-    /// Only from [`super::Pool::call`]. Nothing was sent.
+    /// Dialling failed, so nothing was sent. Only [`super::Pool::call`] returns this error.
     #[error("there is no connection to the node")]
     NoConnection(#[source] DialError),
 }
@@ -196,8 +196,9 @@ async fn read(stream: &mut RecvStream, max: usize) -> Result<Bytes, Transfer> {
     loop {
         let whole = frame::take(&mut buffer, max);
         if let Some(message) = whole.map_err(|TooLarge { got }| Transfer::TooLarge { got })? {
-            // The end of the stream usually arrives with the message. Dropping the stream before
-            // reading it would send STOP_SENDING, in a packet that needs an acknowledgement.
+            // Read the end of the stream, which usually arrives with the message. Otherwise
+            // dropping the stream would send STOP_SENDING, in an extra packet that needs an
+            // acknowledgement.
             let _ = stream.read_chunk(1, true).now_or_never();
             return Ok(message);
         }

@@ -15,7 +15,7 @@ pub(crate) fn bind(address: SocketAddr, buffer: usize) -> io::Result<UdpSocket> 
         Some(Protocol::UDP),
     )?;
     if address.is_ipv6() {
-        // The wildcard then serves IPv4 too.
+        // Make the socket dual-stack, so that `[::]` also accepts IPv4.
         socket.set_only_v6(false)?;
     }
     enlarge(&socket, buffer);
@@ -24,7 +24,8 @@ pub(crate) fn bind(address: SocketAddr, buffer: usize) -> io::Result<UdpSocket> 
     Ok(socket.into())
 }
 
-/// Enlarges the buffers: beyond the system's maximum with `CAP_NET_ADMIN`, otherwise up to it.
+/// Sets the send and receive buffers to `buffer` bytes. Without `CAP_NET_ADMIN`, the kernel caps
+/// them at the system's maximum.
 fn enlarge(socket: &Socket, buffer: usize) {
     let receive = setsockopt(socket, sockopt::RcvBufForce, &buffer)
         .or_else(|_| setsockopt(socket, sockopt::RcvBuf, &buffer));

@@ -127,7 +127,8 @@ impl ServerCertVerifier for PeerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        // The server name was derived from `expect`, which is checked instead.
+        // Ignore the server name: it was derived from `expect`, and `judge` checks `expect`
+        // directly.
         self.judge(end_entity, intermediates, now)
             .map(|()| ServerCertVerified::assertion())
             .map_err(|finding| {
@@ -215,7 +216,8 @@ fn identity(end_entity: &CertificateDer<'_>) -> Result<PeerIdentity, Rejection> 
         .map_err(|error| not_trusted(error.to_string()))
 }
 
-/// Requires the manager role. A worker that posed as a manager would learn join secrets.
+/// Requires the manager role. Otherwise a worker could pose as a manager and receive the join
+/// tokens of joining nodes.
 fn must_be_manager(peer: &PeerIdentity) -> Result<(), Rejection> {
     if peer.role == Role::Manager {
         return Ok(());

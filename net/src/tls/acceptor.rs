@@ -29,17 +29,18 @@ const VALIDITY: Duration = Duration::from_secs(24 * 3600);
 pub struct TlsAcceptor {
     ca: Ca,
     cluster_id: String,
-    /// A key that only this process has.
+    /// The key pair for all server certificates. It exists only in this process's memory.
     key: KeyPair,
-    /// Additional addresses and DNS names by which clients reach this manager, and which it cannot
-    /// see itself.
+    /// Additional addresses and DNS names for the server certificate. Clients reach this manager by
+    /// them, but the manager cannot detect them itself.
     names: Vec<String>,
     verifier: Arc<dyn ClientCertVerifier>,
-    /// The root, cross-signed by its predecessor, for clients that trust only that one.
+    /// The current root certificate, cross-signed by the previous root, for clients that trust only
+    /// the previous root.
     cross_signed: Option<CertificateDer<'static>>,
 }
 
-/// The previous root, in PEM.
+/// The root CA from before the last rotation, as PEM certificates.
 #[derive(Clone, Copy, Debug)]
 pub struct Predecessor<'a> {
     pub root_pem: &'a str,

@@ -1,9 +1,10 @@
 //! TLS over TCP, from remote clients to managers and from nodes to external servers.
 //!
-//! Managers hold the cluster's CA, so the server side, [`Reception`], issues its certificate during
-//! each handshake, for the address and name that the client dialled. Nothing has to be renewed,
-//! stored or configured for a new address. [`Visitor`] is the client side, and both sides
-//! authenticate. [`outbound_config`] and [`call_outside`] are for servers outside the cluster.
+//! Managers hold the cluster's CA, so the server side, [`TlsAcceptor`], issues its own certificate
+//! during each handshake, for the address and name that the client dialled. Nothing has to be
+//! renewed, stored or configured for a new address. [`TlsClient`] is the client side, and
+//! authentication is mutual. [`outbound_config`] and [`call_outside`] are for servers outside the
+//! cluster.
 
 mod acceptor;
 mod client;

@@ -15,7 +15,7 @@ use tokio_rustls::TlsConnector;
 use super::Stream;
 use crate::identity::provider;
 
-/// The environment variable that names another file of roots, as in OpenSSL.
+/// The environment variable that overrides the path of the root certificate bundle, as in OpenSSL.
 const VARIABLE: &str = "SSL_CERT_FILE";
 /// The root bundles of Debian, Fedora, SUSE, Red Hat and Alpine.
 const BUNDLES: [&str; 5] = [
@@ -96,7 +96,8 @@ mod tests {
 
     use super::*;
 
-    /// Connects to a server that supports only `version`, without and with its root.
+    /// Checks that connecting to a server that supports only TLS `version` fails if its certificate
+    /// is untrusted, and succeeds if it is trusted.
     async fn check_server(version: &'static SupportedProtocolVersion) {
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();

@@ -17,7 +17,7 @@ pub struct DesiredTunnel {
     pub mtu: u16,
     /// UDP port on the underlay.
     pub port: u16,
-    /// Newest first. See [`key`](Self::key).
+    /// This host's private keys, newest first. [`key`](Self::key) selects the one in use.
     pub keys: Vec<PrivateKey>,
     pub peers: Vec<TunnelPeer>,
     /// Use the user-space implementation even if the kernel has WireGuard.
@@ -28,9 +28,11 @@ pub struct DesiredTunnel {
 /// The end of the tunnels on another host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TunnelPeer {
-    /// The peer's address inside the tunnel. Its packets with another source are dropped.
+    /// The peer's address inside the tunnel. Packets from this peer with any other source address
+    /// are dropped.
     pub address: Ipv4Addr,
-    /// The peer's underlay address, used until authenticated packets arrive from another one.
+    /// The peer's underlay address. If authenticated packets arrive from a different address, that
+    /// address is used instead.
     pub endpoint: SocketAddrV4,
     /// The peer's keys, newest first. If empty, nothing can be sent to it yet.
     pub keys: Vec<PublicKey>,
@@ -44,8 +46,9 @@ impl DesiredTunnel {
     }
 }
 
-/// Selects the key of a peer to send with: the newest that it has used, because a peer never
-/// returns to an older one, or else the oldest, with which it starts.
+/// Selects which of a peer's public keys to encrypt for. This is the newest key that the peer has
+/// used, because a peer never returns to an older key. If it has used none, it is the oldest key,
+/// because a peer starts with that one.
 pub(super) fn in_use<T>(newest_first: &[T], has_used: impl Fn(&T) -> bool) -> Option<&T> {
     let mut used = newest_first.iter().filter(|key| has_used(key));
     used.next().or(newest_first.last())

@@ -46,7 +46,8 @@ pub fn tunnel_message(bytes: &[u8]) -> Option<()> {
     Some(())
 }
 
-/// Coalesces packets for the kernel. Each is prefixed with a two-byte length.
+/// Coalesces the packets in `bytes` into GSO packets. Each input packet is prefixed with a two-byte
+/// length.
 pub fn packets(bytes: &[u8]) -> Option<()> {
     let (mut gso_packet, mut rest, mut joined) = (GsoPacket::default(), bytes, 0);
     while let Some((length, after)) = rest.split_first_chunk::<2>() {

@@ -23,7 +23,8 @@ pub(super) struct GsoPacket {
     packets: usize,
     /// The UDP payload size of one segment, in bytes.
     payload: usize,
-    /// No more packets can be added. A shorter segment must be the last.
+    /// Whether no more packets can be added, for example because a shorter segment was added, which
+    /// must be the last.
     ended: bool,
 }
 

@@ -6,7 +6,7 @@ use std::mem::MaybeUninit;
 use socket2::{Domain, Protocol, SockFilter, Socket, Type};
 use tokio::net::UdpSocket;
 
-/// The type of data messages. Handshake messages have the types 1 to 3.
+/// The WireGuard message type of data messages. Handshake messages have the types 1 to 3.
 const DATA: u32 = 4;
 
 /// A raw socket that receives copies of the handshakes for one port.
