@@ -1,4 +1,5 @@
-//! The current time, taken from the timers' clock so that a simulation advances both together.
+//! The current time. In tests it comes from tokio's clock, so that simulated time and timers
+//! advance together.
 
 use std::time::Instant;
 
@@ -9,7 +10,8 @@ pub(crate) fn now() -> Instant {
     tokio::time::Instant::now().into_std() - lag()
 }
 
-/// Returns how far the clock lags after a pause. Always zero outside tests.
+/// Returns how far the clock is behind after a simulated pause of the host. Always zero outside
+/// tests.
 #[cfg(not(test))]
 const fn lag() -> std::time::Duration {
     std::time::Duration::ZERO

@@ -1,5 +1,5 @@
-//! The wire format of calls between members. Only this module depends on the codec. Frames never
-//! outlive a call, and both sides check the leading version byte.
+//! The wire format of calls between members. Only this module depends on the serialization library.
+//! Frames are never stored, and both sides check the leading version byte.
 
 use bincode::config::{Configuration, Limit, LittleEndian, Varint};
 use bytes::Bytes;
@@ -26,7 +26,8 @@ const SETTINGS: Settings = bincode::config::standard().with_limit::<FRAME_BYTES>
 /// A request from one member to another.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Request {
-    /// The intended recipient. Its address may have been reassigned to another member.
+    /// The intended recipient. The receiver checks it, because the address may have been reassigned
+    /// to another member.
     pub(crate) to: MemberId,
     pub(crate) from: MemberId,
     pub(crate) ask: RequestBody,

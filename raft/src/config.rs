@@ -19,8 +19,8 @@ pub struct Config<Dir = PathBuf> {
     /// Number of entries between snapshots. If the log has grown by less than the size of the last
     /// snapshot, the next one is postponed by another interval.
     pub snapshot_every: u64,
-    /// Number of entries retained behind a snapshot, so that a slightly lagging member can catch up
-    /// from the log.
+    /// Number of entries that are kept in the log although a snapshot covers them, so that a
+    /// slightly lagging member can catch up without the snapshot.
     pub keep_behind: u64,
     /// Size at which a log segment is closed. Segments are deleted whole.
     pub segment_bytes: u64,
@@ -39,8 +39,8 @@ pub struct Timing {
     /// Interval between an idle leader's heartbeats. At most a third of `lease`.
     pub heartbeat: Duration,
     pub lease: Duration,
-    /// Longest election timeout; at least twice `lease`. A vote that takes longer, because of a
-    /// slow disk, is not counted.
+    /// Maximum election timeout; at least twice `lease`. It is also the timeout of a vote request,
+    /// so a vote that a slow disk delays for longer is not counted.
     pub election_max: Duration,
 }
 
@@ -80,21 +80,23 @@ impl Timing {
         (self.election_max * 5).clamp(Duration::from_secs(1), Duration::from_secs(20))
     }
 
-    /// Returns how long to wait for the response to a snapshot chunk. `installed_bytes` is the
-    /// snapshot's size for the last chunk, which makes the receiver install it, and 0 otherwise.
+    /// Returns the timeout for the response to a snapshot chunk. For the last chunk, after which
+    /// the receiver installs the snapshot, `installed_bytes` is the snapshot's size. Otherwise it
+    /// is 0.
     ///
-    /// The wait is not much longer than an installation, because the member is sent nothing else
-    /// meanwhile. Timing out early is cheap: a member that was merely slow responds immediately
-    /// when the snapshot is resent.
+    /// The timeout is not much longer than an installation takes, because the leader sends the
+    /// receiver nothing else while it waits. Timing out early is cheap: a receiver that was merely
+    /// slow responds immediately when the snapshot is resent.
     pub(crate) fn snapshot_deadline(&self, installed_bytes: u64) -> Duration {
         self.bulk_deadline() * 2 + Duration::from_micros(installed_bytes)
     }
 
-    /// Returns the maximum age of a quorum acknowledgement that a lease read may rely on.
+    /// Returns how long after a quorum's acknowledgement the leader may serve reads without
+    /// contacting the followers.
     ///
-    /// This is strictly less than the time in which no follower can have voted for another leader,
-    /// even after a restart. The remaining quarter allows for clock drift. It does not depend on
-    /// `lease`, so members may temporarily differ in that setting.
+    /// Followers refuse to vote for another leader for at least three heartbeat intervals, even
+    /// after a restart. The read lease is three quarters of that, which allows for clock drift. It
+    /// does not depend on `lease`, so members may temporarily differ in that setting.
     pub(crate) fn read_lease(&self) -> Duration {
         self.heartbeat * 9 / 4
     }
@@ -121,8 +123,9 @@ impl Config<DiskPath> {
         let longest = millis(self.timing.election_max);
         let config = openraft::Config {
             cluster_name: "raft".into(),
-            // With ticks disabled, openraft uses these values only as timeouts for heartbeats and
-            // vote requests, and for a lease that `serve` overrides.
+            // With ticks disabled, openraft uses the intervals below only as timeouts for
+            // heartbeats and vote requests, and for its own leader lease, which `serve.rs`
+            // bypasses.
             enable_tick: false,
             heartbeat_interval: millis(self.timing.lease),
             election_timeout_min: longest.saturating_sub(1),
@@ -133,7 +136,8 @@ impl Config<DiskPath> {
             max_in_snapshot_log_to_keep: self.keep_behind,
             purge_batch_size: 64,
             replication_lag_threshold: 1024,
-            // A leader that can send but not receive stops sending, so that another can be elected.
+            // A leader that can send but not receive stops sending heartbeats, so that its
+            // followers can elect a new leader.
             quorum_loss_probe_interval: Some(longest * 2),
             // A leader sends entries before they are on its own disk. If it resumed the same term
             // after a crash, it could assign one index to two entries, so it must be re-elected.

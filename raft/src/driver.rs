@@ -1,8 +1,9 @@
 //! Runs the state machine on its own thread and adapts it to openraft.
 //!
-//! openraft's task sends batches and waits. The machine's thread applies them, lets the machine
-//! publish, reports the applied index and replies to the proposers. Snapshots are captured on that
-//! thread and encoded on another, so neither a snapshot nor a slow `apply` delays a heartbeat.
+//! openraft's task sends batches of entries to that thread and waits. The thread applies them,
+//! calls `Machine::published`, reports the applied index and replies to the proposers. Snapshots
+//! are captured on that thread and encoded on another, so neither a snapshot nor a slow `apply`
+//! delays a heartbeat.
 
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -23,8 +24,9 @@ use crate::types::{Entry, LogId, Payload, Reply, SnapshotMeta, StoredMembership,
 /// Maximum number of entries applied in one batch.
 const BATCH: usize = 1024;
 
-/// Log growth that triggers a snapshot regardless of the state's size. Startup reads the whole log,
-/// and the location of each entry is kept in memory.
+/// Log growth, in entries and in bytes, that triggers a snapshot regardless of the state's size.
+/// The log must stay bounded because startup reads all of it, and the location of each entry is
+/// kept in memory.
 const MAX_ENTRIES: u64 = 50_000;
 const MAX_BYTES: u64 = 64 << 20;
 
@@ -46,14 +48,15 @@ enum Job {
     },
 }
 
-/// The state machine's side. Runs on its thread until the driver is dropped.
+/// The worker that owns the state machine and executes the jobs from `Driver`. Runs on its own
+/// thread until the `Driver` is dropped.
 pub(crate) struct Engine<M> {
     machine: M,
     jobs: mpsc::Receiver<Job>,
     applied: watch::Sender<u64>,
 }
 
-/// openraft's side of the state machine.
+/// The adapter that openraft calls as its state machine. Sends the work to `Engine` as jobs.
 #[derive(Debug)]
 pub(crate) struct Driver {
     jobs: mpsc::Sender<Job>,
@@ -159,7 +162,8 @@ impl<M: Machine> Engine<M> {
             self.machine.published(index);
             self.applied.send_replace(index);
         }
-        // A batch's task waits for its first reply. Sending that one last wakes the task only once.
+        // The task that proposed a batch waits for the replies in order. Sending them in reverse
+        // wakes that task only once.
         for (responder, reply) in replies.into_iter().rev() {
             responder.send(Reply(reply));
         }

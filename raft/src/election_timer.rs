@@ -1,8 +1,8 @@
 //! The heartbeat and election timers.
 //!
-//! openraft's own timers are disabled. They poll the clock several times per heartbeat, which is
-//! most of an idle member's CPU use, and they wait for a second lease period after the lease
-//! expires.
+//! openraft's own timers are disabled for two reasons. They poll the clock several times per
+//! heartbeat, which would be most of an idle member's CPU use. They also delay failover, because a
+//! follower waits a second lease period after the leader's lease expires.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -57,8 +57,9 @@ impl ElectionTimer {
         }
     }
 
-    /// Returns whether this member is a voter in the latest or the last committed membership. It
-    /// may be the only member that knows of a new membership that excludes it.
+    /// Returns whether this member is a voter in the latest or the last committed membership. The
+    /// committed one counts because this member may be the only one that has the entry that removes
+    /// it.
     fn may_campaign(&self, status: &Status) -> bool {
         let metrics = self.consensus.server_metrics();
         let decided = metrics.borrow_watched().committed_membership_config.clone();
@@ -66,8 +67,9 @@ impl ElectionTimer {
             || decided.membership().voter_ids().any(|id| id == self.id)
     }
 
-    /// Waits for late votes, then campaigns again. Other members' pre-votes do not interrupt the
-    /// wait, because a stream of them would leave no time for another attempt.
+    /// Waits up to `election_max` for the election's result, then campaigns again. Other members'
+    /// pre-vote requests do not restart the wait, because frequent requests would then prevent
+    /// another attempt.
     async fn await_votes(&mut self, status: &Status) -> Option<()> {
         match tokio::time::timeout(self.timing.election_max, self.status.changed()).await {
             Ok(changed) => changed.ok(),
@@ -100,23 +102,27 @@ impl ElectionTimer {
         if left.is_zero() {
             return self.campaign(status).await;
         }
-        // Recompute periodically, because the timeout shortens once a new leader is established.
+        // Wake up periodically to recompute the deadline, because the election timeout gets shorter
+        // once a new leader has been followed for a while.
         let left = left.min(self.timing.lease);
         let wakes_at = Instant::now() + left;
         if self.rest(left).await? && wakes_at.elapsed() > self.timing.lease / 8 {
-            // A late wake-up means that the host was paused or short of CPU. Messages may still be
-            // unread, and the leader may have been paused too.
+            // A late wake-up means that this host was paused or short of CPU. Postpone the
+            // election, because the leader's messages may still be unread, and the leader may have
+            // been paused too.
             self.heard().hold(clock::now() + self.timing.heartbeat);
         }
         Some(())
     }
 
-    /// Repeats the pre-vote until a majority has lost the leader too, then requests votes.
+    /// Repeats the pre-vote until a majority confirms that it has also lost contact with the
+    /// leader, then starts an election.
     async fn campaign(&mut self, status: &Status) -> Option<()> {
         let began = clock::now();
         self.heard().stands = true;
         let pre_vote_granted = self.pre_vote_granted(status, began).await;
-        // The status may lag behind the result of this attempt.
+        // Postpone the next campaign, because `status` may not show this attempt's result
+        // immediately.
         self.heard()
             .end_campaign(clock::now() + self.timing.lease / 4);
         let now = clock::now();
@@ -127,11 +133,12 @@ impl ElectionTimer {
                 "no contact with a leader and pre-vote succeeded; starting an election"
             );
             let asked = self.consensus.trigger().elect(false).await;
-            // Later messages are checked against the new term.
+            // Accept leaders' messages again. From here on, openraft checks them against the new
+            // term.
             self.heard().is_deaf = false;
             asked.ok()?;
-            // openraft may take a while to start the election, and each extra trigger would add a
-            // term.
+            // Wait for the term to increase. openraft may take a while to start the election, and
+            // triggering it again would increment the term again.
             let begun = self.status.wait_for(|now| now.term > status.term);
             let _ = tokio::time::timeout(self.timing.election_max, begun).await;
         }

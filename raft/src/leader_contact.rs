@@ -1,5 +1,6 @@
-//! Tracks contact with the leader: when its last message arrived, which gaps are normal, and
-//! whether its lease may still rely on this member. Pure: the caller supplies the time.
+//! Tracks contact with the leader: when its last message arrived, how long the gaps between its
+//! messages usually are, and whether its lease may still rely on this member's acknowledgement.
+//! Performs no I/O, and the caller supplies the time.
 
 use std::time::{Duration, Instant};
 
@@ -7,7 +8,8 @@ use crate::config::Timing;
 use crate::member::MemberId;
 use crate::types::LogId;
 
-/// Length of one window of gap history. A gap is remembered for one to two windows.
+/// Length of the window in which the longest gap between a leader's messages is tracked. The
+/// current and the previous window count, so a gap is remembered for one to two windows.
 const MEMORY: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
@@ -17,33 +19,37 @@ pub(crate) struct LeaderContact {
     spoken: Option<Instant>,
     /// When a leader's message was last accepted.
     pub(crate) at: Option<Instant>,
-    /// That leader, and since when this member has followed it without interruption.
+    /// The leader whose message was last accepted, and since when this member has followed it
+    /// without interruption.
     leader: Option<(MemberId, Instant)>,
     /// The previous leader, and when its last message was accepted.
     former: Option<(MemberId, Instant)>,
-    /// The longest gaps after which the leader was still alive, in the current and the previous
-    /// window.
+    /// The longest gap between messages from a leader that was still alive, in the current and in
+    /// the previous window.
     longest: [Duration; 2],
-    /// The longest gap that is ever tolerated.
+    /// Upper limit for recorded gaps. Gaps of this length or more are ignored.
     borne: Duration,
     stretch_began: Instant,
     /// Whether this member is campaigning.
     pub(crate) stands: bool,
-    /// Whether another member has lost the leader and has a less recent log than this one.
+    /// Whether this member refused a pre-vote because the candidate's log is behind its own. It
+    /// then campaigns as soon as the leader's lease expires.
     is_called: bool,
     pub(crate) is_deaf: bool,
     voted_for_itself: Option<Instant>,
-    /// This member does not campaign before this time, to give way to another candidate or to let
-    /// its last attempt finish.
+    /// This member does not campaign before this time, so that another candidate can win or its own
+    /// last attempt can finish.
     held_until: Instant,
     /// The last entry that this member acknowledged, if a disk rollback (such as a restored VM
-    /// image) has lost it. Until the entry is back, the member does not campaign, and votes only
-    /// for candidates that have the entry, because no other may win.
+    /// image) has lost it. Until the entry has been replicated again, this member does not
+    /// campaign, and votes only for candidates that have the entry, because a leader without it
+    /// could lose a committed write.
     pub(crate) lost: Option<LogId>,
 }
 
 impl LeaderContact {
-    /// Creates a tracker that tolerates gaps of at most `borne`.
+    /// Creates a tracker. `borne` is the upper limit for the gaps between a leader's messages that
+    /// it records.
     pub(crate) fn new(now: Instant, borne: Duration) -> Self {
         Self {
             began: now,
@@ -77,8 +83,9 @@ impl LeaderContact {
     }
 
     /// Prepares this member to vote for itself. Returns `false` if a leader's message has arrived
-    /// after `since`, or a lease may still rely on this member. Until the vote is cast it
-    /// acknowledges nothing, because that would start a lease which the vote violates.
+    /// after `since`, a leader's lease may still rely on this member, or this member has lost
+    /// entries. Until the vote is cast, this member acknowledges no leader's message, because an
+    /// acknowledgement would start a lease that the vote violates.
     pub(crate) fn begin_self_vote(
         &mut self,
         since: Instant,
@@ -100,7 +107,8 @@ impl LeaderContact {
             .is_some_and(|voted| now.saturating_duration_since(voted) < timing.election_max * 2)
     }
 
-    /// Records that a leader's message was accepted, which may have waited for the disk.
+    /// Records that a leader's message was accepted. This can be later than its arrival, because
+    /// accepting it may involve a disk write.
     pub(crate) fn follows(&mut self, leader: MemberId, now: Instant) {
         if self.leader.is_none_or(|(known, _)| known != leader) {
             self.former = self.leader.map(|(id, _)| id).zip(self.at);
@@ -109,8 +117,9 @@ impl LeaderContact {
         self.at = Some(now);
     }
 
-    /// Records a message from a deposed leader. If that is the previous leader, its timeout was
-    /// premature and counts as a gap.
+    /// Records a message that was rejected because its sender is no longer the leader. If the
+    /// sender is the previous leader, it was replaced while still alive, so the time since its last
+    /// accepted message is recorded as a gap.
     pub(crate) fn refuses(&mut self, leader: MemberId, now: Instant) {
         if let Some((_, at)) = self.former.take_if(|(former, _)| *former == leader) {
             self.remember(now - at, now);
@@ -118,7 +127,8 @@ impl LeaderContact {
     }
 
     /// Records a gap after which the leader was still alive. Gaps beyond the maximum are ignored,
-    /// because they may end with a lost leader's last packets, delayed by the network.
+    /// because the message that ends one may be a lost leader's last packet, delayed by the
+    /// network.
     fn remember(&mut self, silence: Duration, now: Instant) {
         if silence >= self.borne {
             return;
@@ -136,9 +146,10 @@ impl LeaderContact {
             .is_none_or(|spoken| now.saturating_duration_since(spoken) >= timing.lease)
     }
 
-    /// Returns when this member starts an election if no leader's message arrives first. `turn` is
-    /// the number of members that go before it, which staggers the candidates. A sole voter waits
-    /// only for the previous leader's lease.
+    /// Returns when this member starts an election if no leader's message arrives first, or `None`
+    /// if it must not campaign. `turn` is the number of members that campaign before this one,
+    /// which staggers the candidates. A sole voter (`is_alone`) waits only for the previous
+    /// leader's lease to expire.
     pub(crate) fn election_deadline(
         &self,
         timing: &Timing,
@@ -153,7 +164,8 @@ impl LeaderContact {
         // that much longer.
         let at_least = timing.lease + timing.lease / 32;
         if self.is_called || is_alone {
-            // A leader's message may have arrived at the same time as the other member's request.
+            // Still wait for the lease, because a leader's message may have arrived at the same
+            // time as the other member's pre-vote request.
             return Some((spoken + at_least).max(self.held_until));
         }
         let is_known = |since: Instant| spoken - since >= timing.election_max;
@@ -176,8 +188,9 @@ impl LeaderContact {
         self.held_until = self.held_until.max(until);
     }
 
-    /// Postpones campaigning because this member granted a vote or pre-vote. Of two simultaneous
-    /// candidates, only one continues.
+    /// Postpones campaigning until `until`, because this member granted a vote or pre-vote. If this
+    /// member is campaigning too, it yields only if the other candidate has priority
+    /// (`goes_first`), so that exactly one of the two continues.
     pub(crate) fn yields(&mut self, goes_first: bool, until: Instant) {
         if goes_first || !self.stands {
             self.hold(until);

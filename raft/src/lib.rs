@@ -25,8 +25,8 @@
 //! `error`; [`Status`] has the relevant information.
 //!
 //! Invariants: no write is acknowledged before it is on a quorum's disks. Votes are on disk before
-//! they are granted. A member whose disk lost acknowledged data refuses to start, or, if only the
-//! leader can detect the loss, gets the data back before it can do harm.
+//! they are granted. A member that detects that its disk lost acknowledged data refuses to start.
+//! If only the leader can detect the loss, the leader replicates the lost entries again.
 
 mod appends;
 mod clock;

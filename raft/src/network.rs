@@ -39,18 +39,19 @@ pub(crate) struct Network {
     timing: Timing,
     transport: Arc<dyn Transport>,
     transfers: Arc<AtomicU64>,
-    /// The source of current addresses. openraft creates a link once and keeps it when an address
-    /// changes.
+    /// The source of members' current addresses, which are looked up on each call. openraft creates
+    /// a `Link` once and does not recreate it when an address changes.
     status: watch::Receiver<Status>,
     /// The highest index whose commit notification another member is waiting for.
     announced: watch::Sender<u64>,
 }
 
-/// A link to one member, for one purpose.
+/// The client for one type of traffic to one member: replication, heartbeats or snapshots.
 pub(crate) struct Link {
     network: Network,
     to: Member,
-    /// The kind of its append calls: entries or heartbeats.
+    /// The `CallKind` of this link's append requests, which distinguishes replication from
+    /// heartbeats.
     appends: CallKind,
 }
 
@@ -155,7 +156,7 @@ impl Link {
         self.network.ask(&self.to, kind, ask, deadline).await
     }
 
-    /// Waits until an index greater than `index` is announced.
+    /// Waits until `Network::announce` has been called with an index greater than `index`.
     pub(crate) async fn announced_beyond(&self, index: u64) {
         let mut announced = self.network.announced.subscribe();
         // This cannot fail, because the link itself holds a sender.

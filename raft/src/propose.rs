@@ -36,9 +36,10 @@ const BATCH_BYTES: usize = 4 << 20;
 const IN_FLIGHT_UNITS: usize = 64 << 10;
 const UNIT_BYTES: usize = 1024;
 
-/// How long proposals wait for the previous batch. A follower receives one request with entries at
-/// a time, so they would wait for it anyway, and each small batch costs a flush and several thread
-/// wake-ups. With disks or links slower than this, batches overlap.
+/// Maximum time for which proposals wait for the previous batch to complete. Waiting costs little,
+/// because a follower receives only one request with entries at a time anyway. It avoids small
+/// batches, each of which costs a flush and several thread wake-ups. If disks or links are slower
+/// than this, batches overlap.
 const GATHER: Duration = Duration::from_millis(5);
 
 /// Delay before resubmitting a batch to a leader that temporarily lacks a quorum.
@@ -201,8 +202,8 @@ impl Lane {
             if refused.is_empty() {
                 return;
             }
-            // These were not appended, because the leader's lease has expired. It may be renewed
-            // shortly.
+            // These proposals were not appended, because the leader's lease has expired. Retry them
+            // for a while, because the lease may be renewed shortly.
             if Instant::now() >= retry_until {
                 for proposal in refused {
                     proposal.answer(Err(ProposeError::NoQuorum));
@@ -284,8 +285,9 @@ impl Proposal {
     }
 }
 
-/// Resolves some time after this member loses leadership. The new leader usually keeps the old
-/// leader's entries, so the delay lets their outcomes become known.
+/// Completes three maximum election timeouts after this member loses leadership. The new leader
+/// usually commits the old leader's pending entries, and the delay lets their proposers receive
+/// that result.
 async fn leadership_lost(mut status: watch::Receiver<Status>, timing: Timing) {
     loop {
         let _ = status.wait_for(|status| !status.is_leader()).await;

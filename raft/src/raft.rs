@@ -162,9 +162,9 @@ impl Raft {
         reached.unwrap_or(Err(ReadError::Stopped))
     }
 
-    /// Awaits a request to this member's threads, or returns `None` if they exit first. The
-    /// channels do not always report that: a message sent while the receiver is being dropped may
-    /// stay queued and never get a reply.
+    /// Awaits a request to this member's threads, or returns `None` if they exit first. A closed
+    /// channel does not reliably signal their exit: a message sent while the receiver is being
+    /// dropped may stay queued and never get a reply.
     async fn while_running<T>(&self, question: impl Future<Output = T>) -> Option<T> {
         let mut stopped = self.inner.stopped.clone();
         tokio::select! {
@@ -205,8 +205,8 @@ impl Raft {
     }
 
     /// Returns when this member was last in contact with the cluster: the last quorum
-    /// acknowledgement on the leader, or else the last message from a leader. Later writes may be
-    /// unknown here.
+    /// acknowledgement on the leader, or else the last message from a leader. This member may be
+    /// missing writes that were committed after that time.
     pub fn last_contact(&self) -> Option<Instant> {
         let status = self.status();
         if status.is_leader() && status.members.len() == 1 {
@@ -228,8 +228,9 @@ impl Raft {
         (self.inner.parts.log_stats)()
     }
 
-    /// On the leader: adds a voter. It joins as a learner and is promoted once it has caught up. If
-    /// it has not by the deadline, it is removed again. Its `Raft` must be running and reachable.
+    /// On the leader: adds a voter. The new member joins as a learner and is promoted once it has
+    /// caught up with the log. If it has not caught up by the deadline, it is removed again. Its
+    /// `Raft` must already be running and reachable.
     pub async fn add_member(
         &self,
         member: Member,
@@ -268,8 +269,8 @@ impl Raft {
     /// Requests a snapshot, which is taken in the background.
     pub async fn trigger_snapshot(&self) -> Result<(), WaitError> {
         let consensus = &self.inner.parts.consensus;
-        // Flag the request, because the driver cannot distinguish it from openraft's periodic ones,
-        // which it may postpone.
+        // Mark the snapshot as explicitly requested. Otherwise the driver could not distinguish it
+        // from openraft's periodic snapshots, which it may postpone.
         let asked = consensus.external_state_machine_request(|driver| {
             driver.request_snapshot();
             Box::pin(async {})

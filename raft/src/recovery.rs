@@ -1,9 +1,9 @@
 //! Recovery from a permanent loss of quorum. Reads the state from one member's disk, and creates a
-//! directory in which a single-member group continues from it.
+//! directory from which a new single-member group starts with that state.
 //!
-//! The new group starts in a later recovery epoch ([`ERA`]), so anything that the old group still
-//! commits is older than everything that the new one commits. Its member has a new ID, so the old
-//! members cannot reach it.
+//! The new group starts in a later recovery epoch, which is a range of [`ERA`] terms. Anything that
+//! the old group still commits therefore has a lower term than everything that the new group
+//! commits. The new member has a new ID, so it rejects the old members' requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,13 +22,13 @@ use crate::types::{
     Contact, LogId, Membership, Payload, SnapshotMeta, StoredMembership, Vote, log_id,
 };
 
-/// Number of terms in a recovery epoch. Elections never use them up.
+/// Number of terms in a recovery epoch. It is so large that elections never reach the next epoch.
 pub const ERA: u64 = 1 << 32;
 
 /// Segment size for the logs opened here, to which almost nothing is written.
 const SEGMENT_BYTES: u64 = 1 << 20;
 
-/// A state's position in the log.
+/// The position in the log that a state machine's state corresponds to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
     pub term: u64,

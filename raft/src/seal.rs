@@ -9,8 +9,8 @@ use aws_lc_rs::aead::{AES_256_GCM_SIV, Aad, Nonce, RandomizedNonceKey};
 const TAG_BYTES: usize = 16;
 const NONCE_BYTES: usize = 12;
 
-/// An encryption key for AES-256-GCM-SIV with random nonces. One key outlasts any log, and a
-/// repeated nonce would reveal only that two records are identical.
+/// An encryption key for AES-256-GCM-SIV with random nonces. No log grows large enough to require a
+/// new key, and a repeated nonce would reveal only that two records are identical.
 #[derive(Clone)]
 pub struct Seal(Arc<RandomizedNonceKey>);
 
@@ -64,8 +64,8 @@ impl fmt::Debug for Seal {
 #[derive(Clone, Debug)]
 pub struct Sealing {
     pub seal: Seal,
-    /// The encryption that existing files may still have. The member rewrites all such files when
-    /// it starts.
+    /// The previous encryption settings, which existing files may still use. The member re-encrypts
+    /// those files with `seal` when it starts.
     pub former: Former,
 }
 

@@ -29,8 +29,8 @@ pub(crate) struct Server {
     pub(crate) consensus: Consensus,
     pub(crate) reader: Reader,
     pub(crate) snapshots: Arc<SnapshotStore>,
-    /// No vote is granted before this time. A leader's lease may still rely on this member, and
-    /// openraft forgets that across a restart.
+    /// No vote is granted before this time. After a restart, a leader's lease may still rely on
+    /// this member's earlier acknowledgement, which openraft does not persist.
     pub(crate) votes_from: Instant,
     pub(crate) incoming: Arc<Mutex<Option<Incoming>>>,
     pub(crate) heard: Arc<Mutex<LeaderContact>>,
@@ -117,8 +117,8 @@ impl Server {
                 tracing::info!("this member has recovered the entries that its disk had lost");
             }
         } else if is_heartbeat && last > heard.lost {
-            // A heartbeat names the last entry that this member acknowledged, so a conflict means
-            // data loss.
+            // A heartbeat carries the ID of the last entry that this member acknowledged, so a
+            // conflict means that this member has lost that entry.
             tracing::warn!(
                 "this member's disk was rolled back to an older state: acknowledged entries are missing \
                  and will be replicated from the leader again"
@@ -128,8 +128,9 @@ impl Server {
     }
 
     /// Handles a vote request, and refuses it if a leader's lease may rely on this member.
-    /// openraft's own lease is as long as its vote timeout, so the request is marked as a
-    /// leadership transfer to bypass it.
+    /// openraft's own lease check would refuse votes for too long, because its lease equals its
+    /// vote timeout. The request is therefore marked as a leadership transfer, which bypasses that
+    /// check.
     async fn vote(
         &self,
         from: MemberId,
@@ -143,7 +144,8 @@ impl Server {
         if response.vote_granted {
             let mut heard = self.heard();
             // A leader's message that arrived meanwhile may have been acknowledged before the vote
-            // was cast, so the vote is withheld from the candidate.
+            // was cast, which renews that leader's lease. Do not report the vote to the candidate
+            // in that case.
             if !is_wanted && !heard.is_silent_since(asked) {
                 return Err(Refusal::NotNow);
             }
@@ -178,7 +180,7 @@ impl Server {
         if now < self.votes_from || request.last_log_id < heard.lost {
             return Err(Refusal::NotNow);
         }
-        // A leader checks its own lease as well.
+        // If this member is the leader, its own lease must have expired too.
         let is_over = heard.is_over(now, &self.timing) && !self.leads(&heard, now);
         if is_over || request.leadership_transfer {
             Ok(())

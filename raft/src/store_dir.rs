@@ -127,8 +127,8 @@ fn begin(root: &DiskPath, id: MemberId, is_sealed: bool) -> Result<(), StartErro
             });
         }
     }
-    // Sync the directory's own name first, or a crash could lose it along with a vote. Later starts
-    // that find `FORMAT` rely on this.
+    // Sync the parent directory first, or a crash could lose this whole directory, including a
+    // recorded vote. Later starts that find `FORMAT` assume that this sync has happened.
     root.parent().sync_dir().map_err(at(root))?;
     write_format(&path, id, is_sealed)
 }

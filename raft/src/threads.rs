@@ -12,7 +12,7 @@ use crate::sim::steps;
 /// Nice value of the consensus, log and machine threads: above ordinary work, below real time.
 const NICE: i32 = -10;
 
-/// Nice value of their helper threads.
+/// Nice value of the helper threads that encode snapshots and do file I/O.
 const ORDINARY: i32 = 0;
 
 /// A background worker that runs until it has no more work.

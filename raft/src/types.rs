@@ -10,9 +10,9 @@ use crate::driver::Driver;
 use crate::member::{Member, MemberId};
 
 openraft::declare_raft_types!(
-    /// Requests and replies are opaque bytes. Several leaders may be elected in succession within
-    /// one term (`leader_id_adv`), which saves an election timeout when two followers campaign at
-    /// once.
+    /// openraft's type parameters. Requests and replies are opaque bytes. Several leaders may be
+    /// elected in succession within one term (`leader_id_adv`), which saves an election timeout
+    /// when two followers campaign at once.
     pub(crate) TypeConfig:
         D = Data,
         R = Reply,

@@ -1,5 +1,6 @@
-//! Allow-list filtering of JSON objects. An engine matches keys case-insensitively and takes the
-//! last duplicate, so keys that are not recognized here must not reach it.
+//! Allow-list filtering of JSON request bodies. The container engine matches keys
+//! case-insensitively and takes the last duplicate, so an unrecognized key could override one that
+//! was checked. Unrecognized keys must therefore never reach the engine.
 
 use serde_json::{Map, Value};
 use swarmr_spec::nullable::is_trivial;
@@ -43,7 +44,8 @@ pub(crate) fn within(
     }
 }
 
-/// The error is the reason why a value requires the admin role.
+/// The result of authorizing a value for an operator. The error is the reason why the value
+/// requires the admin role.
 pub(crate) type Verdict = Result<(), String>;
 
 /// Denies anything but a zero value.

@@ -27,8 +27,9 @@ pub fn new_container(body: &mut Value, allowed: &[String]) -> Result<(), Denied>
     }))
 }
 
-/// Checks whether an operator could have created an existing container, given the `HostConfig` that
-/// the engine reports.
+/// Checks whether an operator would be allowed to create an existing container, given the
+/// `HostConfig` that the engine reports for it. Operators may act only on containers that pass this
+/// check.
 pub fn present_container(shown: &Value, allowed: &[String]) -> Result<(), Denied> {
     denied(match shown.is_object() {
         true => host_config(&mut shown.clone(), allowed),
@@ -95,7 +96,7 @@ fn denied(verdict: Verdict) -> Result<(), Denied> {
     verdict.map_err(Denied::unless_admin)
 }
 
-/// Rejects the labels by which nodes recognize the containers of tasks.
+/// Rejects the reserved labels by which agents identify task containers.
 fn labels(value: &Value) -> Verdict {
     let mut keys = value.as_object().into_iter().flat_map(|it| it.keys());
     let is_ours =

@@ -6,8 +6,8 @@ use serde_json::Value;
 use crate::allow_list::{Verdict, one_of, texts, unless_trivial, within};
 use crate::mount;
 
-/// The default Linux capabilities of a container, and two that affect only its own memory and CPU
-/// time.
+/// The capabilities that operators may add: a container's defaults, plus `IPC_LOCK` and `SYS_NICE`,
+/// which affect only the container's own memory and CPU time.
 const CAPABILITIES: &[&str] = &[
     "AUDIT_WRITE",
     "CHOWN",
@@ -27,8 +27,8 @@ const CAPABILITIES: &[&str] = &[
     "SYS_NICE",
 ];
 
-/// A sample of the paths in `/proc` and `/sys` that engines mask. If these are masked, the defaults
-/// are taken to be in effect.
+/// A sample of the paths in `/proc` and `/sys` that engines mask by default. A container that masks
+/// all of these is assumed to use the default list.
 const MASKED: &[&str] = &["/proc/kcore", "/proc/keys", "/sys/firmware"];
 const READ_ONLY: &[&str] = &["/proc/bus", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
 
@@ -179,7 +179,8 @@ pub(crate) fn network(name: &str) -> Verdict {
     }
 }
 
-/// Checks an entry of `DeviceRequests`. Requests other than for GPUs can map to any device or path.
+/// Checks an entry of `DeviceRequests`. Only GPU requests are allowed, because others can expose
+/// any host device or path.
 pub(crate) fn gpus(request: &mut Value) -> Verdict {
     let sets = request["Capabilities"].as_array();
     let is_of_gpus = |set: &Value| texts(set).iter().any(|capability| capability == "gpu");

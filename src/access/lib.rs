@@ -1,8 +1,9 @@
 //! Authorization of remote clients, and of requests between nodes ([`nodes`]). Performs no I/O.
-//! [`rule`] gives the minimum role for each client request. The content of operators' requests is
-//! checked too, because it could give them control of a node: containers in `container`, services
-//! in `service`, and all proposed operations in `proposal`. The underlying rule is that an operator
-//! may touch only what it could have created.
+//!
+//! [`rule`] gives the minimum role for each client request. For clients with the operator role, the
+//! request's content is checked too, because it could give them control of a node: containers in
+//! `container`, services in `service`, and all proposed operations in `proposal`. The underlying
+//! rule is that an operator may act only on objects that it would be allowed to create.
 
 mod allow_list;
 mod container;

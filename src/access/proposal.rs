@@ -9,7 +9,8 @@ use swarmr_state::{Op, State};
 use crate::Denied;
 use crate::service::service;
 
-/// Authorizes an operation. Every change ends up here, whichever route it came through.
+/// Authorizes an operation that a client proposes. Every client change passes this check,
+/// regardless of its API route.
 pub fn proposal(role: ClientRole, op: &Op, state: &State) -> Result<(), Denied> {
     match role {
         ClientRole::Admin => Ok(()),
@@ -93,8 +94,9 @@ fn of_operator(op: &Op, state: &State) -> Result<(), Denied> {
     }
 }
 
-/// Authorizes replacing a secret or config. The new content reaches every service that uses the
-/// file or can roll back to it, and it may be a script that runs as root on the node.
+/// Authorizes replacing a secret or config. The operator must be allowed to create every service
+/// that uses the file or can roll back to a spec that does. Otherwise it could replace a script
+/// that runs as root on the node.
 fn users_of(file: FileId, state: &State) -> Result<(), Denied> {
     let files = [file].into();
     let specs = state.services().flat_map(|service| service.all_specs());

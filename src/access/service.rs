@@ -130,7 +130,8 @@ fn extension(own: &Extension, allowed: &[String], reasons: &mut Reasons) {
         revisions_limit: _,
         schedule: _,
         depends_on: _,
-        // Init containers have the task's privileges and no more.
+        // Init containers need no check of their own, because they have no more privileges than
+        // their task.
         init_containers: _,
         rebalance: _,
         strict_single: _,

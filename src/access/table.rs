@@ -71,7 +71,7 @@ const TABLE: &[Rule] = &[
     ("GET",    "/swarmr/v1/audit",                   Admin,    Nothing),
     ("GET",    "/swarmr/v1/audit/check",             Admin,    Nothing),
     ("GET",    "/swarmr/v1/status",                  Viewer,   Nothing),
-    // A link cannot grant a higher role than the caller's.
+    // Creates a login link for the web UI. The link cannot grant a higher role than the caller's.
     ("POST",   "/swarmr/v1/page",                    Viewer,   Nothing),
     ("GET",    "/swarmr/v1/load",                    Viewer,   Nothing),
     ("GET",    "/swarmr/v1/openapi.json",            Viewer,   Nothing),
@@ -95,7 +95,8 @@ const TABLE: &[Rule] = &[
     ("GET",    "/tasks/{}",                          Viewer,   Nothing),
     ("GET",    "/tasks/{}/logs",                     Viewer,   Nothing),
 
-    // Changing a network of one node's engine requires the admin role.
+    // The handlers additionally require the admin role for changes to the local engine's own
+    // networks.
     ("GET",    "/networks",                          Viewer,   Nothing),
     ("GET",    "/networks/{}",                       Viewer,   Nothing),
     ("POST",   "/networks/create",                   Operator, Proposal),
@@ -175,7 +176,8 @@ const TABLE: &[Rule] = &[
     ("POST",   "/swarmr/v1/volumes/{}/release",      Operator, Nothing),
     ("POST",   "/swarmr/v1/volumes/{}/move",         Operator, Nothing),
     ("POST",   "/swarmr/v1/volumes/{}/cancel-move",  Operator, Nothing),
-    // An operator can also mount any volume in a service.
+    // Backups and restores give an operator no new access, because it can already mount any volume
+    // in a service.
     ("POST",   "/swarmr/v1/volumes/{}/backup",       Operator, Nothing),
     ("POST",   "/swarmr/v1/volumes/{}/restore",      Operator, Nothing),
     ("GET",    "/plugins",                           Viewer,   Nothing),
@@ -190,7 +192,8 @@ pub fn rules() -> impl Iterator<Item = &'static Rule> {
 /// Finds the rule for a request from its decoded path segments, without the version. `None` means
 /// that the admin role is required.
 pub fn rule(method: &str, path: &[&str]) -> Option<&'static Rule> {
-    // A later parser could interpret such segments as a different path.
+    // Require the admin role for ambiguous segments, because a later parser could interpret them as
+    // a different path.
     let is_plain =
         |part: &&str| !matches!(*part, "" | "." | "..") && !part.contains(['/', '\\', '\0']);
     if !path.iter().all(is_plain) {

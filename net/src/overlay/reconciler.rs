@@ -151,7 +151,8 @@ impl Overlay {
         plan
     }
 
-    /// Executes `plan.grow`, the first phase of the plan, and returns the errors of failed steps.
+    /// Executes `plan.grow`, the steps that must precede the load balancer's update, and returns
+    /// the errors of failed steps.
     pub async fn grow(&mut self, desired: &DesiredOverlay, plan: &Plan) -> Vec<OverlayProblem> {
         let wanted = desired
             .networks
@@ -161,8 +162,8 @@ impl Overlay {
         self.execute(&plan.grow).await
     }
 
-    /// Executes `plan.shrink`, the second phase of the plan, and returns the errors of failed
-    /// steps.
+    /// Executes `plan.shrink`, the steps that must follow the load balancer's update, and returns
+    /// the errors of failed steps.
     pub async fn shrink(&mut self, desired: &DesiredOverlay, plan: &Plan) -> Vec<OverlayProblem> {
         let problems = self.execute(&plan.shrink).await;
         let wanted: BTreeSet<String> = desired

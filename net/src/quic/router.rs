@@ -13,7 +13,8 @@ use super::connection::Connection;
 use super::refusal::{Refusal, RefusalCode};
 use crate::identity::{PeerIdentity, Role};
 
-/// The peers that may use a protocol, from the least to the most restrictive level.
+/// The peers that may use a protocol. Each level also admits the peers of the more restrictive
+/// levels after it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Access {
     /// Any peer, even without a certificate. A certificate that is presented must be valid.

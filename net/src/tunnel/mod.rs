@@ -1,10 +1,10 @@
 //! WireGuard encryption between hosts, underneath the overlays.
 //!
-//! Each host has an address inside the tunnel and uses it as its VTEP, so layer 2 is unaware of the
-//! encryption. There are two implementations. [`KernelTunnel`] configures the kernel's. [`Tunnel`]
-//! runs the protocol in user space for kernels without it, with a TUN device, a UDP socket and one
-//! thread per direction. Any two hosts interoperate, because `desired` defines for both
-//! implementations which keys are used.
+//! Each host has an address inside the tunnel and uses it as its VXLAN endpoint (VTEP), so the
+//! overlays are unaware of the encryption. There are two implementations. [`KernelTunnel`]
+//! configures the kernel's WireGuard. [`Tunnel`] runs the protocol in user space for kernels
+//! without WireGuard, with a TUN device, a UDP socket and one thread per direction. The two
+//! interoperate, because both select their keys by the rules in `desired`.
 //!
 //! `key`, `desired`, `gso` and `peers` are plain data, `pair` is one `boringtun` session, and
 //! `send_batch` and `pump` move packets.

@@ -75,7 +75,8 @@ impl Pair {
             TunnResult::WriteToTunnelV4(packet, _) => return Received::Packet(packet.len()),
             TunnResult::WriteToNetwork(message) => answer(message),
             TunnResult::Done => {}
-            // Containers' packets are always inside the overlay's IPv4 packets.
+            // The tunnel carries only IPv4, because even containers' IPv6 packets are encapsulated
+            // in VXLAN over IPv4.
             TunnResult::WriteToTunnelV6(..) | TunnResult::Err(_) => return Received::Refused,
         }
         // Send the packets that were queued during the handshake.

@@ -14,12 +14,13 @@ use super::desired::in_use;
 use super::pair::{MAX_CONTROL_BYTES, Pair, PairId};
 use super::{DesiredTunnel, PrivateKey, PublicKey};
 
-/// Handshake initiations processed per second. Above this rate, senders must prove their address
-/// with a cookie.
+/// Maximum number of handshake initiations processed per second. Above this rate, senders must
+/// validate their address with a WireGuard cookie.
 const HANDSHAKES: u64 = 500;
-/// The low bits of an index distinguish the sessions of one key pair.
+/// Number of low bits of a WireGuard receiver index that distinguish the sessions of one `Pair`.
+/// The remaining bits identify the `Pair`.
 const INDEX_SHIFT: u32 = 8;
-/// Number of key pair indexes, which use the remaining bits.
+/// Number of distinct `Pair` indexes that fit in the high bits of a receiver index.
 const INDEXES: u32 = 1 << (32 - INDEX_SHIFT);
 
 /// A snapshot of all peers.
@@ -39,7 +40,7 @@ pub(super) struct Peer {
     configured: SocketAddrV4,
     /// The source address of the peer's last message.
     endpoint: AtomicU64,
-    /// One per key of the peer, newest first.
+    /// One `Pair` for each of the peer's public keys, newest first.
     pairs: Vec<Arc<Pair>>,
 }
 
@@ -53,7 +54,7 @@ struct LocalKey {
 /// The session that an incoming message belongs to.
 pub(super) enum Demuxed {
     For(Arc<Peer>, Arc<Pair>),
-    /// The buffer holds a cookie reply of this length, because the sender must prove its address.
+    /// The sender must validate its address first. The buffer holds a cookie reply of this length.
     Answer(usize),
     Nobody,
 }
@@ -107,8 +108,8 @@ impl Peers {
         self.by_address.insert(peer.address, peer);
     }
 
-    /// Returns an index that neither this table nor `before` uses, so that messages for an old key
-    /// pair cannot reach a new one.
+    /// Returns an index that neither this table nor `before` uses, so that messages for an old
+    /// `Pair` cannot reach a new one.
     fn draw_index(&mut self, before: &Self) -> u32 {
         loop {
             self.next_index = (self.next_index + 1) % INDEXES;
@@ -154,7 +155,8 @@ impl Peers {
         }
     }
 
-    /// Handles a handshake initiation, which contains the sender's key encrypted for this host's.
+    /// Finds the session for a handshake initiation. That message has no receiver index, but
+    /// contains the sender's public key, encrypted for this host's key.
     fn sort_first(&self, message: &[u8], from: IpAddr, buffer: &mut [u8]) -> Demuxed {
         debug_assert!(buffer.len() >= MAX_CONTROL_BYTES);
         let Some(ours) = &self.ours else {
@@ -201,7 +203,8 @@ impl Peer {
         }
     }
 
-    /// Returns the key pair to send with, or `None` if no key of the peer is known.
+    /// Returns the `Pair` to encrypt outgoing packets with, or `None` if no key of the peer is
+    /// known.
     pub(super) fn pair(&self) -> Option<&Arc<Pair>> {
         in_use(&self.pairs, |pair| pair.is_ready())
     }

@@ -17,7 +17,7 @@ use super::pair::{MAX_CONTROL_BYTES, OVERHEAD, Received};
 use super::peers::{Demuxed, Peers};
 use super::send_batch::{SendBatch, Socket};
 
-/// Number of reads from the device before the batch is flushed.
+/// Maximum number of reads from the TUN device before the outgoing batch is flushed.
 const READS_PER_BATCH: usize = 64;
 /// Maximum size of a coalesced packet from the kernel, in bytes.
 const MAX_PACKET_BYTES: usize = 1 << 16;
@@ -114,7 +114,7 @@ pub(super) fn inward(shared: &Arc<Shared>) {
             let udp = UdpSockRef::from(&shared.socket.udp);
             shared.socket.state.recv(udp, &mut slices, &mut metas)
         };
-        // Errors from earlier sends are reported here too.
+        // Ignore errors, because the socket also reports failures of earlier sends here.
         let Ok(count) = received else { continue };
         let peers = shared.peers.load();
         for (buffer, meta) in buffers.iter().zip(&metas).take(count) {

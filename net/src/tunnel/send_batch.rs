@@ -10,8 +10,8 @@ use rustix::event::{PollFd, PollFlags, poll};
 /// Maximum size of a batch in bytes. It must be below the maximum packet size, because the kernel
 /// first treats the batch as one packet.
 const MAX_BATCH_BYTES: usize = 60_000;
-/// Time to wait for space in the socket's buffer. After that the message is dropped, as a network
-/// would.
+/// Timeout for space in the socket's send buffer. After it the message is dropped, as on a
+/// congested network.
 const SEND_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// A UDP socket that sends and receives messages in batches.
@@ -79,8 +79,8 @@ impl SendBatch {
         }
     }
 
-    /// Adds the message that `write` puts into the given buffer, and whose length it returns.
-    /// Flushes first if the message cannot join the current batch.
+    /// Adds a message for `to`. `write` must write the message into the buffer that it receives and
+    /// return its length. Flushes first if the message cannot be part of the current batch.
     pub(super) fn add(
         &mut self,
         socket: &Socket,

@@ -23,7 +23,7 @@ use super::send_batch::Socket;
 use super::{DEVICE, DesiredTunnel, Traffic};
 use crate::overlay::NetlinkError;
 
-/// Interval for running the protocol's timers, whose periods are seconds.
+/// Interval at which WireGuard's timers are checked. Their timeouts are measured in seconds.
 const TICK: Duration = Duration::from_millis(250);
 /// Size of each socket buffer in bytes, to absorb packets while the threads wait for a CPU.
 const BUFFER: usize = 4 << 20;
@@ -102,8 +102,8 @@ impl Tunnel {
         shape(&self.desired) == shape(desired)
     }
 
-    /// Applies `desired`, which must satisfy [`can_become`](Self::can_become). Sessions whose peer and
-    /// keys remain continue.
+    /// Applies `desired`, which must satisfy [`can_become`](Self::can_become). Sessions whose peer
+    /// and keys are unchanged are not interrupted.
     pub async fn change(&mut self, desired: &DesiredTunnel) -> Result<(), TunnelError> {
         device::set_up(desired).await.map_err(TunnelError::SetUp)?;
         if self.desired != *desired {

@@ -20,8 +20,9 @@ use crate::types::{LogId, TypeConfig};
 /// Maximum number of requests in flight.
 const MAX_IN_FLIGHT: usize = 4;
 
-/// How long a commit notification waits for new entries to carry it. Longer than a client on the
-/// leader's host needs to read its response and write again.
+/// How long a commit notification is delayed in case new entries can carry the commit index
+/// instead. It is longer than a client on the leader's host needs to read its response and send its
+/// next write.
 const LINGER: Duration = Duration::from_millis(1);
 
 type Request = AppendEntriesRequest<TypeConfig>;
@@ -39,7 +40,8 @@ struct Appends<'a, S> {
     count: u64,
     /// For each request in flight, its number and the last log ID that it confirms.
     awaited: Vec<(u64, Option<LogId>)>,
-    /// A response was withheld, so nothing is sent until the next one arrives.
+    /// Whether a response was withheld from openraft (see `is_ambiguous`). No request is sent until
+    /// another response has been passed on.
     is_owed: bool,
     /// The commit index of the last request, if that request carried entries.
     told_with_entries: Option<u64>,
@@ -112,9 +114,10 @@ impl<S: Stream<Item = Request> + Unpin> Appends<'_, S> {
         None
     }
 
-    /// Returns the request to send. A commit notification is replaced by the next request if that
-    /// arrives soon. Nothing is delayed while a request is in flight, because openraft would count
-    /// that response for the delayed request too.
+    /// Returns the request to send. A commit notification is delayed by up to `LINGER`, and
+    /// replaced by the next request if one arrives in that time. Nothing is delayed while another
+    /// request is in flight, because openraft would treat that request's response as acknowledging
+    /// the delayed request too.
     async fn linger(&mut self, request: Request) -> Request {
         let may_wait = request.entries.is_empty() && self.sent.is_empty();
         let Some(told) = self.told_with_entries.filter(|_| may_wait) else {
@@ -132,9 +135,10 @@ impl<S: Stream<Item = Request> + Unpin> Appends<'_, S> {
         })
     }
 
-    /// Returns whether a later request in flight ends at the same log ID. openraft treats one
-    /// response as acknowledging all such requests, and starts the leader's lease at the send time
-    /// of the newest, which may not have arrived.
+    /// Returns whether a later request in flight ends at the same log ID as `answered`. openraft
+    /// treats one response as acknowledging all requests with that log ID, and starts the leader's
+    /// lease at the send time of the newest. The follower may not have received that one yet, so
+    /// the response must be withheld.
     fn is_ambiguous(&self, answered: &Answered) -> bool {
         let mut awaited = self.awaited.iter();
         awaited.any(|(number, last)| *number > answered.number && *last == answered.last)

@@ -98,7 +98,8 @@ impl Content {
         })
     }
 
-    /// Returns the content after a power cut, given the fate of each unsynced change.
+    /// Returns the content after a power cut. `fates` specifies which unsynced changes reached the
+    /// disk.
     pub(super) fn cut(&self, fates: &mut impl Iterator<Item = Fate>) -> Self {
         let mut found = self.kept.clone();
         let mut end = None;

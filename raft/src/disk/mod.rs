@@ -1,9 +1,9 @@
 //! The file system interface for all I/O in a member's directory. [`RealDisk`] is the host's file
-//! system. [`SimDisk`] is in memory, and tests can cut its power.
+//! system. [`SimDisk`] is in memory, and lets tests simulate power failures.
 //!
-//! This module is always compiled, and hidden from the documentation. Behind a feature flag it
-//! would be missing from test runs without that flag. A program that creates no `SimDisk` contains
-//! none of its code.
+//! This module is always compiled, and hidden from the documentation. It has no feature flag,
+//! because test runs without that flag would lack it. A program that creates no `SimDisk` contains
+//! none of the simulator's code.
 
 mod content;
 mod path;
@@ -26,7 +26,8 @@ pub use self::real::RealDisk;
 pub use self::sim::{Fault, SimDisk};
 pub use self::volume::{Damage, Fate, Unsynced, Volume};
 
-/// A file system. Data is durable once its file is synced, and a name once its directory is synced.
+/// A file system. File data is durable once the file is synced, and a directory entry once its
+/// directory is synced.
 pub trait Disk: Debug + Send + Sync + 'static {
     fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn DiskFile>>;
 

@@ -34,7 +34,7 @@ struct State {
     operations: u64,
     /// The volume after each operation, while recording is on.
     history: Option<Vec<Volume>>,
-    /// Pending faults, each with the number of the first operation that it may hit.
+    /// Pending faults, each with the number of the first operation that it may affect.
     faults: Vec<(u64, Fault)>,
     fired: BTreeMap<Fault, u64>,
     is_full: bool,
@@ -57,7 +57,7 @@ pub enum Fault {
     Sync,
 }
 
-/// The class of an operation, which determines the faults that can hit it.
+/// The class of an operation, which determines the faults that can be injected into it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Name,
@@ -124,8 +124,8 @@ impl SimDisk {
         self.0.gate.lock().expect("lock poisoned")
     }
 
-    /// Crashes the process just before the given operation, or before the next one if that has
-    /// passed.
+    /// Crashes the simulated process just before the operation numbered `operation`, or before the
+    /// next operation if that one has already run.
     pub fn end_before(&self, operation: u64) {
         self.state().ends_before = Some(operation);
     }
@@ -143,8 +143,8 @@ impl SimDisk {
         Self::holding(state.volume.clone())
     }
 
-    /// Like `end_process`, but also cuts the power, so any subset of the unsynced changes may
-    /// survive. `below` makes the choices and must return a number less than its argument.
+    /// Like `end_process`, but also cuts the power, so a random subset of the unsynced changes
+    /// survives. `below(n)` is the source of randomness and must return a number less than `n`.
     pub fn cut_power(&self, below: impl FnMut(u64) -> u64) -> Self {
         let left = self.end_process().volume();
         Self::holding(left.cut(&left.draw(below)))

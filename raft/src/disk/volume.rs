@@ -1,5 +1,5 @@
-//! The content of a simulated disk as a plain value. Tests keep one per operation and apply every
-//! possible power cut to it.
+//! The content of a simulated disk as a plain value. Tests record a copy after each disk operation,
+//! and simulate every possible outcome of a power cut on each copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -17,9 +17,9 @@ pub struct Volume {
     files: BTreeMap<FileId, Content>,
     next_file: FileId,
     names: Names,
-    /// The names that are durable.
+    /// The directory entries that are durable.
     kept_names: Names,
-    /// Unsynced changes to names, oldest first.
+    /// Unsynced changes to directory entries, oldest first.
     pending: Vec<Naming>,
 }
 
@@ -94,7 +94,8 @@ impl Volume {
         names.chain(files.flat_map(Content::unsynced)).collect()
     }
 
-    /// Returns the volume after a power cut. Changes without a fate are lost.
+    /// Returns the volume after a power cut. `fates` has the outcome of each unsynced change, and
+    /// changes beyond its end are lost.
     pub fn cut(&self, fates: &[Fate]) -> Self {
         let mut fates = fates.iter().copied();
         let mut names = self.kept_names.clone();
@@ -121,7 +122,8 @@ impl Volume {
         found
     }
 
-    /// Chooses random fates. `below` must return a number less than its argument.
+    /// Chooses a random outcome for each unsynced change. `below(n)` must return a random number
+    /// less than `n`.
     pub fn draw(&self, mut below: impl FnMut(u64) -> u64) -> Vec<Fate> {
         let unsynced = self.unsynced();
         let choose = |_| [Fate::Lost, Fate::Kept][below(2) as usize];
@@ -249,7 +251,7 @@ impl Volume {
         path.parent().is_none() || self.names.get(path) == Some(&Node::Dir)
     }
 
-    /// Returns the files that have a name, or may have one again after a power cut.
+    /// Returns the files that have a directory entry, or may have one again after a power cut.
     fn reachable(&self) -> BTreeSet<FileId> {
         let named = self.names.values().chain(self.kept_names.values());
         let made = self.pending.iter().filter_map(|change| match change {

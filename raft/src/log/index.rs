@@ -13,13 +13,13 @@ use crate::types::{Entry, LogId, Payload, Vote};
 /// The log's content, including changes that have not reached the disk yet.
 #[derive(Debug)]
 pub(super) struct Index {
-    /// Index of the first slot, or of the next entry if there are no slots.
+    /// Log index of the first element of `slots`, or of the next entry if `slots` is empty.
     first: u64,
     slots: VecDeque<Slot>,
     purged: Option<LogId>,
     vote: Option<Vote>,
     committed: Option<LogId>,
-    /// Slots before this one have no payload in memory.
+    /// Log index from which payloads are cached. Earlier entries must be read from disk.
     cached_from: u64,
     cached_bytes: usize,
     cache_limit: usize,
@@ -248,9 +248,9 @@ impl Index {
         self.segments.insert(number, Segment { file, last: None });
     }
 
-    /// Removes and returns the segments before `active` that hold no entry after `purged`. The
-    /// writer passes the last durable purge. A later one may be pending, and using that would leave
-    /// a gap in the log if it never reached the disk.
+    /// Removes and returns the segments before `active` that hold no entry after `purged`. `purged`
+    /// must be the last purge that is durable, not a later pending one. Deleting segments for a
+    /// purge that never reached the disk would leave a gap in the log.
     pub(super) fn unused_segments(&mut self, active: u64, purged: LogId) -> Vec<u64> {
         let older = self.segments.range(..active);
         let mut needed = older.filter(|(_, segment)| segment.last > Some(purged.index));

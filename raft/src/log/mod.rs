@@ -1,4 +1,4 @@
-//! The durable log. Entries, votes and the commit position form one stream of checksummed records,
+//! The durable log. Entries, votes and the commit index form one stream of checksummed records,
 //! split into segment files that are deleted whole.
 //!
 //! `segment` and `record` define the format, `recover` loads a directory, `index` is the in-memory
@@ -52,7 +52,8 @@ const PERMIT_BYTES: usize = 1024;
 /// Maximum bytes of entries read for one message, unless a single entry is larger.
 const READ_BYTES: usize = 1 << 20;
 
-/// How long a new commit position waits to be written together with entries.
+/// How long writing a new commit index is delayed, so that it can be written together with new
+/// entries.
 const COMMITTED_DELAY: Duration = Duration::from_secs(1);
 
 /// The log in one directory. When it is dropped, the writer drains its queue and exits.
@@ -64,8 +65,8 @@ pub(crate) struct Log {
     late: Arc<Mutex<PendingCommit>>,
 }
 
-/// A commit position that is not written yet. Writing each one separately would wake the writer
-/// needlessly.
+/// A commit index that has not been written yet. Writing each one separately would wake the writer
+/// thread needlessly.
 #[derive(Debug, Default)]
 struct PendingCommit {
     committed: Option<LogId>,
@@ -138,7 +139,8 @@ impl Log {
         Ok((log, LogThread { thread, counters }))
     }
 
-    /// Writes the pending commit position after a delay, unless an append has carried it by then.
+    /// Writes the pending commit index after `COMMITTED_DELAY`, unless it has been written with new
+    /// entries by then.
     fn watch_late(&self) {
         let (late, commands) = (self.late.clone(), self.commands.downgrade());
         TypeConfig::spawn(async move {

@@ -122,7 +122,7 @@ impl<'a> Reader<'a> {
         let what = "position";
         let present = self.byte(what)?;
         let (term, leader, index) = (self.number(what)?, self.number(what)?, self.number(what)?);
-        // The following entry's index would overflow.
+        // Reject the maximum index, because computing the next entry's index would overflow.
         if index == u64::MAX {
             return Err(Malformed(what));
         }

@@ -139,8 +139,9 @@ pub(super) fn frame(bytes: &[u8], segment: u64, offset: u64) -> Result<Frame<'_>
     })
 }
 
-/// Returns whether a record could start here. This is a cheap filter before the checksum, which may
-/// cover the rest of the file.
+/// Returns whether `bytes` could start with a record. This cheap check avoids most checksum
+/// computations on garbage, where a random length field can make each one cover the rest of the
+/// file.
 pub(super) fn may_begin(bytes: &[u8]) -> bool {
     matches!(bytes.get(10..12), Some([0, 0]))
 }
@@ -159,7 +160,7 @@ pub(super) fn decode(
         le_u64(&head[24..32]),
         le_u64(&head[32..40]),
     );
-    // The following entry's index would overflow.
+    // Reject the maximum index, because computing the next entry's index would overflow.
     if id.index == u64::MAX {
         return Err(Fault::Unknown("a record with the maximum index".to_owned()));
     }

@@ -1,5 +1,6 @@
-//! Rebuilds the log from its segment files. Runs once at startup, before any request is served. It
-//! truncates a write that the last crash tore, and rejects damage that a crash cannot explain.
+//! Rebuilds the log from its segment files. Runs once at startup, before any request is served. A
+//! torn (partial) write from the last crash is truncated. Corruption that a crash cannot explain is
+//! an error.
 
 use std::io;
 use std::sync::Arc;

@@ -23,7 +23,7 @@ const BATCH_BYTES: usize = 4 << 20;
 /// A command for the writer. Commands take effect in the order in which they were sent.
 pub(super) enum Command {
     Append {
-        /// A pending commit position, written before the entries.
+        /// A pending commit index, written before the entries.
         committed: Option<LogId>,
         entries: Vec<Entry>,
         done: IOFlushed<TypeConfig>,
@@ -49,7 +49,8 @@ pub(super) struct Writer {
     file: Arc<dyn DiskFile>,
     offset: u64,
     batch: u32,
-    /// The state written so far, which is repeated at the start of each segment.
+    /// The latest vote, purge and commit index that were written. They are repeated at the start of
+    /// each segment.
     vote: Option<Vote>,
     purged: Option<LogId>,
     committed: Option<LogId>,
@@ -183,8 +184,8 @@ impl Writer {
             }
         }
         if let Err(error) = self.file.write_all_at(&bytes, self.offset) {
-            // Nothing in this batch was acknowledged. Truncate the partial write for the next
-            // startup.
+            // Nothing in this batch was acknowledged. Truncate the partial write, so that the next
+            // startup does not find it.
             let taken_back = self.file.set_length(self.offset);
             let _ = taken_back.and_then(|()| self.file.sync_data());
             return Err(error);
@@ -207,8 +208,9 @@ impl Writer {
         record::encode(record, self.number, offset, batch, seal, bytes)
     }
 
-    /// Encodes the last record of a batch. If the batch would end at an offset where a torn write
-    /// is ambiguous, the vote is repeated as padding.
+    /// Encodes the last record of a batch. If the batch would end too close to a sector boundary
+    /// for recovery to recognize a torn write (see `segment::is_clear_end`), the vote record is
+    /// repeated as padding.
     fn encode_last(&self, record: &Record, bytes: &mut Vec<u8>) -> Location {
         let from = bytes.len();
         let place = self.encode(record, true, bytes);

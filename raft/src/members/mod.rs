@@ -24,7 +24,7 @@ use crate::types::{Consensus, Contact, TypeConfig};
 
 type Change = ChangeMembers<MemberId, Contact>;
 
-/// Serializes membership changes from any number of callers.
+/// Runs membership changes one at a time, however many callers request them.
 #[derive(Clone)]
 pub(crate) struct Members {
     id: MemberId,

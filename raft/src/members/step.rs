@@ -1,5 +1,5 @@
-//! A single openraft membership step. It starts only on the leader, is retried after transient
-//! errors, and is complete when the status shows it.
+//! A single membership change in openraft. The change starts only on the leader, is retried after
+//! transient errors, and is complete when this member's `Status` shows the new membership.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -31,7 +31,8 @@ const KEPT: usize = 2;
 pub(crate) struct SnapshotFile {
     file: Arc<SealedFile>,
     path: DiskPath,
-    /// Set if the file was received and has not been adopted by the store.
+    /// Set if the file was received from the leader and is still a temporary file (see
+    /// `SnapshotStore::adopt`).
     received: Option<Arc<Received>>,
 }
 
@@ -142,8 +143,9 @@ struct Head {
 }
 
 impl SnapshotStore {
-    /// Finds the newest intact snapshot. A damaged or missing one is an error, unless an older
-    /// snapshot and the log cover it. `log_begins` is the first index that the log still has.
+    /// Opens the store and finds the newest intact snapshot. A damaged or missing snapshot is an
+    /// error, unless the state can be rebuilt from an older snapshot and the log. `log_begins` is
+    /// the first index that the log still has.
     pub(crate) fn open(
         dir: &DiskPath,
         log_begins: u64,
@@ -157,8 +159,8 @@ impl SnapshotStore {
             names: Mutex::default(),
         };
         store.remove_leftovers().map_err(at(dir))?;
-        // The previous process may have exited before syncing the name of a snapshot that the log
-        // will rely on.
+        // The previous process may have exited before syncing the directory entry of a snapshot
+        // that the log will rely on.
         dir.sync_dir().map_err(at(dir))?;
         let mut damage = None;
         for path in store.paths().map_err(at(dir))? {

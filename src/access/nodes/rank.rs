@@ -26,25 +26,26 @@ pub struct Certified {
     pub as_of: Option<u64>,
 }
 
-/// A node's role as reported by managers.
+/// A node's role according to the managers, at log index `as_of`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KnownRole {
     pub as_of: u64,
     pub is_manager: bool,
 }
 
-/// Information about a node from sources other than its certificate.
+/// What the local node knows about a peer from sources other than the peer's certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Known {
-    /// The latest report. `None` if no manager has sent one yet.
+    /// The peer's latest role according to the managers. `None` if no manager has reported it yet.
     pub told: Option<KnownRole>,
     pub is_removed: bool,
-    /// Whether the node is in the Raft group. Only known if this node is in it too.
+    /// Whether the peer is in the Raft group. The local node knows this only if it is in the group
+    /// too.
     pub votes: bool,
 }
 
 impl KnownRole {
-    /// Reads the role from a manager's own copy of the state.
+    /// Reads the role of `node` from a manager's own copy of the cluster state.
     pub fn by_state(state: &State, node: NodeId) -> Option<Self> {
         state.cluster()?;
         Some(Self {
@@ -53,8 +54,8 @@ impl KnownRole {
         })
     }
 
-    /// Reads the role from the trust data that every node receives. Managers of older releases do
-    /// not include the list of managers.
+    /// Reads the role of `node` from the list of managers that every assignment carries. Returns
+    /// `None` if the list is empty, because managers of older releases do not send it.
     pub fn by_trust(trust: &AssignedTrust, node: NodeId) -> Option<Self> {
         (!trust.managers.is_empty()).then(|| Self {
             as_of: trust.as_of,
@@ -71,8 +72,9 @@ impl Rank {
         if certified.role == Role::Worker {
             return Self::Member;
         }
-        // If the certificate is newer than this node's information, this node is behind. It must
-        // accept the unknown manager, which may be its only source of updates.
+        // If the peer's certificate is newer than the local role information, the local node is out
+        // of date. It must accept the peer as a manager, because that peer may be its only source
+        // of updates.
         let is_newer = |told: KnownRole| certified.as_of.is_some_and(|as_of| as_of > told.as_of);
         match known.told {
             Some(told) if !told.is_manager && !is_newer(told) => match known.votes {

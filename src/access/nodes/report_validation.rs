@@ -1,5 +1,6 @@
-//! Validation of nodes' reports. A node may report only on its own objects, and only as much as
-//! fits in the replicated state. An oversized log entry would block all other nodes' reports.
+//! Validation of nodes' reports. A node may report only on its own objects. Reports are limited in
+//! size because they are replicated, and an oversized log entry would block all other nodes'
+//! reports.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,15 +11,15 @@ use swarmr_state::encoding::codec;
 use swarmr_state::objects::node::NodeDescription;
 use swarmr_state::objects::tunnel::TunnelKey;
 
-/// Maximum size of a description without its volumes. A node with hundreds of devices needs a third
-/// of this.
+/// Maximum encoded size of a node's description, excluding its volume list. A node with hundreds of
+/// devices needs a third of this.
 const DESCRIPTION_BYTES_MAX: usize = 64 << 10;
 /// Maximum size of the volume list. A longer list is dropped, and the rest of the description is
 /// still recorded.
 const VOLUMES_BYTES_MAX: usize = 256 << 10;
 /// Maximum length of `HOST:PORT`. A host name has at most 255 bytes.
 const ADDRESS_BYTES_MAX: usize = 261;
-/// Maximum length of each text in a report. The rest is truncated.
+/// Maximum length in bytes of a task report's message and of its error. Longer text is truncated.
 const TEXT_BYTES_MAX: usize = 4 << 10;
 /// Maximum length of a container ID, which normally has 64 characters.
 const CONTAINER_BYTES_MAX: usize = 128;
@@ -43,15 +44,17 @@ fn shortened(mut report: TaskReport) -> TaskReport {
     report
 }
 
-/// Validates a node's description, and removes tunnel keys that belong to another node, whose
-/// traffic would be lost. Returns `None` if the description is too large.
+/// Validates a node's description. Removes any tunnel key that another node already uses, because a
+/// duplicate key would divert that other node's traffic. Returns `None` if the description is too
+/// large.
 pub fn own_description(
     state: &State,
     node: NodeId,
     mut reported: NodeDescription,
 ) -> Option<NodeDescription> {
     let known = state.node(node).map(|it| &it.description);
-    // Every node resends its description to a new leader.
+    // Skip validation if nothing changed, which is common because every node resends its
+    // description to a new leader.
     if known == Some(&reported) {
         return Some(reported);
     }
@@ -73,8 +76,9 @@ pub fn own_description(
     Some(reported)
 }
 
-/// Validates the address that a node advertises. Another node's address is harmless, because
-/// callers verify the certificate of the node that they intend to reach.
+/// Validates the address that a node advertises, and returns `None` if it is too long. Advertising
+/// another node's address is harmless, because callers verify the certificate of the node that they
+/// intend to reach.
 pub fn own_address(reported: String) -> Option<String> {
     (reported.len() <= ADDRESS_BYTES_MAX).then_some(reported)
 }
@@ -122,7 +126,8 @@ mod tests {
         }
     }
 
-    /// A cluster in which nodes 2 and 3 have the task and tunnel key with their own number.
+    /// Returns a cluster in which nodes 2 and 3 each have one task and one tunnel key, numbered
+    /// like the node.
     fn state() -> State {
         let mut state = State::default();
         let first = begun_by(add_node(1, Role::Manager));

@@ -1,6 +1,7 @@
-//! Every request between nodes, with the minimum rank and whose objects it may concern.
+//! The authorization rules for requests between nodes: the caller's minimum rank for each request,
+//! and the objects that the request may concern.
 //!
-//! Listeners use only this table. A message without a rule here does not compile.
+//! Listeners authorize requests only by this table. A message without a rule here does not compile.
 
 use swarmr_protocol::control::ControlRequest;
 use swarmr_protocol::engine::EngineRequest;
@@ -98,12 +99,13 @@ table! {
         Described        Member    Own
         MayRun           Member    Own
         AskTime          Member    Own
-        // A connection wakes a service that is scaled to zero, and containers on any node can
-        // connect.
+        // A client connection wakes a service that is scaled to zero. Any node may report one,
+        // because containers on any node can connect to the service.
         Called           Member    Any
         Transfer         Member    Own
     }
-    // Gossip is only a hint. It can briefly divert traffic from other nodes, but decides nothing.
+    // Gossip is only a hint. A false report can briefly take another node out of load balancing,
+    // but does not change the cluster state.
     GOSSIP {
         Gossip           Member    Any
     }
@@ -118,7 +120,8 @@ table! {
         OfferLayer       Member    Any
         SendPiece        Member    Any
     }
-    // Only a transfer that the source's own assignment names, with the caller as its target.
+    // The node that holds the volume serves only transfers that its own assignment lists with the
+    // caller as the target.
     VOLUME {
         PullVolume       Member    Own
     }
@@ -162,7 +165,8 @@ impl Request {
     }
 }
 
-/// Returns the minimum rank for opening a protocol: the lowest that any of its requests needs.
+/// Returns the minimum rank for opening a connection with `protocol`: the lowest rank that any of
+/// the protocol's requests needs.
 pub fn least(protocol: &str) -> Rank {
     let rules = TABLE.iter().filter(|rule| rule.protocol == protocol);
     rules.map(|rule| rule.least).min().unwrap_or(Rank::Manager)

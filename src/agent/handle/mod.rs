@@ -113,7 +113,9 @@ impl Agent {
         }
         let mut taken = AssignOutcome::Stale;
         self.assignment.send_if_modified(|known| {
-            // After a restart the leader may send the assignment that is on disk, which confirms it.
+            // Pass on the volume transfers for an equal version too. After a restart, the leader
+            // may resend the persisted assignment, which confirms that its transfers are still
+            // current.
             if known
                 .as_ref()
                 .is_none_or(|known| known.stamp <= assignment.stamp)
@@ -165,20 +167,22 @@ impl Agent {
         });
     }
 
-    /// Returns whether this node has tasks that need a lease from the leader.
+    /// Returns whether this node has tasks of strict services, which may run only while the node
+    /// holds a lease from the leader.
     pub(crate) fn needs_lease(&self) -> bool {
         let assignment = self.assignment.borrow();
         let strict = |it: &Arc<Assignment>| it.strict_tasks().next().is_some();
         assignment.as_ref().is_some_and(strict)
     }
 
-    /// Extends the lease, because a leader granted the request that was sent at `sent`.
+    /// Extends this node's lease for strict tasks, after the leader granted the lease request that
+    /// was sent at `sent`.
     pub(crate) fn answered(&self, sent: Moment) {
         self.fence.answered(sent);
     }
 
     /// Records that the host is shutting down. The engine will stop the containers after this agent
-    /// has gone, and its next run must not take their exit for a completion.
+    /// has exited. After the reboot, the agent must not mistake those exits for completed tasks.
     pub fn note_host_shutdown(&self, now: Timestamp) {
         for (task, _) in self.statuses.running() {
             self.statuses.note_signal(task, now);
@@ -206,7 +210,8 @@ impl Agent {
         self.statuses.full_report()
     }
 
-    /// Subscribes to the stamp of the newest assignment whose load balancing and DNS are in effect.
+    /// Subscribes to the version (`Stamp`) of the newest assignment whose load balancing and DNS
+    /// are in effect.
     pub fn applied(&self) -> watch::Receiver<Stamp> {
         self.outputs.applied.clone()
     }
@@ -235,7 +240,7 @@ impl Agent {
         }
     }
 
-    /// The images of this node's engine.
+    /// Lists the images in this node's engine.
     pub async fn images(&self) -> Result<Vec<HeldImage>, RuntimeError> {
         match &self.images {
             Some(images) => images.list().await,
@@ -243,7 +248,7 @@ impl Agent {
         }
     }
 
-    /// The nodes that have an image under this reference, including this one.
+    /// Returns the nodes that have an image under `reference`, including this node.
     pub async fn image_holders(&self, reference: &str) -> Vec<ImageHolder> {
         match &self.images {
             Some(images) => images.holders(reference).await,
@@ -261,7 +266,8 @@ impl Agent {
         }
     }
 
-    /// The named volumes of this node's engine, with their sizes and containers.
+    /// Lists the named volumes in this node's engine, with their sizes and the containers that use
+    /// them.
     pub async fn volumes(&self) -> Result<Vec<HeldVolume>, RuntimeError> {
         self.volumes.list().await
     }
@@ -271,7 +277,7 @@ impl Agent {
         self.volumes.remove(name).await
     }
 
-    /// Transfers, backups and restores of this node's volumes.
+    /// Returns the component that transfers, backs up and restores this node's volumes.
     pub const fn volume_service(&self) -> &Arc<Volumes> {
         &self.volumes
     }
@@ -291,12 +297,14 @@ impl Agent {
         self.meter.history(want)
     }
 
-    /// Subscribes to the addresses of services that have no tasks and have local clients waiting.
+    /// Subscribes to the addresses of services that are scaled to zero and for which client
+    /// connections are waiting on this node.
     pub(crate) fn calls(&self) -> watch::Receiver<BTreeSet<Ipv4Addr>> {
         self.drift_checker.driver.called()
     }
 
-    /// Returns the services that have no tasks and have local clients waiting.
+    /// Returns the services that are scaled to zero and for which client connections are waiting on
+    /// this node.
     pub(crate) fn called(&self) -> BTreeSet<ServiceId> {
         let (assignment, calls) = (self.assignment(), self.calls());
         let services = assignment.map(|it| it.services_at(&calls.borrow()));
@@ -330,12 +338,12 @@ impl Agent {
         });
     }
 
-    /// The tracker of this node's standalone containers.
+    /// Returns the tracker of this node's standalone containers.
     pub const fn standalone(&self) -> &Arc<Tracker> {
         &self.standalone
     }
 
-    /// Updates the certificate in this node's description.
+    /// Updates the certificate status in this node's description.
     pub fn certified(&self, certificate: NodeCertificate) {
         self.outputs.machine.send_if_modified(|machine| {
             let news = machine.certificate.as_ref() != Some(&certificate);
@@ -344,7 +352,7 @@ impl Agent {
         });
     }
 
-    /// Updates the host's condition in this node's description.
+    /// Applies `change` to the host problems that this node's description reports.
     pub fn found(&self, change: impl FnOnce(&mut Condition)) {
         self.outputs.machine.send_if_modified(|machine| {
             let before = machine.condition.clone();

@@ -50,7 +50,7 @@ pub struct AgentConfig {
     pub hostname: String,
     /// The host's network when the agent starts. Overlays that conflict with it are not installed.
     pub host_network: HostNetwork,
-    /// The node's state directory; the agent keeps its own in `agent` below it.
+    /// The node's state directory. The agent stores its files in the subdirectory `agent`.
     pub state_dir: PathBuf,
     pub clock: Arc<dyn Clock>,
     pub underlay: Underlay,
@@ -64,13 +64,15 @@ pub struct AgentConfig {
     /// The directory for the tasks' secrets and configs. A `ramfs` is mounted on it unless it is
     /// already on a memory file system. `None` with the fake engine.
     pub memory_dir: Option<PathBuf>,
-    /// `None` leaves mounts of the engine's socket as they are.
+    /// The API sockets that replace the engine's socket in tasks that mount it. With `None`, those
+    /// mounts are left unchanged.
     pub sockets: Option<Arc<TaskSockets>>,
     /// Encrypts the agent's files. `None` leaves them unencrypted.
     pub vault: Option<Arc<dyn Vault>>,
     /// Enables image transfers between nodes. With `None`, images come only from registries.
     pub images: Option<ImageSharing>,
-    /// Connections to the nodes that volumes come from. `None`: this node receives no volumes.
+    /// Connection pool for pulling volumes from other nodes. With `None`, this node cannot receive
+    /// volumes.
     pub pool: Option<Pool>,
     /// The random ID of this daemon run: [`NodeDescription::start`].
     pub start: u64,

@@ -2,9 +2,10 @@
 //!
 //! File names vary between engines. Version 20.10 has one directory per layer, with links between
 //! identical layers, while 25 and later use `blobs/sha256/…`. All have a `manifest.json` that
-//! points to the image's config and layers. The config lists the layers' digests, and its own
-//! digest is the image ID, so only the file names have to be trusted. The containerd image store
-//! adds the documents that `manifest` reads.
+//! points to the image's config and layers. The config lists the layers' digests, and the config's
+//! own digest is the image ID. All content can therefore be verified, and `manifest.json` is relied
+//! on only for file names. The containerd image store adds OCI manifests and indexes, which the
+//! `manifest` module reads.
 
 use std::collections::BTreeMap;
 
@@ -13,9 +14,9 @@ use serde::{Deserialize, Serialize};
 use swarmr_protocol::image::{ImageContents, ImageLayer, ImagePlatform};
 use swarmr_spec::Digest;
 
-/// The file that points to all others.
+/// Name of the archive file that lists the paths of the image's config and layers.
 pub(super) const MANIFEST: &str = "manifest.json";
-/// Maximum length of a chain of links.
+/// Maximum number of steps when resolving links within an archive.
 const LINKS_MAX: usize = 8;
 
 /// An archive entry: a file with its digest and size, or a link.

@@ -1,5 +1,5 @@
-//! Detection of an image that is loaded or built on any node while a task waits to be retried.
-//! It polls engines and other nodes, never a registry.
+//! Detects when an image that a task is waiting for is loaded or built on any node, so that the
+//! task can be retried early. Polls the local engine and other nodes, never a registry.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
@@ -14,17 +14,18 @@ use tokio::time::{Instant, sleep};
 
 use super::Images;
 
-/// The time between two polls in a small cluster.
+/// Minimum interval between polls for one image.
 const POLL_PERIOD: Duration = Duration::from_millis(500);
-/// In a larger one, a node sends no more than one request per image in this time.
+/// Poll interval per other node. In large clusters it replaces `POLL_PERIOD`, which limits the
+/// average request rate for each image.
 const PER_NODE: Duration = Duration::from_millis(100);
 
-/// The copies of an image, by node; `None` is this node.
+/// The known copies of an image, each as its node and its image ID. `None` is the local node.
 type Copies = BTreeSet<(Option<NodeId>, Digest)>;
-/// The latest poll for one image, and when it ended.
+/// The time at which the latest poll for one image finished, and its result.
 type Poll = Arc<Mutex<Option<(Instant, Copies)>>>;
 
-/// The images that tasks of this node wait for. Tasks that wait for the same one share its polls.
+/// The polls by image reference. Local tasks that wait for the same image share its poll.
 #[derive(Debug, Default)]
 pub(super) struct Polls(Mutex<BTreeMap<String, Poll>>);
 
@@ -37,8 +38,9 @@ impl Polls {
 }
 
 impl Images {
-    /// Returns when there is a new copy of one of these images that this node lacks. Copies that
-    /// exist at the time of the call do not count: they did not help the previous attempt.
+    /// Waits until a new copy of one of these images appears on any node. Images that the local
+    /// node already has are ignored. Copies that exist at the time of the call do not count,
+    /// because the previous attempt failed despite them.
     pub(crate) async fn arrival(&self, references: &[&str]) {
         if references.is_empty() {
             return pending().await;
@@ -66,7 +68,8 @@ impl Images {
         }
     }
 
-    /// `None` while this node's engine does not answer.
+    /// Returns the copies of `reference` on all nodes, reusing the latest poll if it is recent.
+    /// Returns `None` if the local engine does not respond.
     async fn copies(&self, reference: &str, poll: &Poll) -> Option<Copies> {
         let mut latest = poll.lock().await;
         let others = self.peers.others();
@@ -76,7 +79,8 @@ impl Images {
         {
             return Some(copies.clone());
         }
-        // A reference may be pinned by an image id, which engines find only by itself.
+        // The reference may be pinned to an image ID. Engines find an image ID only without the
+        // name, so look it up separately.
         let id = image::digest(reference).map(|id| id.to_string());
         let mut copies = Copies::new();
         for reference in id.into_iter().chain([reference.to_owned()]) {

@@ -1,8 +1,10 @@
-//! The tunnel on the kernel's WireGuard. It needs no process, so it keeps running across restarts.
+//! The tunnel implementation that uses the kernel's WireGuard. It needs no user-space process, so
+//! it keeps running while swarmr restarts.
 //!
-//! `state` computes the changes, and `wireguard` applies them. A device has one private key and
-//! reaches an address through one key of its peer, so `handshakes` detects when a peer switches
-//! keys.
+//! `state` computes the changes to the device, and `wireguard` applies them. A WireGuard device has
+//! one private key, and routes each address to only one peer key. During a key rotation,
+//! `handshakes` therefore detects when a peer switches keys, so that its address can be routed to
+//! the new key.
 
 mod handshakes;
 mod state;
@@ -22,7 +24,8 @@ use handshakes::HandshakeCapture;
 use state::diff;
 use wireguard::Wireguard;
 
-/// Delays between the checks for a new session after a handshake message.
+/// Delays between the checks for a newly established session after a handshake message was
+/// captured.
 const CHECK_DELAYS: [Duration; 6] = {
     let ms = Duration::from_millis;
     [ms(0), ms(1), ms(2), ms(5), ms(20), ms(100)]
@@ -51,7 +54,7 @@ impl KernelTunnel {
         }))
     }
 
-    /// Applies `desired`. Sessions with remaining peers continue.
+    /// Applies `desired`. Sessions with peers that are still desired are not interrupted.
     pub async fn put(&mut self, desired: &DesiredTunnel) -> Result<(), TunnelError> {
         if self.is_settled && self.desired.as_ref() == Some(desired) {
             return Ok(());
@@ -110,7 +113,8 @@ async fn reconcile_device(
     Ok(!steps.is_empty())
 }
 
-/// Switches to a peer's next key as soon as the peer uses it.
+/// Watches handshakes, and routes a peer's address to its newer key as soon as the peer uses that
+/// key.
 async fn follow(wireguard: Arc<Wireguard>, desired: DesiredTunnel) {
     let followed = async {
         let handshakes = HandshakeCapture::open(desired.port).map_err(NetlinkError::Socket)?;
@@ -126,7 +130,7 @@ async fn follow(wireguard: Arc<Wireguard>, desired: DesiredTunnel) {
     };
     let ended: Result<(), NetlinkError> = followed.await;
     if let Err(error) = ended {
-        // The next drift check catches up.
+        // The next drift check applies any key change that is missed.
         tracing::warn!(%error, "cannot watch WireGuard handshakes; peer key changes will be applied late");
     }
 }

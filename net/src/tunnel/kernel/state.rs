@@ -1,4 +1,4 @@
-//! The state of the kernel's WireGuard device, and the steps to change it. Pure.
+//! The state of the kernel's WireGuard device, and the steps that reconcile it. Performs no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,7 +10,8 @@ use crate::tunnel::{DEVICE, DesiredTunnel, PrivateKey, PublicKey, TunnelPeer};
 /// The observed state of the device.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct State {
-    /// The device's public key. The private key is not compared, because the kernel clamps it.
+    /// The device's public key. Private keys cannot be compared, because the kernel modifies
+    /// (clamps) some of their bits.
     pub(super) key: Option<PublicKey>,
     pub(super) port: u16,
     pub(super) peers: BTreeMap<PublicKey, PeerState>,
@@ -20,7 +21,8 @@ pub(super) struct State {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct PeerState {
     pub(super) endpoint: Option<SocketAddr>,
-    /// The allowed IPs, each with its prefix length. No two keys share any.
+    /// WireGuard's allowed IPs for this key, each with its prefix length. A range belongs to only
+    /// one key.
     pub(super) ranges: BTreeSet<(IpAddr, u8)>,
     /// Whether a handshake with this key has ever completed.
     pub(super) has_met: bool,
@@ -41,14 +43,14 @@ pub(super) struct DesiredPeerKey {
     pub(super) key: PublicKey,
     /// `None` keeps the endpoint from which the peer last sent.
     pub(super) endpoint: Option<SocketAddrV4>,
-    /// The allowed IP, which is taken from the key that had it.
+    /// The allowed IP to route to this key. The kernel removes it from any other key that has it.
     pub(super) address: Option<Ipv4Addr>,
-    /// Start a session without waiting for a packet.
+    /// Whether to start a handshake immediately instead of at the first packet.
     pub(super) greet: bool,
 }
 
-/// Returns the steps to reach `desired`, in an order that leaves no address without a key for longer
-/// than necessary. `before` is the previous desired state.
+/// Returns the steps to reach `desired`, ordered to minimize the time for which a peer's address is
+/// routed to no key. `before` is the previous desired state.
 pub(super) fn diff(
     desired: &DesiredTunnel,
     before: Option<&DesiredTunnel>,
@@ -79,7 +81,8 @@ pub(super) fn diff(
             ));
         }
     }
-    // Update the keys that gain an address first, which takes it from the key that loses it.
+    // Update the keys that gain an address first. The kernel then moves the address from the old
+    // key in a single step.
     known.sort_by_key(|it| it.address.is_none());
     steps.extend(known.into_iter().map(Step::Know));
     let strangers = state.peers.keys().filter(|key| !seen.contains(key));
@@ -87,8 +90,8 @@ pub(super) fn diff(
     steps
 }
 
-/// Returns whether the peer's configured endpoint has changed. Otherwise the kernel learns the
-/// actual endpoint from the peer's packets.
+/// Returns whether the peer's configured endpoint has changed since `before`. If it has not, the
+/// endpoint that the kernel learned from the peer's packets is kept.
 fn has_moved(peer: &TunnelPeer, before: Option<&DesiredTunnel>) -> bool {
     let mut before = before.iter().flat_map(|before| &before.peers);
     let before = before.find(|it| it.address == peer.address);

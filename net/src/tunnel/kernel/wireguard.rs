@@ -28,7 +28,7 @@ use crate::tunnel::{DEVICE, PublicKey, Traffic};
 const FAMILY: &str = "wireguard";
 /// Deadline for one netlink request.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// Peers per message. Their list is limited to 64 KiB.
+/// Maximum number of peers in one netlink message, whose peer list is limited to 64 KiB.
 const PEERS_PER_MESSAGE: usize = 256;
 
 /// A connection to the kernel's WireGuard, in the network namespace of the thread that opened it.
@@ -172,7 +172,8 @@ fn known(peer: &DesiredPeerKey) -> WireguardPeer {
     });
     attributes.push(WireguardPeerAttribute::AllowedIps(ranges.collect()));
     if peer.greet {
-        // This sends one keepalive immediately. A later message turns keepalives off again.
+        // Enabling keepalives sends one immediately, which starts a handshake. `execute` disables
+        // them again in a later message.
         attributes.push(WireguardPeerAttribute::PersistentKeepalive(1));
     }
     WireguardPeer(attributes)

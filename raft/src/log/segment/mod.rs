@@ -15,14 +15,17 @@ const VERSION: u32 = 1;
 /// The unit that a disk writes atomically. A torn write lacks whole sectors.
 const SECTOR_BYTES: usize = 512;
 
-/// A shorter run of zeros is treated as data, not as an unwritten sector.
+/// Minimum length of a run of zeros that counts as an unwritten sector. Shorter runs are treated as
+/// data.
 const HOLE_BYTES: usize = 16;
 
-/// A record's last bytes hold its IDs or user data, so this many are assumed not to be all zeros.
+/// Number of bytes at the end of a record that are assumed not to be all zeros, because they hold
+/// its log ID or user data.
 const TAIL_BYTES: usize = 24;
 
-/// The first release could close a segment that ended in an incomplete batch, but only at this size
-/// or more. In a smaller closed segment, an incomplete batch means damage.
+/// Minimum size of a closed segment that may end in an incomplete batch. The first release could
+/// write those, but closed segments only at this size or more. In a smaller closed segment, an
+/// incomplete batch is corruption.
 const FIRST_SEGMENT_BYTES: u64 = 16 << 20;
 
 /// The result of scanning a segment.
@@ -68,8 +71,9 @@ pub(super) fn encode_header(number: u64, first_batch: u32) -> [u8; SEGMENT_HEADE
     header
 }
 
-/// Returns whether a write may end at `offset`. If only a few bytes of this write or the next fell
-/// in that sector, recovery could not distinguish written zeros from an unwritten sector.
+/// Returns whether a write can safely end at `offset`. It cannot if the sector at `offset` would
+/// hold only a few bytes of this write or of the next one. If those bytes were zeros, recovery
+/// could not distinguish them from an unwritten sector.
 pub(super) fn is_clear_end(offset: u64) -> bool {
     let in_sector = offset as usize % SECTOR_BYTES;
     in_sector == 0 || (TAIL_BYTES..=SECTOR_BYTES - HOLE_BYTES).contains(&in_sector)
@@ -142,9 +146,9 @@ pub(super) fn scan(
     }
     if whole_records < scan.records.len() {
         if last {
-            // The incomplete batch was never acknowledged. If it stayed and the next batch lost its
-            // first record, that record would be attributed to this batch and taken for lost
-            // durable data.
+            // Drop the incomplete batch, which was never acknowledged. If it were kept and a later
+            // crash tore the next batch's first record, recovery would attribute that record to
+            // this batch and report it as lost durable data.
             scan.records.truncate(whole_records);
             scan.good_bytes = whole_bytes;
             let why = || "the last write is incomplete".into();
@@ -155,7 +159,8 @@ pub(super) fn scan(
                 what: "a write is incomplete, and the log continues after it".into(),
             });
         } else {
-            // Keeps the next batch from being mistaken for the rest of this one.
+            // Advance the batch number, so that the next batch is not mistaken for the rest of this
+            // incomplete one.
             scan.next_batch = scan.next_batch.wrapping_add(1);
         }
     }

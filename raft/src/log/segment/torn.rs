@@ -3,12 +3,12 @@
 use super::{Damage, HOLE_BYTES, SECTOR_BYTES, damage};
 use crate::log::record::{self, Fault, Frame, HEADER_BYTES};
 
-/// Returns why the invalid record at `offset` is part of a torn last write, or an error if it is
-/// corruption.
+/// Classifies the invalid record at `offset`. Returns a description if it is part of a torn last
+/// write, or an error if it is corruption.
 ///
-/// `batch` is the batch that the record must have belonged to. A later batch proves that the record
-/// had been durable. A torn write ends early or leaves whole sectors unwritten, which read as
-/// zeros.
+/// `batch` is the number of the batch that the record must have belonged to. An intact record of a
+/// later batch proves that the invalid record was once durable, so it is corruption. A torn write
+/// either ends early or leaves whole sectors unwritten, which read as zeros.
 pub(super) fn classify_tail(
     number: u64,
     bytes: &[u8],
@@ -66,7 +66,8 @@ fn is_whole_but_for_its_length(number: u64, bytes: &[u8], offset: usize) -> bool
     record::frame(&whole, number, offset as u64).is_ok()
 }
 
-/// Returns whether the part of `from..to` in any one sector is all zeros.
+/// Returns whether `from..to` contains an unwritten sector: one whose overlap with the range is at
+/// least `HOLE_BYTES` long and all zeros.
 fn has_hole(bytes: &[u8], from: usize, to: usize) -> bool {
     let mut start = from;
     while start < to {
