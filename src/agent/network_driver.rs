@@ -30,7 +30,8 @@ pub trait NetworkDriver: Send + Sync + fmt::Debug {
     /// after an engine restart.
     async fn reconcile(&self) -> Result<Vec<NetworkProblem>, NetworkError>;
 
-    /// Arranges for containers to be killed at a deadline, even if this process has exited by then.
+    /// Fences containers: arranges for them to be killed at a deadline, even if this process has
+    /// exited by then.
     async fn fence(&self, want: DesiredFence) -> Result<(), NetworkError>;
 
     /// Compares the desired state with the kernel without changing anything.
@@ -39,7 +40,8 @@ pub trait NetworkDriver: Send + Sync + fmt::Debug {
     /// Returns the data path's metrics, or `None` if there is no data path.
     async fn figures(&self) -> Option<Stats>;
 
-    /// Subscribes to the addresses of services that have no tasks and have clients waiting.
+    /// Subscribes to the virtual IPs of services that are scaled to zero and have clients waiting
+    /// to connect.
     fn called(&self) -> watch::Receiver<BTreeSet<Ipv4Addr>>;
 
     /// Returns the number of inbound connections that each container has, or had within the last

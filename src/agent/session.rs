@@ -37,8 +37,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_millis(1_000);
 const DIAL_DEADLINE: Duration = Duration::from_millis(700);
 const RETRY_MIN: Duration = Duration::from_millis(30);
 const RETRY_MAX: Duration = Duration::from_secs(1);
-/// How long an unresponsive manager is skipped, if there are others. By then they know the new
-/// leader.
+/// How long an unresponsive manager is skipped, if there are other managers. This gives the others
+/// time to elect a new leader.
 const SKIP_DURATION: Duration = Duration::from_secs(1);
 /// Retry interval of a node that was removed from the cluster.
 const REMOVED_RETRY: Duration = Duration::from_secs(10);
@@ -47,7 +47,8 @@ const REMOVED_RETRY: Duration = Duration::from_secs(10);
 const INITIAL_CLOCK_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between later requests for the leader's time.
 const CLOCK_INTERVAL: Duration = Duration::from_secs(10);
-/// Interval between reports of services that have clients waiting.
+/// Interval at which the agent repeats its report of services that are scaled to zero and have
+/// clients waiting.
 const REMIND_EVERY: Duration = Duration::from_secs(1);
 /// Minimum interval between warnings about untrusted managers.
 const WARN_EVERY: Duration = Duration::from_secs(60);
@@ -121,7 +122,8 @@ pub async fn run(config: SessionConfig, stop: CancellationToken) {
             );
         }
         let wait = match end {
-            // The daemon stops everything that runs here under this node's identity.
+            // This host is a clone of another node. Notify the daemon, which stops everything that
+            // runs here under that node's identity.
             End::Twin(of) => {
                 config.original.send_replace(Some(of));
                 return;
@@ -198,7 +200,8 @@ async fn run_session(config: &SessionConfig, manager: &ManagerAddr) -> End {
     tokio::select! {
         end = receive_loop(config, receiver) => end,
         () = send_loop(config, manager.node, &mut sender) => End::Lost,
-        // Only a session's first message carries the address.
+        // Only a session's first message carries this node's address, so a new address needs a new
+        // session.
         Ok(()) = advertised.changed() => {
             connection.close("the node's address has changed");
             End::Redirected(None)
@@ -272,7 +275,7 @@ async fn receive_loop(config: &SessionConfig, mut receiver: FramedReceiver) -> E
     }
 }
 
-/// Returns whether the cluster's level supports time requests.
+/// Returns whether the cluster version supports requests for the leader's time.
 fn supports_clock_check(agent: &Agent) -> bool {
     let known = agent.assignment();
     known.is_some_and(|known| known.level >= ClusterVersion::SECOND)

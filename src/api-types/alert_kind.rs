@@ -10,8 +10,8 @@ pub struct Kind {
     pub severity: Severity,
     /// How long the condition must hold before the alert is raised.
     pub begins_after: Nanos,
-    /// How long the condition must be absent before the alert is resolved. A shorter gap is
-    /// ignored.
+    /// How long the condition must be absent before the alert is resolved. If the condition returns
+    /// sooner, the alert keeps firing.
     pub ends_after: Nanos,
     /// Description for the list of alert kinds.
     pub means: &'static str,

@@ -14,8 +14,8 @@ pub struct AuditRecord {
     pub number: u64,
     pub at: Timestamp,
     pub operation: OperationId,
-    /// The caller: the name of a client certificate, uid:0 for a user of a manager's socket, or
-    /// token:worker for a node that joined.
+    /// The caller: the name of a client certificate, `uid:0` for a user of a manager's Unix socket,
+    /// or `token:worker` for a node that joined with a token.
     pub by: String,
     /// The caller's address, or `socket`.
     pub from: String,
@@ -89,7 +89,7 @@ pub enum Outcome {
     Pending,
     /// Never applied. Nothing was changed.
     NeverTaken,
-    /// Either too old to be remembered, or never applied.
+    /// Either too old to still be in the audit log, or never applied.
     Unknown,
 }
 
@@ -104,8 +104,8 @@ pub struct Operation {
     pub record: Option<AuditRecord>,
 }
 
-/// A write that is undecided after this long will never be applied, because managers time out
-/// sooner.
+/// A write that has been neither applied nor rejected after this long never will be, because
+/// managers time out sooner.
 const MAX_IN_FLIGHT: Nanos = Nanos::from_secs(30);
 /// Tolerated clock skew between the managers and clients that generate operation IDs.
 const CLOCKS_DIFFER: Nanos = Nanos::from_secs(60);
@@ -134,7 +134,7 @@ pub fn operation(trail: &AuditLog, id: OperationId, now: Timestamp) -> Operation
                 forgotten.whole_seconds()
             ),
         ),
-        // A key chosen by the client contains no timestamp.
+        // An operation ID derived from the client's own idempotency key contains no timestamp.
         _ if made_at.is_none() => (
             Outcome::NeverTaken,
             format!(

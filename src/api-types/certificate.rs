@@ -81,7 +81,8 @@ fn element(bytes: &[u8]) -> Option<(Element<'_>, &[u8])> {
 mod tests {
     use super::*;
 
-    /// The root of a real cluster. The expected values are what its engine reported.
+    /// The root certificate of a real Docker Swarm cluster. The expected values are what its engine
+    /// reported.
     const ROOT: &str = "-----BEGIN CERTIFICATE-----\n\
         MIIBazCCARCgAwIBAgIUN2/D+qWq0Gzc4rgB6itwouKIcO0wCgYIKoZIzj0EAwIw\n\
         EzERMA8GA1UEAxMIc3dhcm0tY2EwHhcNMjYxMTIzMDIyNDAwWhcNNDYxMTE4MDIy\n\

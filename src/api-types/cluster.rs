@@ -140,7 +140,7 @@ impl std::fmt::Debug for UnlockKey {
     }
 }
 
-/// Docker's clients send `""` where they mean the default.
+/// Deserializes an availability. Docker's clients send `""` for the default, `active`.
 fn empty_is_active<'de, D: serde::Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Availability, D::Error> {
@@ -213,7 +213,8 @@ const RAFT_DEFAULTS: [(&str, u64); 5] = [
     ("HeartbeatTick", 1),
 ];
 
-/// Clients send 0 for a setting that their user did not give.
+/// Returns a Raft setting, or `None` if it is unset. Clients send 0 for a setting that the user did
+/// not specify.
 fn raft_setting(spec: &ClusterSpec, name: &str) -> Option<u64> {
     spec.other.get("Raft")?[name].as_u64().filter(|it| *it != 0)
 }

@@ -34,7 +34,7 @@ pub enum ErrorCode {
     AlreadyInCluster,
     /// The local Docker engine does not respond.
     EngineUnreachable,
-    /// The peer of a join, or a port, is unreachable.
+    /// The node to join, or a port, is unreachable.
     Unreachable,
     /// The token or key was rejected, or the caller lacks permission.
     Denied,

@@ -5,11 +5,13 @@ use std::collections::BTreeSet;
 use swarmr_protocol::image::LayerOffer;
 use swarmr_spec::NodeId;
 
-/// Selects the source for the rest of a layer, of which this node has `there` bytes.
+/// Selects the node to download the rest of a layer from. This node already has the first `there`
+/// bytes.
 ///
-/// The source must be idle and have more bytes, which prevents cycles. The one that has served the
-/// fewest nodes wins, so that the original holder sends the layer only once. Nodes in `spent`
-/// recently had nothing more to send, and come last.
+/// The source must be idle and have more of the layer than this node, so that nodes never wait for
+/// each other in a cycle. The node that has served the layer to the fewest others is preferred, so
+/// that the original holder sends it only once. Nodes in `spent` recently had nothing more to send,
+/// and come last.
 pub(super) fn choose_source(
     offers: &[(NodeId, LayerOffer)],
     there: u64,

@@ -151,8 +151,9 @@ impl Images {
 }
 
 impl Unpacked {
-    /// Finds the first complete build for `platform` below a manifest or an index. An engine has
-    /// only the platforms that it pulled or built.
+    /// Finds the first build for `platform` whose config and layers are all in the archive,
+    /// searching from the manifest or index `root`. An engine has the data only of the platforms
+    /// that it pulled or built.
     async fn build_for(
         &self,
         root: Bytes,
@@ -170,7 +171,8 @@ impl Unpacked {
                 && layers.iter().all(|layer| has(layer.digest))
             {
                 let config = self.blob(config.digest).await?;
-                // Attestations are listed like builds, and their configs may be anything.
+                // An index lists attestations in the same way as builds, but their configs need not
+                // be image configs.
                 let is_image = archive::layers_of(&config).is_ok();
                 if is_image && manifest::platform_of(&config)?.runs_on(platform) {
                     return Ok(ImageContents {

@@ -1,5 +1,5 @@
 //! Downloads an image from other nodes. Each layer is fetched once, from the node that has served
-//! it least.
+//! that layer to the fewest others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -32,8 +32,8 @@ const PIECE_DEADLINE: Duration = Duration::from_secs(20);
 const PIECES_AHEAD: usize = 4;
 /// Number of layers downloaded concurrently.
 const LAYERS_AT_ONCE: usize = 3;
-/// Maximum number of holders of the image that are queried for a layer. As many other nodes are
-/// sampled in addition.
+/// Maximum number of nodes with the image that are queried for a layer. The same number of other
+/// nodes, chosen at random, is queried too.
 const QUERIED_MAX: usize = 32;
 /// Average delay before retrying while all sources of a layer are busy.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -61,8 +61,8 @@ pub(super) enum FetchError {
 }
 
 impl Images {
-    /// Ensures that this node's engine has the image that other nodes know by this ID. The local ID
-    /// differs if this engine uses the other image store.
+    /// Ensures that this node's engine has the image that other nodes know by the ID `image`. The
+    /// local ID differs if one engine uses the classic image store and the other uses containerd's.
     pub(super) async fn fetch(
         &self,
         image: Digest,
@@ -79,7 +79,8 @@ impl Images {
         }
         let here = self.layers_here(&contents).await;
         let view = match self.fetch_above(image, &contents, here, holders).await {
-            // The layers that were present may have been removed since.
+            // The layers that the engine had may have been removed in the meantime, so retry with
+            // all layers.
             Err(FetchError::Engine(_)) if here > 0 => {
                 self.fetch_above(image, &contents, 0, holders).await?
             }
@@ -101,7 +102,8 @@ impl Images {
         Ok(None)
     }
 
-    /// Fetches the layers above the lowest `here`, and loads the image into the engine.
+    /// Fetches all layers except the lowest `here`, which the engine already has, and loads the
+    /// image into the engine.
     async fn fetch_above(
         &self,
         image: Digest,
@@ -162,8 +164,8 @@ impl Images {
     /// Returns how many of the image's lowest layers the engine already has from images with the
     /// same base. These need not be downloaded.
     ///
-    /// The containerd image store needs every layer in the form that the manifest lists, and does
-    /// not report which forms it has.
+    /// Nothing is skipped with the containerd image store: it needs every layer in the form
+    /// (compressed or not) that the manifest lists, and does not report which forms it has.
     async fn layers_here(&self, contents: &ImageContents) -> usize {
         let unpacked = archive::layers_of(&contents.config).unwrap_or_default();
         let images = self.engine.images().await.unwrap_or_default();
@@ -392,7 +394,7 @@ fn layer_of_archive(layer: Arc<Layer>) -> BoxStream<'static, Result<Bytes, Runti
         .boxed()
 }
 
-/// Returns the zero padding for the last block.
+/// Returns the zeros that pad a file of `bytes` bytes to a whole tar block.
 fn filling(bytes: u64) -> Bytes {
     Bytes::from_static(&END[..usize::try_from(padding(bytes)).unwrap_or_default()])
 }

@@ -8,7 +8,8 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 
-/// A lock for each key. Its value lasts only while a caller holds the lock or waits for it.
+/// A lock for each key. The value that a lock protects is dropped once no caller holds the lock or
+/// waits for it.
 #[derive(Debug)]
 pub(super) struct KeyedLock<K, V = ()>(Mutex<BTreeMap<K, Weak<AsyncMutex<V>>>>);
 

@@ -52,8 +52,8 @@ impl LayerCache {
         }
     }
 
-    /// Creates an unnamed file for `bytes` bytes. Fails unless the disk has space for both the file
-    /// and the engine's copy.
+    /// Creates an unnamed file that will hold `bytes` bytes. Fails unless the disk has twice that
+    /// much space, because the engine stores a copy too.
     pub(super) fn blank(&self, bytes: u64) -> io::Result<File> {
         fs::DirBuilder::new()
             .recursive(true)
@@ -154,8 +154,9 @@ impl Layer {
         }
     }
 
-    /// Returns whether node `to` may read the chunk that ends at `end`. Other nodes wait until it
-    /// has the whole layer.
+    /// Acquires the layer's lease for node `to`, and returns whether that node may read the chunk
+    /// that ends at `end`. Other nodes are refused until `to` has the whole layer or the lease
+    /// expires.
     pub(super) fn lease(&self, to: NodeId, end: u64) -> bool {
         lock(&self.lease).take(to, Instant::now(), end >= self.is.bytes)
     }

@@ -14,14 +14,15 @@ use super::Images;
 #[derive(Debug)]
 pub(super) struct LocalImage {
     pub(super) view: ImageView,
-    /// The engine knows it by the reference itself, not just by its id.
+    /// Whether the engine found the image by the requested reference, rather than only by its ID.
     pub(super) is_direct: bool,
-    /// It is built for this node's platform.
+    /// Whether the image is built for this node's platform.
     pub(super) is_native: bool,
 }
 
 impl Images {
-    /// The image that a reference means on this node, preferably one for this node's platform.
+    /// Returns the local image that `reference` resolves to, preferring one for this node's
+    /// platform.
     pub(super) async fn find_local(
         &self,
         reference: &str,
@@ -64,7 +65,7 @@ impl Images {
         Ok(platforms.iter().any(|built| built.runs_on(platform)))
     }
 
-    /// This node's answer to [`ImageRequest::Find`].
+    /// Builds this node's response to [`ImageRequest::Find`].
     pub(super) async fn answer_find(&self, reference: &str) -> Result<Option<Found>, RuntimeError> {
         let Some(LocalImage { view, .. }) = self.find_local(reference).await? else {
             return Ok(None);
@@ -88,8 +89,9 @@ impl Images {
         self.holders_among(reference, self.peers.others()).await
     }
 
-    /// The same for this node and `others`. All nodes get the same order, so they download from the
-    /// same node first and only one engine has to export the image.
+    /// Returns the holders of the image among this node and `others`. Every node sorts them the
+    /// same way, so all download from the same holder first and only one engine has to export the
+    /// image.
     pub(super) async fn holders_among(
         &self,
         reference: &str,
@@ -98,7 +100,8 @@ impl Images {
         let Some((here, managers)) = self.peers.membership() else {
             return Vec::new();
         };
-        // Nodes of older releases find an id only if it has no name before it.
+        // Nodes of older releases cannot look up an image ID in the form `NAME@ID`, so query the
+        // bare ID too.
         let id = image::digest(reference).map(|id| id.to_string());
         let references = [Some(reference.to_owned()), id].into_iter().flatten();
         let asks: Vec<ImageRequest> = references
@@ -133,7 +136,7 @@ fn holder(node: NodeId, found: Found, here: NodeId, managers: &BTreeSet<NodeId>)
         is_trusted: false,
     };
     let is_reliable = node == here || managers.contains(&node);
-    // A worker's image does not become a manager's by being copied there.
+    // An image that a manager copied from a worker is trusted no more than that worker.
     holder.is_trusted = is_reliable && managers.contains(&holder.copied_from().unwrap_or(node));
     holder
 }

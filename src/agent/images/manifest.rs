@@ -49,12 +49,13 @@ impl Manifest {
     }
 }
 
-/// The platform that an image's config states.
+/// Returns the platform specified in an image's config.
 pub(super) fn platform_of(config: &[u8]) -> Result<ImagePlatform, ArchiveError> {
     serde_json::from_slice(config).map_err(|error| unreadable("the image's config", &error))
 }
 
-/// Whether `contents` are those of the image with this id.
+/// Returns whether the digests in `contents` prove that they belong to the image with the ID
+/// `image`.
 pub(super) fn verify(image: Digest, contents: &ImageContents) -> bool {
     let Ok(unpacked) = layers_of(&contents.config) else {
         return false;
@@ -80,8 +81,8 @@ pub(super) fn verify(image: Digest, contents: &ImageContents) -> bool {
     }
 }
 
-/// The manifests that the containerd image store needs to load an image. One from the classic store
-/// has none, and gets the same one on every node.
+/// Returns the manifests that the containerd image store needs to load an image. An image from the
+/// classic store has none, so one is generated, identically on every node.
 pub(super) fn manifests_for(contents: &ImageContents) -> Vec<Bytes> {
     if !contents.manifests.is_empty() {
         return contents.manifests.clone();
@@ -98,7 +99,8 @@ pub(super) fn manifests_for(contents: &ImageContents) -> Vec<Bytes> {
     vec![manifest.to_string().into()]
 }
 
-/// The `index.json` of an archive whose image starts at `root`. It gives the image no name.
+/// Builds the `index.json` of an archive whose top-level manifest or index is `root`. The image is
+/// not tagged.
 pub(super) fn archive_index(root: &[u8]) -> Bytes {
     let media_type = Manifest::parse(root).ok().map(|root| {
         let implied = root.config.map_or(INDEX, |_| MANIFEST);

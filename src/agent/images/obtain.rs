@@ -16,7 +16,8 @@ use super::fetch::FetchError;
 use super::lookup::LocalImage;
 use super::registry::{self, Login};
 
-/// Maximum number of distinct IDs of one image that are tried before the next source.
+/// Maximum number of distinct image IDs that a node tries to copy for a pinned reference before it
+/// pulls from the registry.
 const CANDIDATES_MAX: usize = 3;
 
 /// The image that a task needs.
@@ -32,9 +33,10 @@ pub(crate) struct DesiredImage {
 /// An image in this node's engine that a container can be created from.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ObtainedImage {
-    /// Its name or ID in the engine, if the engine does not know it by the service's reference.
+    /// The image's name or ID in the engine, if the engine does not know it by the service's
+    /// reference.
     pub(crate) name: Option<String>,
-    /// Why it may differ from the requested image.
+    /// A warning that explains why this image may differ from the requested one.
     pub(crate) warning: Option<String>,
 }
 
@@ -109,8 +111,8 @@ impl Images {
         }
     }
 
-    /// Refers to the image by name where possible, because engines list a container with the
-    /// reference that it was created from.
+    /// Builds the result for the image `id`. Uses the image's name if that resolves to `id`,
+    /// because engines list a container with the reference that it was created from.
     async fn obtained_by_id(
         &self,
         id: Digest,
@@ -134,7 +136,8 @@ impl Images {
         reference: &str,
         source: &ImageHolder,
     ) -> Result<(), RuntimeError> {
-        // Otherwise the engine had the image already, under another name.
+        // If the image has a tag, a registry reference or a record, this node already had it under
+        // another name.
         let is_new = view.tags.is_empty()
             && view.registry_references.is_empty()
             && !self.records.contains(view.id);
@@ -165,8 +168,8 @@ impl Images {
             }
         });
         recorded.await;
-        // The tag protects the image from a prune. It is taken from an earlier copy, but never from
-        // an image that a user put here.
+        // The tag protects the image from a prune. The tag may be moved from an earlier copy, but
+        // never from an image that a user put on this node.
         let name = image::familiar(reference);
         let is_free = self.engine.find(&name).await?.is_none_or(|named| {
             named.id != view.id && self.records.provenance(&named).copied_from.is_some()
@@ -194,12 +197,13 @@ struct Attempt<'a> {
 }
 
 impl Attempt<'_> {
-    /// Obtains a pinned image. A digest always means the same image, so the nearest reliable source
-    /// is best.
+    /// Obtains an image that is pinned by a digest. A digest always identifies the same image, so
+    /// reliable nodes are tried before the registry.
     async fn by_digest(mut self) -> Result<ObtainedImage, RuntimeError> {
         let holders = self.holders(self.images.peers.others()).await;
         let digest = image::digest(self.reference);
-        // An ID can be verified from the content, but an alias is only a claim.
+        // An image ID can be verified from the content. A node's claim that the digest is an alias
+        // of its image cannot, so it is reliable only if the node is trusted.
         let (mut reliable, claimed): (Vec<&ImageHolder>, Vec<&ImageHolder>) = self
             .for_this_platform(holders.iter())
             .into_iter()
@@ -234,7 +238,8 @@ impl Attempt<'_> {
             if !is_pulled && provenance.copied_from.is_none() {
                 return Ok(ObtainedImage::default());
             }
-            // Only managers and the source of a copy can supersede a local image.
+            // Only an image on a manager, or on the node that the local image was copied from, can
+            // supersede the local image.
             let (_, managers) = self.images.peers.membership().unzip();
             let managers = managers.unwrap_or_default();
             others.retain(|node| managers.contains(node) || provenance.copied_from == Some(*node));
@@ -260,7 +265,8 @@ impl Attempt<'_> {
         let Some((mut obtained, source)) = self.copy_selected(&usable, &holders).await? else {
             return self.fall_back(holders.is_empty()).await;
         };
-        // A manager's build would have been chosen above.
+        // Warn if the copy stands in for the registry's image. A trusted source's image is from the
+        // registry here, because a manager's own build would have been chosen above.
         if source.is_trusted || source.origin(&self.repository) == ImageOrigin::Registry {
             let used = format!("image {} of node {}", source.image, source.hostname);
             obtained.warning = Some(self.warning(&used));
@@ -387,8 +393,9 @@ impl Attempt<'_> {
         }
     }
 
-    /// Removes the engine's reference to the digest, if a tag keeps that image. The classic image
-    /// store refuses to pull a digest that it has for another platform.
+    /// Removes the engine's `REPOSITORY@DIGEST` reference to the local image, provided that a tag
+    /// keeps the image from being deleted. The classic image store refuses to pull a digest that it
+    /// already has for another platform.
     async fn release_digest(&self) {
         let is_blocking = |local: &LocalImage| {
             local.is_direct && !local.view.is_manifest && !local.view.tags.is_empty()

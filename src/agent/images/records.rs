@@ -1,8 +1,8 @@
-//! The provenance of this node's images, where the engine does not keep it.
+//! Records of where this node's images came from, for the facts that the engine does not keep.
 //!
-//! An engine cannot be told the registry digest of an image that it loads, and the containerd image
-//! store does not report which images it pulled. The file is outside `agent/` because images stay in
-//! the engine when the node leaves its cluster.
+//! An engine offers no way to set the registry digest of an image that it loads, and the containerd
+//! image store does not report which images it pulled. The file is outside `agent/` because images
+//! stay in the engine when the node leaves its cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -20,17 +20,19 @@ use tokio::task::spawn_blocking;
 use crate::store::write_whole;
 
 const FILE: &str = "image-records";
-/// Above this many records, those of removed images are dropped.
+/// The records of removed images are dropped once there are more than this many records.
 const PRUNE_ABOVE: usize = 256;
-/// Aliases, and repositories, per image. Other nodes supply them.
+/// Maximum number of aliases, and of repositories, recorded per image. The limit is needed because
+/// other nodes supply these names.
 const NAMES_MAX: usize = 32;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 struct RecordFile {
-    /// Until this time the node ran without records.
+    /// The time at which an upgraded node began to keep records. Images tagged earlier are of
+    /// unknown origin.
     untracked_until: Option<Timestamp>,
-    /// By id in this node's engine.
+    /// The records, keyed by the image's ID in this node's engine.
     images: BTreeMap<Digest, Provenance>,
 }
 
@@ -42,7 +44,8 @@ pub(super) struct Records {
 }
 
 impl Records {
-    /// Reads the file or creates it. `untracked_until` applies to a new file.
+    /// Reads the records file, or creates it. `untracked_until` is used only if the file is
+    /// created.
     pub(super) fn open(state_dir: &Path, untracked_until: Option<Timestamp>) -> Self {
         let path = state_dir.join(FILE);
         let read = fs::read(&path);
@@ -65,7 +68,7 @@ impl Records {
         }
     }
 
-    /// The engine's knowledge of an image, combined with its record.
+    /// Returns an image's provenance, combining its record with what the engine reports.
     pub(super) fn provenance(&self, view: &ImageView) -> Provenance {
         let content = self.lock();
         let is_old = |until| view.tagged_at.is_some_and(|tagged| tagged < until);
@@ -87,7 +90,8 @@ impl Records {
         self.lock().images.contains_key(&id)
     }
 
-    /// The ids of the images that are also known by this digest. They may have been removed since.
+    /// Returns the IDs of the images that have `alias` as another digest. The engine may no longer
+    /// have them.
     pub(super) fn known_as(&self, alias: Digest) -> Vec<Digest> {
         let content = self.lock();
         let images = content.images.iter();
@@ -95,7 +99,7 @@ impl Records {
         images.map(|(id, _)| *id).collect()
     }
 
-    /// Changes the record of an image, and returns when it is on disk.
+    /// Changes the record of an image, and waits until the record is written to disk.
     pub(super) async fn update(&self, view: &ImageView, change: impl FnOnce(&mut Provenance)) {
         let _writing = self.writing.lock().await;
         let mut provenance = self.provenance(view);
@@ -107,9 +111,11 @@ impl Records {
         }
     }
 
-    /// Drops the records of removed images, which bounds the file by the size of the engine's list.
+    /// Drops the records of removed images, so that the file's size is bounded by the number of
+    /// images in the engine.
     pub(super) async fn prune(&self, engine: &dyn ImageEngine) {
-        // Taken before the list, so that a record that is added meanwhile stays.
+        // Read the keys before listing the engine's images, so that a record added in between is
+        // kept.
         let mut removed: BTreeSet<Digest> = self.lock().images.keys().copied().collect();
         if removed.len() <= PRUNE_ABOVE {
             return;
@@ -138,7 +144,7 @@ impl Records {
     }
 }
 
-/// Removes duplicates and keeps the latest entries.
+/// Removes duplicate aliases and repositories, and keeps the latest `NAMES_MAX` of each.
 fn normalize(provenance: &mut Provenance) {
     fn latest<T: Ord + Clone>(list: &mut Vec<T>) {
         let mut seen = BTreeSet::new();
@@ -182,7 +188,7 @@ mod tests {
         let (upgraded, new) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         Records::open(upgraded.path(), Some(Timestamp(10)));
         Records::open(new.path(), None);
-        // A restart is no upgrade.
+        // Reopening after a restart must not change the recorded time of the upgrade.
         let upgraded = Records::open(upgraded.path(), Some(Timestamp(99)));
         let new = Records::open(new.path(), Some(Timestamp(99)));
         assert_eq!(origin(&upgraded, Some(5)), ImageOrigin::Untracked);

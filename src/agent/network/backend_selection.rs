@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 use swarmr_spec::{NetworkId, NodeId, ServiceId};
 use swarmr_state::assignment::{Assignment, NetworkEndpoint, NetworkService};
 
-/// Services by the network on which they are visible.
+/// Services, keyed by the network on which they are visible and their ID.
 pub(crate) type Services<'a> = BTreeMap<(NetworkId, ServiceId), &'a NetworkService>;
 
 pub(crate) fn services(assignment: &Assignment) -> Services<'_> {

@@ -1,7 +1,9 @@
-//! Overlays that this node must not install, because the host would lose part of its own network.
+//! Detects overlays that this node must not install, because their subnets would make addresses on
+//! the host's own network unreachable.
 //!
-//! The scheduler keeps tasks away from such nodes. The agent checks too, because its host may have
-//! changed since the assignment was made, and because older managers do not check.
+//! The scheduler does not place an overlay's tasks on a node where it conflicts. The agent checks
+//! too, because its host may have changed since the assignment was made, and because older managers
+//! do not check.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,10 +14,11 @@ use swarmr_state::assignment::{AssignedNetwork, Assignment};
 use swarmr_state::objects::host_network::{BlockedNetwork, Prefix};
 use swarmr_state::objects::node::NodeDescription;
 
-/// The assigned overlays that conflict with the host, with the reasons.
+/// Returns the assigned overlays that conflict with the host, with the reasons.
 ///
-/// An overlay that running containers are already on is not listed: removing it would cut them
-/// off. `is_running` reports whether a task's container has been started and has not ended.
+/// An overlay that running containers already use is not listed, because removing it would
+/// disconnect them. `is_running` reports whether a task's container has been started and has not
+/// exited.
 pub(crate) fn refused_networks(
     assignment: &Assignment,
     node: &NodeDescription,

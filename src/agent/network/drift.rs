@@ -24,7 +24,7 @@ use crate::network_driver::NetworkDriver;
 
 /// How long repairs may take before the remaining drift is reported.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(10);
-/// The limit for all probes together.
+/// Deadline for all probes of peers and published ports together.
 const PROBE_WITHIN: Duration = Duration::from_secs(30);
 /// Interval between checks during a repair.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -78,7 +78,7 @@ impl DriftChecker {
     }
 
     /// Tests the data path with real packets, and lists the networks that conflict with the host.
-    /// The node cannot repair either by itself.
+    /// The node cannot repair a failed probe or a conflict by itself.
     async fn probe(&self) -> Vec<Drift> {
         let peers = self.prober.probe_peers(self.prober.peer_targets());
         let probes = async { tokio::join!(peers, self.prober.probe_ports()) };
@@ -303,7 +303,7 @@ mod tests {
         assert_eq!(told.len(), others + 1);
         assert!(told[0].what.contains("has 192.0.2.1 on"), "{told:?}");
         assert!(!is_repairable(&told));
-        // A container that is only created has no address yet.
+        // A container that was created but not started has no address yet.
         assert_eq!(found(view(strange, Phase::Created)), []);
     }
 }

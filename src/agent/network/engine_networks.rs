@@ -89,7 +89,8 @@ impl EngineNetworks {
         }
     }
 
-    /// Sets the paths for networks created from here on. The data path updates existing bridges.
+    /// Sets the path MTUs used for networks that are created after this call. The data path updates
+    /// the MTU of existing bridges.
     pub(crate) fn set_paths(&mut self, paths: Arc<Paths>) {
         self.underlay.paths = paths;
     }
@@ -190,7 +191,8 @@ impl EngineNetworks {
         self.tidy_at = Some(Instant::now());
     }
 
-    /// Retries any pending network removal immediately, because a container was removed.
+    /// Retries any pending network removal immediately. Called when a container was removed, which
+    /// may have left its network unused.
     pub(crate) fn released(&mut self) {
         self.tidy_at = self.tidy_at.map(|_| Instant::now());
     }
@@ -262,8 +264,8 @@ impl EngineNetworks {
             Done::Removed(network, result) => {
                 self.removing.remove(&network);
                 if let Err(error) = result {
-                    // Usually a container still uses it. Its worker signals when the container is
-                    // gone.
+                    // Usually a container still uses the network. That task's worker signals when
+                    // the container has been removed.
                     self.tidy_at = Some(Instant::now() + RETRY.1);
                     tracing::debug!(%error, %network, "cannot remove an engine network yet");
                 }

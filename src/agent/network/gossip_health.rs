@@ -1,7 +1,8 @@
 //! Unresponsive nodes and dead tasks, as learned by gossip without any manager.
 //!
-//! Gossip can only remove endpoints from the tables that the managers' assignment defines. A false
-//! report can therefore block a route, but never open one.
+//! Gossip can only remove endpoints from the load-balancing and DNS tables that the assignment
+//! defines. A false report can therefore stop traffic to an endpoint, but never send traffic to a
+//! new one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +27,8 @@ pub struct GossipHealth {
     pub dead: BTreeSet<(NodeId, TaskId)>,
 }
 
-/// The reasons to remove a serving endpoint from this node's tables.
+/// Failed tasks and nodes, whose endpoints this node removes from load balancing and DNS even if
+/// the assignment lists them as serving.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Exclusions {
     /// Tasks whose containers are not running. Their connections are cut.

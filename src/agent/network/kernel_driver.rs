@@ -21,17 +21,19 @@ use crate::network_driver::{
     Comparison, Concern, NetworkDriver, NetworkError, NetworkProblem, NetworkWants, Stats,
 };
 
-/// Long enough for one retransmitted SYN, and for the handshake of an idle encrypted tunnel.
+/// Deadline for an echo or connection probe. It allows for one retransmitted SYN, and for the
+/// handshake of an idle encrypted tunnel.
 const PROBE_DEADLINE: Duration = Duration::from_millis(2_400);
 
-/// The data path in this process.
+/// The network driver backed by this process's `DataPath`.
 #[derive(Debug, Clone)]
 pub struct NetDriver {
     path: Arc<DataPath>,
 }
 
 impl NetDriver {
-    /// Drives a data path that the caller started and closes.
+    /// Creates a driver for `path`. The caller is responsible for starting and closing the data
+    /// path.
     pub const fn new(path: Arc<DataPath>) -> Self {
         Self { path }
     }
@@ -41,8 +43,8 @@ impl NetDriver {
 impl NetworkDriver for NetDriver {
     async fn apply(&self, wants: NetworkWants) -> Result<Vec<NetworkProblem>, NetworkError> {
         let problems = self.path.apply(wants).await.map_err(explain)?;
-        // Wait for the change to take effect, because the agent confirms to the managers that the
-        // old tables serve no more clients.
+        // Wait for the change to take effect, because the agent then confirms to the managers that
+        // the previous load-balancing state is no longer in use.
         self.path.settle().await.map_err(explain)?;
         sort(&problems)
     }

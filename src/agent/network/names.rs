@@ -50,8 +50,8 @@ fn service_names(service: &NetworkService) -> impl Iterator<Item = &String> {
     std::iter::once(&service.name).chain(&service.aliases)
 }
 
-/// Names, in lower case, that a stack uses and something outside that stack uses too. Only these
-/// need a separate answer for the members of each stack.
+/// Returns the contested names, in lower case: those used both inside a stack and outside it. Only
+/// these need a separate DNS answer for the members of each stack.
 fn contested_names(networks: &[AssignedNetwork]) -> BTreeSet<String> {
     let services = || networks.iter().flat_map(|network| &network.services);
     if services().all(|service| service.stack.is_none()) {
@@ -71,7 +71,8 @@ fn contested_names(networks: &[AssignedNetwork]) -> BTreeSet<String> {
     contested
 }
 
-/// For each stack with a contested name on `network`, the names of its own services there.
+/// Builds the DNS records that apply only within a stack: for each stack, the records of its
+/// services on `network` that use a contested name.
 fn stack_names(
     network: &AssignedNetwork,
     contested: &BTreeSet<String>,
@@ -196,7 +197,8 @@ impl Records {
         names
     }
 
-    /// A standalone container cannot take over the name of a service or a task.
+    /// Adds the records of standalone containers. They never override the name of a service or a
+    /// task.
     fn add_standalone(&mut self, network: &AssignedNetwork, out: &Exclusions) {
         let mut standalone = Self::default();
         for (node, container) in &network.containers {
@@ -215,8 +217,8 @@ impl Records {
         }
     }
 
-    /// Adds the IPv6 address that is derived from each IPv4 address. The ingress network gets none:
-    /// its user did not request IPv6, so the applications may not support it.
+    /// Adds the IPv6 address that is derived from each IPv4 address. The ingress network gets none,
+    /// because the user did not request IPv6 for it and the applications may not support IPv6.
     fn add_ipv6(&mut self, network: &AssignedNetwork) {
         let derived = |address: &IpAddr| match address {
             IpAddr::V4(address) if !network.ingress => network.twin(*address).map(IpAddr::from),

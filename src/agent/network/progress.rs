@@ -36,7 +36,8 @@ pub(crate) struct Progress {
     /// Networks that are not installed because they conflict with the host. `problems` has the
     /// reasons.
     pub(crate) refused: BTreeSet<NetworkId>,
-    /// The newest scan of standalone containers that the resolver knows.
+    /// The number of the newest scan of standalone containers that has been applied to the DNS
+    /// resolver.
     pub(crate) scan: u64,
 }
 

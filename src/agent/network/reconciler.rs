@@ -2,8 +2,8 @@
 //! then overlays, load balancing and DNS through the network driver.
 //!
 //! The reconciler is a single async task. Engine calls run concurrently with it, so that a hung
-//! engine never keeps a dead backend in the tables. Task workers wait on the [`Progress`] that it
-//! publishes.
+//! engine never delays the removal of a dead backend from load balancing. Task workers wait on the
+//! [`Progress`] that the reconciler publishes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -114,7 +114,8 @@ impl NetworkReconciler {
             if let Some(assignment) = &assignment {
                 self.follow_engine(&mut epoch, &mut engine_networks, &mut tables);
                 engine_networks.follow(assignment);
-                // Containers can be created while the tables are being written.
+                // Publish early, so that workers can create containers while the data path is being
+                // updated.
                 self.publish(&engine_networks, &tables, None);
                 let out = Exclusions::new(self.statuses.dead(), &gossip, assignment);
                 let wanted = self.desired(assignment, &out, &machine, &scan);
@@ -272,7 +273,8 @@ impl NetworkReconciler {
             .copied()
             .collect();
         if tables.problems.is_empty() {
-            // Retry later, because another program may release a published port.
+            // Retry any remaining problem later: for example, another program may release a
+            // published port.
             let is_incomplete = !tables.general_problems.is_empty();
             tables.again_at = is_incomplete.then(|| Instant::now() + RETRY.1);
             tables.backoff.reset();

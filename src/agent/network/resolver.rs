@@ -1,5 +1,5 @@
-//! How the node's resolver treats each local container: its stack, its upstream servers, and
-//! whether its queries must bypass the engine's embedded resolver.
+//! Per-container settings of the node's DNS resolver: the container's stack, its upstream servers,
+//! and whether its queries must bypass the engine's embedded resolver.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -18,17 +18,18 @@ const DNS_PORT: u16 = 53;
 
 /// The containers on this node.
 pub(crate) struct LocalContainers<'a> {
-    /// The first process of each running task.
+    /// The PID of each running task's main process.
     pub(crate) task_pids: BTreeMap<TaskId, i64>,
     pub(crate) standalone: &'a [StandaloneContainer],
 }
 
-/// Splits a container's `--dns` servers into those that the node's resolver queries and those that
-/// are listed after it in the container's configuration.
+/// Splits a container's `--dns` servers into two lists: those that the node's resolver queries, and
+/// those that follow the node's resolver in the container's own list of name servers.
 ///
-/// The engine queries the latter from inside the container, as in Docker Swarm, when the node's
-/// resolver refuses a name. It has only two places left, so the resolver takes over any servers
-/// before the last two, unless they are loopback addresses, which mean the container itself.
+/// When the node's resolver refuses a name, the engine queries the second list from inside the
+/// container, as in Docker Swarm. That list is limited to two servers, so the node's resolver
+/// queries any servers before the last two. It cannot do so if one of those is a loopback address,
+/// which refers to the container itself.
 pub(crate) fn split_name_servers(servers: &[String]) -> (Vec<IpAddr>, &[String]) {
     let places = NAME_SERVERS_MAX - 1;
     let (first, last) = servers.split_at(servers.len().saturating_sub(places));
@@ -114,7 +115,8 @@ fn add_standalone(
     for (_, address) in &attached {
         table.callers.insert(*address, ids.clone());
     }
-    // A container that was connected after its creation does not list the node's resolver.
+    // A container that was connected to the overlay after its creation does not have the node's
+    // resolver among its name servers.
     let first_server = container.name_servers.first();
     let uses_resolver = networks().any(|it| first_server == Some(&it.gateway.to_string()));
     let is_shadowed = networks().any(|network| shadowed.contains(&network.id));
@@ -134,12 +136,14 @@ fn add_client(table: &mut Table, addresses: impl Iterator<Item = Ipv4Addr>, conf
         if config != ClientConfig::default() {
             table.clients.insert(address, config.clone());
         }
-        // A network namespace is intercepted once.
+        // All of these addresses share one network namespace, whose DNS queries need to be
+        // intercepted only once.
         config.intercept = None;
     }
 }
 
-/// `None` if the container has no `--dns`.
+/// Returns the container's `--dns` servers that the node's resolver queries for it, or `None` if
+/// the container has no `--dns`.
 fn own_upstreams(requested: &[String], assignment: &Assignment) -> Option<Vec<SocketAddr>> {
     // The host reaches every overlay on this node, so querying an overlay address on a
     // container's behalf would bypass the isolation between networks.
@@ -157,13 +161,14 @@ fn with_port(servers: impl Iterator<Item = IpAddr>) -> Vec<SocketAddr> {
     servers.map(|it| SocketAddr::new(it, DNS_PORT)).collect()
 }
 
-/// The networks on which the engine's embedded resolver would give a wrong answer.
+/// Returns the networks on which the engine's embedded resolver would give a wrong answer.
 ///
-/// It answers the host names and aliases of local containers itself, with only their addresses.
-/// That is wrong when the name also belongs to containers on other nodes or to a service, or when
-/// the local task is starting while another one serves.
+/// The embedded resolver answers queries for the host names and aliases of local containers itself,
+/// and returns only the local addresses. That is wrong when the name also belongs to containers on
+/// other nodes or to a service, or when the local task is starting while another one serves.
 fn shadowed_networks(table: &Table, assignment: &Assignment) -> BTreeSet<NetworkId> {
-    // An older release that takes over this node would not undo the interception.
+    // Below this cluster version the node could be downgraded to a release that would not undo the
+    // interception of DNS queries.
     if assignment.level < ClusterVersion::THIRD {
         return BTreeSet::new();
     }

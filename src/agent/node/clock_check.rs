@@ -6,9 +6,10 @@ use swarmr_spec::{Nanos, Timestamp};
 
 /// Number of samples kept, which covers about 90 s.
 const SAMPLES: usize = 9;
-/// Minimum number of samples for a verdict. A single one may be skewed by a one-way delay.
+/// Minimum number of samples needed to estimate the skew. A single sample may be distorted by a
+/// delay in one direction.
 pub(crate) const SAMPLES_MIN: usize = 4;
-/// Skew above which it is reported, because it affects schedules and certificates.
+/// Clock skew above this value is reported, because it affects schedules and certificates.
 const REPORT_THRESHOLD: Nanos = Nanos::from_secs(2);
 /// Skew below which an earlier report is withdrawn.
 const CLEAR_THRESHOLD: Nanos = Nanos::from_secs(1);
@@ -45,8 +46,8 @@ impl ClockCheck {
         });
     }
 
-    /// Returns how far the local clock is ahead, if that should be reported. `before` is the last
-    /// reported value.
+    /// Returns how far the local clock is ahead of the leader's, or `None` if the skew is too small
+    /// to report. `before` is the last reported value.
     ///
     /// Uses the sample with the shortest round trip, whose error is at most half of that round
     /// trip.

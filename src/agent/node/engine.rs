@@ -57,7 +57,8 @@ impl Watcher {
             let mut backoff = Backoff::new(RETRY.0, RETRY.1);
             loop {
                 match self.follow().await {
-                    // The connection closed after working, so the engine may be back immediately.
+                    // The connection worked before it closed, so the engine may be available again
+                    // immediately.
                     Ok(()) => backoff.reset(),
                     Err(error) => self.down(error.to_string()),
                 }

@@ -24,7 +24,7 @@ const BUILT_IN_KINDS: [(&str, &str, &str, bool); 11] = [
     ("vfio", "/dev/vfio/*", "", false),
 ];
 
-/// A node's resource settings, used to discover what its host has.
+/// A node's configured generic resources and device kinds, used to list the resources of its host.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Inventory {
     generic_resources: Vec<GenericResource>,

@@ -15,7 +15,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::Store;
 
-/// Interval between key rotations. The session keys that encrypt packets change every two minutes.
+/// Interval between rotations of the node's WireGuard key. WireGuard itself changes the session
+/// keys that encrypt packets every two minutes.
 const LIFETIME: Nanos = Nanos::from_secs(24 * 3600);
 /// How long the previous key stays valid, so that other nodes can learn the new one.
 const OVERLAP: Nanos = Nanos::from_secs(3600);
@@ -34,8 +35,8 @@ struct StoredKey {
 
 impl TunnelKeys {
     /// Returns the keys that this node should have at `now`. `known` holds the public keys that the
-    /// managers have. No key is rotated or dropped until they have the newest, because other nodes
-    /// learn it only from them.
+    /// managers have. No key is rotated or dropped until the managers have the newest one, because
+    /// other nodes learn keys only from the managers.
     fn at(&self, now: Timestamp, known: &[TunnelKey], fresh: impl FnOnce() -> PrivateKey) -> Self {
         let mut keys = self.0.clone();
         let made = |keys: &mut Vec<StoredKey>| {

@@ -66,14 +66,14 @@ pub(crate) struct TaskConfig {
     pub(crate) service: swarmr_spec::ServiceId,
     pub(crate) slot: Slot,
     pub(crate) want: DesiredPhase,
-    /// Set while the task must not be prepared.
+    /// Set while a restart delay prevents the task from being prepared.
     pub(crate) delay: Option<PreparationDelay>,
     pub(crate) spec: Arc<ServiceSpec>,
     pub(crate) host_ports: Vec<PortConfig>,
     pub(crate) networks: Vec<TaskNetwork>,
     /// Its node-local networks, in the order of the spec.
     pub(crate) local_networks: Vec<Arc<LocalNetwork>>,
-    /// The cluster's format level.
+    /// The cluster version, which determines the formats that this node may send.
     pub(crate) level: ClusterVersion,
     pub(crate) resources: Vec<GenericResource>,
     pub(crate) devices: Vec<AssignedDevice>,
@@ -81,8 +81,8 @@ pub(crate) struct TaskConfig {
     pub(crate) files: Vec<AssignedFile>,
     /// Credentials for the registries of its images.
     pub(crate) logins: Vec<AssignedLogin>,
-    /// The assignment that introduced the task. The task does not start until the node's network
-    /// tables are at least this new.
+    /// The stamp of the assignment that introduced the task. The task does not start until the
+    /// node's load balancing and DNS reflect that assignment or a newer one.
     pub(crate) since: Stamp,
 }
 
@@ -151,7 +151,8 @@ impl TaskConfig {
         ports.map(|port| (port.protocol, port.target_port))
     }
 
-    /// The overlays and node-local networks that must exist before its container is created.
+    /// Returns the overlays and node-local networks that must exist before the task's container is
+    /// created.
     pub(crate) fn network_ids(&self) -> impl Iterator<Item = NetworkId> + '_ {
         let overlays = self.networks.iter().map(|network| network.id);
         overlays.chain(self.local_networks.iter().map(|network| network.id))

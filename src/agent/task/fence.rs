@@ -1,4 +1,5 @@
-//! The lease that allows this node to run tasks of strict services, and fencing when it expires.
+//! The lease that allows this node to run tasks of strict services (which must never run twice at
+//! the same time), and fencing when it expires.
 //!
 //! The lease lasts for [`PATIENCE`], counted from when the node sent the last request that a leader
 //! granted. On expiry the task workers stop the containers. The data plane process, which outlives
@@ -42,7 +43,8 @@ pub(crate) struct Fence {
     answered: watch::Sender<Option<Moment>>,
     permit: watch::Sender<Permit>,
     guarded: Mutex<BTreeMap<TaskId, String>>,
-    /// Signalled when a container no longer needs to be guarded.
+    /// Signalled when a container is removed from `guarded`, the containers to kill when the lease
+    /// expires.
     released: Notify,
     /// Serializes updates to the data path, so that the newest arrives last.
     syncing: tokio::sync::Mutex<()>,
@@ -100,7 +102,7 @@ impl Fence {
         }
     }
 
-    /// Stops guarding a container that has exited.
+    /// Unregisters a task's container from fencing, after the container has exited.
     pub(crate) fn release(&self, task: TaskId) {
         if self.guarded().remove(&task).is_some() {
             self.released.notify_one();

@@ -46,8 +46,8 @@ impl FileError {
     }
 }
 
-/// Maximum total size of a container's expanded templates. Each reference expands its template
-/// again.
+/// Maximum total size of a container's expanded templates. A template that is referenced several
+/// times counts each time.
 const EXPANDED_BYTES_MAX: usize = 64 << 20;
 
 /// Returns the files that `spec` references, with templates expanded. The spec's environment must

@@ -1,10 +1,11 @@
 //! The latest status of every task on this node.
 //!
-//! Task workers write it. It is read to report to the leader, to persist state, and to keep dead
-//! containers out of the network tables.
+//! Task workers write the table. The agent reads it to report to the leader, to persist its state,
+//! and to remove dead containers from load balancing and DNS.
 //!
-//! There is one short lock, which is never held across an await. Reports coalesce: a slow reader
-//! sees only the newest state of each task, so the queue never exceeds the number of tasks.
+//! There is one lock, which is held only briefly and never across an await. Reports coalesce: a
+//! slow reader sees only the newest state of each task, so the queue never exceeds the number of
+//! tasks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

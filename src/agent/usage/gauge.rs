@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::history::History;
 
-/// Number of windows after which a sample is stale.
+/// Number of 5 s sampling windows after which a sample is stale.
 const FRESH: u64 = 3;
 
 #[derive(Debug, Default)]
@@ -20,7 +20,8 @@ pub(super) struct Gauge {
 }
 
 impl Gauge {
-    /// Records a window's counters. `beside` is additional usage from other sources.
+    /// Records the counters sampled in `window`. `beside` is usage from other sources, such as
+    /// custom metrics, and is added to the result.
     pub(super) fn read(&mut self, window: u64, at: Instant, counters: Counters, beside: &Usage) {
         let (before, elapsed) = match self.last {
             Some((then, before)) => (before, at.saturating_duration_since(then)),

@@ -1,5 +1,5 @@
-//! A compact history of resource usage: one hour in 5 s windows, and one day in minutes. Time
-//! is a window number.
+//! A compact history of resource usage: one hour in 5 s sampling windows, and one day in per-minute
+//! averages. Times are expressed as window numbers.
 //!
 //! A sample takes 10 bytes. A history grows on demand, to 21,600 bytes after a day.
 
@@ -79,11 +79,11 @@ impl History {
     }
 }
 
-/// Returns the half-open window range of each step since `ago_s` seconds ago. The last step may be
-/// incomplete.
+/// Divides the last `ago_s` seconds into steps of `step_s` seconds, and returns the half-open range
+/// of window numbers of each step. The last step may be incomplete.
 ///
-/// Window 0 began `start_s` seconds ago. Each window is sampled at its start, and so describes the
-/// previous one.
+/// Window 0 began `start_s` seconds ago. A sample is taken at the start of each window, so it
+/// describes the usage during the previous window.
 pub(super) fn steps(ago_s: u64, step_s: u64, start_s: u64) -> Vec<(u64, u64)> {
     let first_after = |ago_s: u64| match start_s.checked_sub(ago_s) {
         Some(since_start_s) => since_start_s / WINDOW_S + 1,
@@ -134,7 +134,8 @@ impl Ring {
             if number < self.next {
                 return;
             }
-            // Filling more than the capacity would only evict the filler.
+            // Fill skipped numbers with unknown samples, but no more than the ring holds: further
+            // ones would only evict each other.
             let missed = usize::try_from(number - self.next).unwrap_or(usize::MAX);
             for _ in 0..missed.min(self.most) {
                 self.append(UNKNOWN);

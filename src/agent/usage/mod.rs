@@ -40,8 +40,8 @@ use crate::task::status_table::TaskStatusTable;
 const WINDOW: Duration = Duration::from_secs(WINDOW_S);
 /// Number of containers sampled per batch.
 const AT_ONCE: usize = 50;
-/// How long a task's history outlives the task, so that a rollout leaves no gap in its service's
-/// history.
+/// Number of windows for which a task's history is kept after its last sample, so that a rollout
+/// leaves no gap in the service's history.
 const KEPT_WINDOWS: u64 = 5 * 60 / WINDOW_S;
 /// Interval between disk usage samples. Disks fill slowly.
 const DISKS_EVERY: Duration = Duration::from_secs(60);

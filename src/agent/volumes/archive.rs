@@ -26,7 +26,8 @@ fn archive_error(error: Error) -> ArchiveError {
     }
 }
 
-/// The stream to the manager. A thread takes one half while it works on the archive.
+/// The stream to the manager. A blocking thread locks the read or write half while it extracts or
+/// writes the archive.
 struct Manager {
     reader: Arc<tokio::sync::Mutex<ReadHalf<Pipe>>>,
     writer: Arc<tokio::sync::Mutex<WriteHalf<Pipe>>>,
@@ -41,7 +42,8 @@ impl Manager {
         framing::receive(&mut *self.reader.lock().await).await
     }
 
-    /// Reports the running containers, and waits until the manager has stopped what it wants to.
+    /// Reports the running containers that mount the volume, and waits for the manager's `Proceed`.
+    /// The manager first stops their services if the user requested that.
     async fn synchronize(&self, running: &[VolumeUser]) -> io::Result<()> {
         let running = running
             .iter()
@@ -61,7 +63,8 @@ fn out_of_order() -> io::Error {
 }
 
 impl Volumes {
-    /// Serves one backup or restore. It must not be cancelled, because it unpauses containers at its end.
+    /// Serves one backup or restore. The future must not be dropped early, because its last step
+    /// unpauses any containers that it paused.
     pub async fn serve_archive(self: Arc<Self>, stream: Pipe) {
         let (reader, writer) = tokio::io::split(stream);
         let manager = Manager {
@@ -120,7 +123,8 @@ impl Volumes {
         result
     }
 
-    /// Fails if any container but the `allowed` ones runs before or after the archive is written.
+    /// Sends the volume as a tar archive. If `allowed` is set, fails if any other running container
+    /// mounts the volume before or after the archive is written.
     async fn send_archive(
         &self,
         name: &str,
@@ -190,8 +194,9 @@ impl Volumes {
                 .restore_beside(root, (name, force), claim, manager)
                 .await;
         }
-        // Tasks that wait for the volume would start as soon as it exists, so it is created last. Until
-        // then the files are in a volume whose name makes it anonymous.
+        // Tasks that wait for the volume would start as soon as it exists, so it is created last.
+        // Until then the files are in a temporary volume, whose name of 64 hex digits marks it as
+        // anonymous.
         let scratch = format!("{:x}", Sha256::digest(format!("swarmr restore {name}")));
         let created = self
             .runtime
@@ -210,7 +215,8 @@ impl Volumes {
         result
     }
 
-    /// The directory of the volume if it may be replaced; `None` if the volume does not exist.
+    /// Returns the volume's directory, or `None` if the volume does not exist. Fails if a restore
+    /// may not replace the volume's content.
     async fn replaceable(&self, name: &str, force: bool) -> Result<Option<PathBuf>, ArchiveError> {
         self.check_not_moving(name)
             .map_err(ArchiveError::Conflict)?;
@@ -226,7 +232,8 @@ impl Volumes {
         Ok(Some(root))
     }
 
-    /// Extracts the archive beside `root`, and then makes it the content of the volume.
+    /// Extracts the archive into a directory next to `root`, and then atomically exchanges that
+    /// directory with the volume's.
     async fn restore_beside(
         &self,
         root: PathBuf,
@@ -255,7 +262,8 @@ impl Volumes {
                 .await
                 .map_err(ArchiveError::Conflict)?;
             self.commit(staged.clone(), name, force).await?;
-            // The services can start while the previous files are removed.
+            // Let the manager restart the services while the volume's previous files are still
+            // being removed.
             Ok(manager.send(&ArchiveMessage::Proceed).await?)
         };
         let result = committed.await;
@@ -292,7 +300,7 @@ impl Volumes {
     }
 }
 
-/// Managers can stop only tasks.
+/// Fails if one of the `running` containers is not a task, because managers can stop only tasks.
 fn check_stoppable(name: &str, running: &[VolumeUser]) -> Result<(), ArchiveError> {
     match running.iter().find(|user| user.task.is_none()) {
         Some(user) => Err(ArchiveError::Conflict(format!(
@@ -303,8 +311,9 @@ fn check_stoppable(name: &str, running: &[VolumeUser]) -> Result<(), ArchiveErro
     }
 }
 
-/// Sends an archive as messages, but keeps the last chunk, which ends with the end-of-archive marker.
-/// An archive whose final checks fail is thus incomplete.
+/// Sends an archive as messages, but holds back the last chunk, which contains the end-of-archive
+/// marker. If the final checks fail, that chunk is never sent, so a failed backup cannot be
+/// mistaken for a complete archive.
 struct ChunkWriter {
     waiter: Waiter,
     writer: tokio::sync::OwnedMutexGuard<WriteHalf<Pipe>>,
@@ -332,7 +341,7 @@ impl io::Write for ChunkWriter {
 struct ChunkReader {
     waiter: Waiter,
     reader: tokio::sync::OwnedMutexGuard<ReadHalf<Pipe>>,
-    /// `None` after the end.
+    /// The unread part of the current chunk, or `None` after the `End` message.
     chunk: Option<Bytes>,
 }
 

@@ -1,4 +1,4 @@
-//! Running the blocking code of the `volume` crate on a stream, with cancellation.
+//! Runs the blocking code of the `volume` crate on async streams, with cancellation.
 
 use std::io;
 
@@ -14,7 +14,8 @@ pub(super) struct Waiter {
     cancel: CancellationToken,
 }
 
-/// Runs `work` on a thread. Dropping the future makes every further wait of that thread fail.
+/// Runs `work` on a blocking thread. If the returned future is dropped, the thread's calls to
+/// `Waiter::wait` fail from then on.
 pub(super) async fn run<T: Send + 'static>(
     work: impl FnOnce(Waiter) -> swarmr_volume::Result<T> + Send + 'static,
 ) -> swarmr_volume::Result<T> {

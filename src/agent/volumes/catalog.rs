@@ -1,4 +1,5 @@
-//! The list of this node's named volumes: in its description, with sizes on request, and removal.
+//! Reports this node's named volumes in its description, lists them with their sizes on request,
+//! and removes them.
 
 use std::io;
 use std::path::PathBuf;
@@ -17,21 +18,24 @@ use tokio::time::{sleep, timeout};
 use super::Volumes;
 use crate::backoff::Backoff;
 
-/// Between two listings without an event, in case one was lost.
+/// Interval between volume listings when no event arrives, in case an event was lost.
 const REFRESH_EVERY: Duration = Duration::from_secs(60);
-/// After a listing. Each change of the description is a write to the cluster's log.
+/// Minimum time between volume listings, because each change of the node's description is a write
+/// to the Raft log.
 const PAUSE: Duration = Duration::from_millis(200);
 const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
-/// For the sizes of all volumes together.
+/// Deadline for measuring the sizes of all volumes.
 const SIZES_WITHIN: Duration = Duration::from_secs(3);
-/// A file system that hangs keeps its thread, so their number is limited.
+/// Limits the number of threads that measure sizes, because a hung file system blocks its thread
+/// indefinitely.
 static MEASURING: Semaphore = Semaphore::const_new(2);
 
-/// The named volumes of an engine, as a node's description lists them.
+/// Returns the engine's named volumes in the form used in a node's description, at most
+/// `NODE_VOLUMES_MAX` of them.
 pub async fn described_volumes(runtime: &dyn Runtime) -> Result<Vec<NodeVolume>, RuntimeError> {
     let mut volumes = named(runtime).await?;
     if volumes.len() > NODE_VOLUMES_MAX {
-        // Those of tasks matter most.
+        // There are too many volumes to list, so prefer those that tasks use.
         let users = runtime.volume_users(None).await?;
         let is_of_task = |name| {
             users
@@ -61,9 +65,9 @@ async fn named(runtime: &dyn Runtime) -> Result<Vec<EngineVolume>, RuntimeError>
 }
 
 impl Volumes {
-    /// Keeps the volumes in the node's description current. While the engine does not answer, the
-    /// last list stays. This is separate from the engine's watcher, because a volume plugin that hangs
-    /// must not hold up containers.
+    /// Keeps the volumes in the node's description up to date. While the engine does not respond,
+    /// the last list is kept. This runs separately from the engine's watcher, because a hung volume
+    /// plugin must not delay the handling of containers.
     pub(crate) async fn report(self: Arc<Self>, machine: watch::Sender<NodeDescription>) {
         let mut backoff = Backoff::new(RETRY.0, RETRY.1);
         let reporting = async {
@@ -101,7 +105,7 @@ impl Volumes {
         }
     }
 
-    /// The named volumes, with their sizes and containers.
+    /// Lists the named volumes, with their sizes and the containers that mount them.
     pub async fn list(&self) -> Result<Vec<HeldVolume>, RuntimeError> {
         let runtime = &*self.runtime;
         let (volumes, mut users) = tokio::try_join!(named(runtime), runtime.volume_users(None))?;
@@ -121,8 +125,9 @@ impl Volumes {
         Ok(held.collect())
     }
 
-    /// Removes a volume, and first the containers of ended tasks, which would make the engine refuse.
-    /// A volume that does not exist is success.
+    /// Removes a volume. First removes the containers of ended tasks that mount it, because the
+    /// engine refuses to remove a volume that a container references. Succeeds if the volume does
+    /// not exist.
     pub async fn remove(&self, name: &str) -> Result<(), RuntimeError> {
         self.check_not_moving(name).map_err(RuntimeError::Refused)?;
         let _claim = self.claim(name).map_err(RuntimeError::Refused)?;
@@ -152,7 +157,7 @@ impl Volumes {
     }
 }
 
-/// The sizes of the directories in their order, or an empty list.
+/// Returns the disk usage of each directory, in order, or an empty list on timeout.
 async fn sizes(paths: Vec<Option<PathBuf>>) -> Vec<Option<u64>> {
     let end = Instant::now() + SIZES_WITHIN;
     let measured = async {
@@ -161,7 +166,8 @@ async fn sizes(paths: Vec<Option<PathBuf>>) -> Vec<Option<u64>> {
             let _permit = permit;
             let count = paths.len();
             let sizes = paths.into_iter().enumerate().map(|(number, path)| {
-                // One huge volume leaves half of the time to those after it.
+                // Give each volume but the last only half of the remaining time, so that one huge
+                // volume cannot use it all up.
                 let left = end.saturating_duration_since(Instant::now());
                 let deadline = if number + 1 < count {
                     end - left / 2

@@ -1,8 +1,10 @@
 //! This node's named volumes.
 //!
-//! `catalog` lists, reports and removes them. In a move, the target's `receive` pulls from the source's
-//! `send`. `archive` serves backups and restores. The work on files is in the `volume` crate, which
-//! `blocking` connects to streams.
+//! `catalog` lists, reports and removes them. To move a volume, `receive` on the target node pulls
+//! the data from `send` on the source node: in a live pass while the tasks run, and a final pass
+//! after they have stopped. Each pass consists of one or more rounds of incremental copying.
+//! `archive` serves backups and restores. The file operations are in the `volume` crate, which
+//! `blocking` connects to async streams.
 
 mod archive;
 mod blocking;
@@ -31,7 +33,8 @@ use crate::task::status_table::TaskStatusTable;
 
 pub use catalog::described_volumes;
 
-/// Live passes that a node receives at a time. Final passes never wait, because their tasks are stopped.
+/// Maximum number of live passes (copies made while the tasks still run) that a node receives
+/// concurrently. Final passes are not limited, because their tasks are stopped until they finish.
 const LIVE_PASSES: usize = 4;
 const UNPAUSE_WITHIN: Duration = Duration::from_secs(3);
 
@@ -45,8 +48,9 @@ pub struct Volumes {
     statuses: Arc<TaskStatusTable>,
     /// `None` for an agent that cannot reach other nodes.
     pool: Option<Pool>,
-    /// From the newest assignment that a leader sent to this process. An assignment on disk may name a
-    /// transfer that has since completed, and repeating that would overwrite newer data.
+    /// The transfers of the newest assignment that a leader sent to this process. The assignment on
+    /// disk is not used: it may list a transfer that has since completed, and repeating that would
+    /// overwrite newer data.
     transfers: watch::Sender<Vec<AssignedTransfer>>,
     /// The latest status of each volume that this node receives.
     reports: watch::Sender<BTreeMap<String, TransferReport>>,
@@ -61,7 +65,7 @@ pub struct Volumes {
     stop: CancellationToken,
 }
 
-/// The right to write to a volume. The thread that writes holds it.
+/// A guard for exclusive write access to a volume, held by the thread that writes.
 #[derive(Debug)]
 struct Claim {
     claimed: Arc<Mutex<BTreeSet<String>>>,
@@ -75,7 +79,8 @@ impl Drop for Claim {
 }
 
 impl Volumes {
-    /// `directory` is the agent's own. All work ends with `stop`.
+    /// Creates the volume service. `directory` is the agent's state directory. Cancelling `stop`
+    /// ends all work.
     pub(crate) fn new(
         node: NodeId,
         (runtime, statuses): (Arc<dyn Runtime>, Arc<TaskStatusTable>),
@@ -99,7 +104,7 @@ impl Volumes {
         }
     }
 
-    /// Takes the transfers of an assignment that has just come from a leader.
+    /// Sets the current transfers from an assignment that was just received from a leader.
     pub(crate) fn assign(&self, transfers: &[AssignedTransfer]) {
         self.transfers.send_if_modified(|known| {
             let is_changed = known != transfers;
@@ -112,7 +117,8 @@ impl Volumes {
         sources.retain(|key, _| find(transfers, key).is_some());
     }
 
-    /// The reports for one session, beginning with the latest of each volume.
+    /// Returns the transfer reports for a new session with the leader, beginning with the latest
+    /// report of each volume.
     pub(crate) fn reports(&self) -> TransferReports {
         TransferReports {
             latest: self.reports.subscribe(),
@@ -120,11 +126,12 @@ impl Volumes {
         }
     }
 
-    /// Unpauses the containers that a previous process left paused, and at the end those of this one.
+    /// Unpauses the containers that a previous process left paused. At shutdown, also unpauses
+    /// those that this process paused.
     pub(crate) async fn recover(self: Arc<Self>) {
         self.stop.run_until_cancelled(self.pauser.recover()).await;
         self.stop.cancelled().await;
-        // If the engine does not answer, the next process does it.
+        // If the engine does not respond in time, the next process unpauses the containers.
         let _ = tokio::time::timeout(UNPAUSE_WITHIN, self.pauser.recover()).await;
     }
 
@@ -175,7 +182,7 @@ pub(crate) struct TransferReports {
 }
 
 impl TransferReports {
-    /// Cancelling the call loses nothing.
+    /// Waits for the next unsent report. Cancel safe.
     pub(crate) async fn next(&mut self) -> TransferReport {
         loop {
             if let Some(report) = self.take_unsent() {
@@ -201,7 +208,7 @@ fn find<'a>(all: &'a [AssignedTransfer], key: &TransferKey) -> Option<&'a Assign
     all.iter().find(|it| it.volume == key.0 && it.id == key.1)
 }
 
-/// The directory with a volume's data, or why this node cannot work on it.
+/// Returns the directory that holds a volume's data, or the reason why this node cannot access it.
 fn data_directory(volume: &EngineVolume) -> Result<PathBuf, String> {
     let (name, path) = (&volume.name, &volume.mountpoint);
     if !volume.is_plain() {

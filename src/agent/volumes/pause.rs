@@ -1,4 +1,5 @@
-//! Pausing containers for a backup. A file lists them, so that a killed daemon leaves none paused for good.
+//! Pauses containers during a backup. Their IDs are written to a file, so that the daemon can
+//! unpause them at its next start if it is killed.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -16,12 +17,13 @@ const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_
 #[derive(Debug)]
 pub(super) struct Pauser {
     runtime: Arc<dyn Runtime>,
-    /// The file with one container ID a line. One backup holds it at a time, because two volumes may
-    /// share a container.
+    /// The path of the file that lists the paused containers, one ID per line. Only one backup at a
+    /// time holds this lock, because a container may mount two volumes.
     file: Mutex<PathBuf>,
 }
 
-/// The right to pause containers. Call [`Self::end`].
+/// A guard that allows one backup to pause containers. The holder must call [`Self::end`] to
+/// unpause them.
 pub(super) struct Pause<'a> {
     runtime: &'a dyn Runtime,
     file: MutexGuard<'a, PathBuf>,
@@ -64,21 +66,22 @@ impl Pause<'_> {
             self.save().map_err(|error| failed(error.to_string()))?;
             let paused = self.runtime.set_paused(&container.id, true).await;
             if !paused.map_err(|error| failed(error.to_string()))? {
-                // A user paused it, and it stays so.
+                // The container was already paused by a user, so do not unpause it afterwards.
                 self.paused.pop();
             }
         }
         Ok(())
     }
 
-    /// No fsync: after a power loss no container is paused.
+    /// Writes the list of paused containers. No fsync is needed, because no container is still
+    /// paused after a power loss.
     fn save(&self) -> io::Result<()> {
         let temporary = self.file.with_extension("new");
         fs::write(&temporary, self.paused.join("\n"))?;
         fs::rename(temporary, &*self.file)
     }
 
-    /// Unpauses the containers, and waits for the engine if it does not answer.
+    /// Unpauses the containers, retrying while the engine is unavailable.
     pub(super) async fn end(self) {
         let mut backoff = Backoff::new(RETRY.0, RETRY.1);
         for container in &self.paused {
@@ -90,7 +93,7 @@ impl Pause<'_> {
                 tokio::time::sleep(backoff.pause()).await;
             }
         }
-        // It is absent unless something was paused.
+        // The file exists only if a container was paused, so ignore the error.
         let _ = fs::remove_file(&*self.file);
     }
 }

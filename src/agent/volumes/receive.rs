@@ -1,4 +1,5 @@
-//! The target's side of a volume move: it pulls each pass from the source, retries, and reports.
+//! The target node's side of a volume move. It pulls each pass from the source node, retries after
+//! transient failures, and reports the status to the leader.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -22,14 +23,16 @@ use super::{TransferKey, Volumes, blocking, data_directory, find};
 use crate::backoff::Backoff;
 
 const DIAL_WITHIN: Duration = Duration::from_secs(3);
-/// For the source to accept a round, which includes calls to its engine.
+/// Deadline for the source node to accept the request for a round of copying. It includes the
+/// source's calls to its engine.
 const ACCEPT_WITHIN: Duration = Duration::from_secs(90);
 const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
-/// Failed verifications in a row that end the move.
+/// Number of consecutive failed verifications after which the move fails.
 const MISMATCHES_MAX: u32 = 3;
 const LIVE_ROUNDS_MAX: u32 = 5;
-/// A live round that changed no more than this leaves little for the final pass.
+/// The threshold for a small round of copying. A live round that copies no more than this is not
+/// repeated, because little remains for the final pass.
 const SMALL_ROUND: Summary = Summary {
     bytes: 32 << 20,
     entries: 1_000,
@@ -86,7 +89,7 @@ fn unreachable_source(error: &(impl std::error::Error + 'static)) -> Failure {
 }
 
 impl Volumes {
-    /// Receives the volumes that are assigned to this node as their target.
+    /// Runs each assigned transfer whose target is this node.
     pub(crate) async fn receive_transfers(self: Arc<Self>) {
         let (mut transfers, mut tasks) = (self.transfers.subscribe(), JoinSet::new());
         let mut started = BTreeSet::new();
@@ -108,7 +111,8 @@ impl Volumes {
         }
     }
 
-    /// Follows the passes of one transfer until it leaves the assignment.
+    /// Runs each pass of one transfer as the leader assigns it, until the transfer is removed from
+    /// the assignment.
     async fn receive(self: Arc<Self>, key: TransferKey) -> TransferKey {
         let (mut transfers, target) = (self.transfers.subscribe(), Arc::default());
         loop {
@@ -182,7 +186,8 @@ impl PassRunner {
             tracing::debug!(volume, reason, "retrying a volume transfer");
             self.report(TransferStatus::Retrying(match pass {
                 Pass::Live => reason,
-                // Only a changed status is sent, and the leader needs one to give up on a final pass.
+                // Include the attempt number so that the status changes. Only a changed status is
+                // sent, and the leader needs a report before it can give up on a final pass.
                 Pass::Final => format!("{reason} (attempt {failures})"),
             }));
             sleep(backoff.pause()).await;
@@ -211,7 +216,8 @@ impl PassRunner {
         }
     }
 
-    /// `is_repeat`: an earlier round of this pass has copied everything once.
+    /// Runs one round of copying. `is_repeat` is set if an earlier round of this pass has already
+    /// copied everything once.
     async fn round(
         &self,
         target: &Arc<Mutex<Target>>,
@@ -228,7 +234,8 @@ impl PassRunner {
                 volumes.live_passes.acquire().await.ok()
             }
         };
-        // The thread of a cancelled pass releases the claim, then the index.
+        // Lock the target's index before claiming the volume. The thread of a cancelled pass
+        // releases its claim before the index, so waiting for the index also waits for that claim.
         let mut target = target.clone().lock_owned().await;
         let busy = |reason| Failure::Transient(on_target(reason));
         let claim = volumes.claim(name).map_err(busy)?;
@@ -239,7 +246,8 @@ impl PassRunner {
         let summary = blocking::run(move |waiter| {
             let mut reported = Instant::now();
             let received = target.receive(&root, waiter.stream(stream), &mut |progress| {
-                // Checked before every change, because tasks may start once the transfer is over.
+                // This callback runs before every change to a file. Abort if the pass is no longer
+                // assigned, because tasks may start on the volume once the transfer is over.
                 if !runner.is_assigned() || runner.volumes.stop.is_cancelled() {
                     return Err(blocking::cancelled());
                 }
@@ -299,7 +307,8 @@ impl PassRunner {
 
     /// Creates the volume unless it exists, and returns its directory.
     async fn prepare(&self, desired: &EngineVolume) -> Result<PathBuf, Failure> {
-        // Other options would let the source choose a path of this host.
+        // Refuse mount options: with them, the source node could make this node write to any path
+        // of its host.
         if !desired.is_plain() {
             let reason = format!("volume {} has mount options", desired.name);
             return Err(Failure::Permanent(reason));
@@ -313,7 +322,8 @@ impl PassRunner {
     }
 }
 
-/// Another live round shortens the downtime if the last one was large, and smaller than the one before.
+/// Returns whether another live round would shorten the downtime: the last round was large, and
+/// more than a quarter smaller than the one before it.
 fn is_worth_repeating(last: Summary, before: Option<Summary>) -> bool {
     let shrinks = |amount: fn(Summary) -> u64| {
         amount(last) > amount(SMALL_ROUND)

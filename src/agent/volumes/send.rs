@@ -1,4 +1,5 @@
-//! The source's side of a volume move. It serves only what its own assignment names, and only reads.
+//! The source node's side of a volume move. It serves only the transfers in its own assignment, and
+//! never modifies the volume.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,15 +19,16 @@ use tokio::time::timeout;
 
 use super::{TransferKey, Volumes, blocking, data_directory, find, lock};
 
-/// For the request, and for this node's assignment to catch up with the target's.
+/// Deadline for receiving a request, and then for the requested transfer to appear in this node's
+/// assignment, which may arrive later than the target's.
 const REQUEST_WITHIN: Duration = Duration::from_secs(3);
 /// A connection without streams is closed after this time.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
-/// The indexes that the rounds of each transfer share.
+/// The file index of each transfer, which is kept between its rounds of copying.
 pub(super) type Sources = Mutex<BTreeMap<TransferKey, Arc<tokio::sync::Mutex<Source>>>>;
 
-/// One round that a node has requested.
+/// One round of copying that a target node has requested.
 #[derive(Clone)]
 struct Requested {
     key: TransferKey,
@@ -45,7 +47,7 @@ impl Requested {
 }
 
 impl Volumes {
-    /// Serves a target's connection, with one stream for each round.
+    /// Serves a target node's connection, with one stream for each round of copying.
     pub async fn serve_transfers(self: Arc<Self>, connection: Connection) {
         let Some(peer) = connection.peer().node_id().and_then(|id| id.parse().ok()) else {
             return connection.close("the peer is not a node");
@@ -80,7 +82,7 @@ impl Volumes {
         let (volume, root) = match self.admit(&requested).await {
             Ok(admitted) => admitted,
             Err(refusal) => {
-                // The target retries if this does not arrive.
+                // Ignore a send error, because the target retries if the refusal does not arrive.
                 let _ = framing::send(&mut stream, &TransferReply::Refused(refusal)).await;
                 return;
             }

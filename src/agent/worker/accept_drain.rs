@@ -9,7 +9,7 @@ use std::time::Duration;
 use swarmr_runtime::Runtime;
 use tokio::time::{Instant, sleep};
 
-/// Maximum time that an application that does not accept connections can delay its stop.
+/// Maximum time to wait for the accept queue to empty before the container is stopped anyway.
 const WITHIN: Duration = Duration::from_secs(2);
 /// Poll interval.
 const PAUSE: Duration = Duration::from_millis(20);

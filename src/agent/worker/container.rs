@@ -67,7 +67,8 @@ pub(crate) fn desired_container(
     })
 }
 
-/// Swarm runs a container with these options, but the engine would refuse them from us.
+/// Removes options that do not apply to this mount. Docker Swarm runs a container despite them, but
+/// the engine's API would reject them.
 fn drop_misplaced_options(mount: &mut Mount) {
     if mount.kind.as_deref() != Some("tmpfs") {
         mount.options.remove("TmpfsOptions");
@@ -81,10 +82,11 @@ fn drop_misplaced_options(mount: &mut Mount) {
     }
 }
 
-/// The engine refuses a smaller reservation of memory.
+/// The smallest memory reservation that the engine accepts.
 const MIN_SOFT_LIMIT_BYTES: i64 = 6 << 20;
 
-/// The reservations as the engine accepts them. Swarm only schedules by them, so it runs any amount.
+/// Adjusts the reservations to values that the engine accepts. Docker Swarm uses reservations only
+/// for scheduling, so it runs a task with any value.
 fn soft_limits(mut reservations: Resources, limits: &Resources) -> Resources {
     if limits.memory_bytes > 0 {
         reservations.memory_bytes = reservations.memory_bytes.min(limits.memory_bytes);
@@ -225,7 +227,8 @@ fn local_endpoints(config: &TaskConfig) -> Vec<LocalEndpoint> {
     endpoints.collect()
 }
 
-/// The node's resolver, if the task is on an overlay, followed by the user's servers.
+/// Returns the container's name servers: the node's resolver if the task is on an overlay, followed
+/// by the user's servers.
 fn name_servers(config: &TaskConfig, spec: &ContainerSpec) -> Vec<String> {
     let requested = spec.dns_config.as_ref();
     let requested = requested.map_or(&[][..], |dns| &dns.nameservers);

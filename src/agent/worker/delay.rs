@@ -1,4 +1,4 @@
-//! The wait for the restart delay, before anything of a task is prepared.
+//! Waits for a task's restart delay, before its image is pulled or its container is created.
 
 use std::future::pending;
 
@@ -11,9 +11,11 @@ use crate::task::config::{DesiredTask, TaskConfig};
 use crate::task::step::StatusUpdate;
 
 impl Worker {
-    /// Returns when the leader ends the delay, or an image that the task lacked has arrived.
+    /// Waits until the leader ends the delay, or until an image that the task lacked becomes
+    /// available.
     pub(super) async fn delay(&mut self, config: &TaskConfig) {
-        // The reason that users see is the leader's, which names the time.
+        // Report no reason, so that users see the leader's, which includes the time at which the
+        // delay ends.
         self.explain(String::new());
         let images = self.shared.images.clone();
         tokio::select! {
@@ -30,7 +32,7 @@ impl Worker {
 async fn elapsed(wanted: &mut watch::Receiver<DesiredTask>) {
     let is_closed = wanted.wait_for(|it| !it.is_delayed()).await.is_err();
     if is_closed {
-        // The agent is stopping, and this worker with it.
+        // The agent is stopping, and will cancel this worker.
         pending::<()>().await;
     }
 }

@@ -8,7 +8,8 @@ use super::Worker;
 use crate::task::config::TaskConfig;
 use crate::task::step::{INTERRUPTED, ObservedState};
 
-/// Added to the grace period: an earlier signal, such as one to reload, did not cause the exit.
+/// Margin added to the stop grace period when an exit is attributed to a signal. A signal sent even
+/// longer before the exit, such as one to reload the configuration, is not counted as its cause.
 const SIGNAL_SLACK: Nanos = Nanos::from_secs(30);
 
 /// What the agent knows of an exit in addition to the engine's record.
@@ -61,15 +62,17 @@ impl Worker {
 }
 
 fn was_interrupted(record: ExitRecord, context: Context) -> bool {
-    // An engine stops listening before it stops its containers, so this signal was a user's.
+    // An engine closes its API before it stops its containers at shutdown. The connection stayed
+    // up, so any signal came from a user.
     if context.is_same_connection {
         return false;
     }
     let signalled_at = record.signalled_at.max(context.signalled_at);
     let was_signalled = signalled_at
         .is_some_and(|at| record.finished_at <= at + context.grace_period + SIGNAL_SLACK);
-    // Without a recorded signal the cause is unknown. A job must not run twice, and a service must
-    // not stay down.
+    // Without a recorded signal, the cause of an exit before the engine's last start is unknown.
+    // Treat a job as completed, because it must not run twice, and a service as interrupted,
+    // because it must not stay down.
     was_signalled || (record.precedes_engine && !context.is_job)
 }
 
@@ -83,7 +86,9 @@ mod tests {
 
     #[test]
     fn an_exit_is_an_interruption_only_with_evidence_of_one() {
-        // Same connection, signal seen by the agent, signal in the history, earlier engine.
+        // The evidence is: whether the engine connection is the same, the time of a signal that the
+        // agent saw, the time of a signal that the engine recorded, and whether the exit preceded
+        // the engine's start.
         for (case, evidence, service, job) in [
             ("completed", (true, None, None, false), false, false),
             (

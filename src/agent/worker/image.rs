@@ -47,7 +47,8 @@ impl Worker {
 
     pub(super) async fn pull(&mut self, config: &Arc<TaskConfig>) {
         let reference = config.container_at(self.record.stage).image;
-        // This needs no credentials, so it does not wait for a manager.
+        // Check for a usable local image first. That needs no registry credentials, so the task
+        // need not wait for a manager to send them.
         if let Some(images) = self.shared.images.clone()
             && let Some(result) = images.final_local_image(&reference).await.transpose()
         {

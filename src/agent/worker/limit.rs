@@ -1,7 +1,7 @@
 //! Limits the number of concurrent requests to create or start containers.
 //!
-//! More than a few slow each other down. A very slow call releases its permit, so that hung
-//! containers never block the others.
+//! If more than a few run at once, they slow each other down. A very slow call releases its permit,
+//! so that hung containers never block the others.
 
 use std::future::Future;
 use std::time::Duration;

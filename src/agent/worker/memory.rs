@@ -154,7 +154,8 @@ fn write(path: &Path, file: &ContainerFile, confinement: Confinement) -> io::Res
     let (uid, gid) = owner
         .ok_or_else(|| io::Error::other("the file's owner is outside the engine's range of ids"))?;
     fchown(&written, Some(uid), Some(gid))?;
-    // For a state directory that is on a `tmpfs`. A `ramfs` refuses this, and has the label from its mount.
+    // Set the SELinux label per file, in case the state directory is on a `tmpfs`. A `ramfs`
+    // rejects this call, and takes the label from its mount options.
     if confinement.selinux {
         match fsetxattr(
             &written,

@@ -70,7 +70,7 @@ pub(crate) struct Shared {
     /// How long an application may take to listen on its published ports.
     pub(crate) listen_within: Duration,
     pub(crate) fence: Arc<Fence>,
-    /// `None`: images come from registries only.
+    /// Peer-to-peer image distribution, or `None` if images come only from registries.
     pub(crate) images: Option<Arc<Images>>,
     pub(crate) keyring: Arc<CredentialCache>,
 }
@@ -82,7 +82,7 @@ pub(crate) struct Worker {
     /// Incremented on each engine event for the container.
     nudges: watch::Receiver<u64>,
     permit: watch::Receiver<Permit>,
-    /// The container's id, or its name until that is known.
+    /// The container's ID, or its name until the ID is known.
     container: Option<String>,
     /// Completed init containers that are not removed yet. Each is kept until the next container is
     /// created, so that a restarted agent knows that it has run.
@@ -93,15 +93,15 @@ pub(crate) struct Worker {
     /// Why an image of this task may differ from the requested one.
     image_warning: Option<String>,
     timeouts: u32,
-    /// The connection to the engine during which the container was last known to run.
+    /// The epoch of the engine connection during which the container was last known to run.
     running_in: Option<u64>,
     backoff: Backoff,
     readiness: ReadinessCheck,
 }
 
 impl Worker {
-    /// `listed` holds the task's existing containers: the current one, and possibly the init
-    /// container before it.
+    /// Creates a worker. `listed` holds the task's existing containers: the current one, and
+    /// possibly the init container before it.
     pub(crate) fn new(
         shared: Shared,
         task: TaskId,
@@ -337,10 +337,12 @@ impl Worker {
         }
     }
 
-    /// Lets each published port be served as soon as it is open. The task itself stays `starting`
-    /// until all of them are, so that a rolling update does not stop its predecessor too early.
+    /// Reports the published ports that are open so far, so that each can receive traffic at once.
+    /// The task itself stays `starting` until all of them are open, so that a rolling update does
+    /// not stop its predecessor too early.
     fn report_open_ports(&mut self, config: &TaskConfig) {
-        // Older managers would drop the list, and so disagree with newer ones about the task.
+        // Managers of older releases would drop the list of open ports, and their state would then
+        // differ from that of newer managers.
         let container = self.record.container.as_mut();
         if let Some(container) = container.filter(|_| config.level >= ClusterVersion::THIRD)
             && container.open_ports != self.readiness.open_ports()

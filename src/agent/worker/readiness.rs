@@ -13,8 +13,9 @@ use crate::task::config::TaskConfig;
 /// Initial and maximum poll interval.
 const POLL: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(200));
 
-/// How long an invisible process is assumed to have exited without the engine noticing yet. After
-/// that, the engine's processes are assumed to be invisible to the agent.
+/// How long to wait when the agent cannot see the container's process, which has usually just
+/// exited without the engine noticing yet. After this time, the agent assumes that it cannot see
+/// this engine's processes at all, and skips the check.
 const UNSEEN: Duration = Duration::from_millis(500);
 
 /// The readiness of one task's application.

@@ -12,7 +12,7 @@ use crate::task::step::ObservedState;
 /// The stop grace period of a container whose task is no longer assigned.
 const ORPHAN_GRACE: Duration = Duration::from_secs(10);
 
-/// Maximum time that a stop waits for the network tables to be updated.
+/// Maximum time that a stop waits for the task to be removed from this node's load balancing.
 const TABLES_WITHIN: Duration = Duration::from_secs(10);
 
 impl Worker {
@@ -25,7 +25,8 @@ impl Worker {
             self.observed = ObservedState::Unknown;
             return;
         };
-        // Skip draining if the agent has given up on the container.
+        // Skip connection draining if the container is being stopped because it is unhealthy or
+        // fenced.
         let orderly = self.record.fate.is_none();
         if orderly {
             self.leave_tables().await;
@@ -41,7 +42,8 @@ impl Worker {
         }
     }
 
-    /// Waits until this node's tables no longer send traffic to the task, or cannot be updated.
+    /// Waits until this node's load balancing no longer sends traffic to the task, or cannot be
+    /// updated.
     ///
     /// Normally all nodes have removed a task from load balancing before its stop is assigned. A
     /// node that was disconnected receives both changes at once.
@@ -86,7 +88,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Removes the init containers that a later container has succeeded.
+    /// Removes completed init containers, once the task's next container exists.
     pub(super) async fn sweep_completed_inits(&mut self) {
         if matches!(self.observed, ObservedState::Present(_))
             && let Err(error) = self.sweep().await

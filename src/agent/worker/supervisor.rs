@@ -20,8 +20,9 @@ use crate::task::step::TaskRecord;
 pub(crate) struct Supervisor {
     pub(crate) shared: Shared,
     pub(crate) assignment: watch::Receiver<Option<Arc<Assignment>>>,
-    /// The stamp of the assignment loaded from disk. That may be older than the running containers,
-    /// so none is removed as an orphan until a manager sends a newer one.
+    /// The stamp of the assignment loaded from disk. That assignment may be older than the running
+    /// containers, so no container is removed as an orphan until a manager sends a newer
+    /// assignment.
     pub(crate) kept: Option<Stamp>,
     pub(crate) engine: watch::Receiver<EngineState>,
     pub(crate) updates: mpsc::Receiver<EngineUpdate>,
@@ -33,7 +34,7 @@ struct Handle {
     id: tokio::task::Id,
 }
 
-/// Each task's containers: its own, and for a moment the init container before it.
+/// Each task's containers: the current one, and briefly also the init container before it.
 type Listed = BTreeMap<TaskId, Vec<ListedContainer>>;
 
 #[derive(Default)]
@@ -66,7 +67,7 @@ impl Supervisor {
                     };
                     workers.handles.retain(|_, handle| handle.id != id);
                     if let (Ok((_, task)), Some(listed)) = (ended, &mut workers.listed) {
-                        // Its container is gone.
+                        // The worker has removed the task's containers.
                         listed.remove(&task);
                     }
                     self.reconcile(&mut workers);
@@ -141,7 +142,8 @@ impl Supervisor {
         let orders = task_configs(&assignment, first);
         let assigned: BTreeSet<TaskId> = assignment.tasks.iter().map(|task| task.id).collect();
         let is_from_disk = self.kept == Some(assignment.stamp);
-        // Files in memory and sockets may outlive their containers while no agent runs.
+        // A task's secret files and API socket may remain if its container was removed while no
+        // agent was running, so look for orphans among those too.
         let here: BTreeSet<TaskId> = listed
             .keys()
             .copied()

@@ -48,7 +48,7 @@ struct CachedCredential {
     auth: Option<SecretPayload>,
 }
 
-/// Makes an image available.
+/// Pulls an image according to `policy`, and adds advice and any retry delay to the error.
 pub(crate) async fn pull(
     runtime: &dyn Runtime,
     reference: &str,
@@ -64,7 +64,7 @@ pub(crate) async fn pull(
     Err(explained(reference, error))
 }
 
-/// Runs a request to the registry of `reference` with the credentials that `login` stands for.
+/// Runs a request to the registry of `reference` with the credentials from `login`.
 pub(crate) async fn with_login<F: Future<Output = Result<(), RuntimeError>>>(
     reference: &str,
     login: Option<&Login>,
@@ -94,8 +94,9 @@ pub(crate) async fn with_login<F: Future<Output = Result<(), RuntimeError>>>(
 }
 
 impl CredentialCache {
-    /// Returns the cached credentials if they are fresh and newer than `refused`, and otherwise
-    /// runs the helper.
+    /// Returns the cached credentials if they have not expired, and otherwise runs the helper.
+    /// `refused` is the fetch time of credentials that the registry rejected; only newer ones are
+    /// returned.
     async fn get_or_fetch(
         &self,
         helper: &str,

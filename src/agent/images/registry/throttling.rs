@@ -14,9 +14,10 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc2822;
 use tokio::time::timeout;
 
-/// For each scheme. The task's rejection waits for it.
+/// Timeout of the manifest request, applied separately to HTTPS and HTTP. It delays the report that
+/// the task was rejected.
 const DEADLINE: Duration = Duration::from_secs(2);
-/// How engines word the statuses 429 and 503, in lower case.
+/// Lower-case substrings of engine errors that indicate HTTP status 429 or 503.
 const THROTTLED: [&str; 5] = [
     "toomanyrequests",
     "too many requests",
@@ -25,14 +26,14 @@ const THROTTLED: [&str; 5] = [
     "unavailable: ",
 ];
 
-/// Adds the delay that the registry asks for to the error of a throttled pull.
+/// Adds the registry's `Retry-After` delay to the error of a throttled pull.
 pub(super) async fn with_retry_after(reference: &str, mut error: RuntimeError) -> RuntimeError {
     if let RuntimeError::Refused(message) | RuntimeError::NoSuchImage(message) = &mut error
         && is_throttled(message)
         && retry_after::find(message).is_none()
         && let Some(delay) = requested_delay(reference).await
     {
-        // In front, because long errors are truncated.
+        // Put the delay first, because long errors are truncated.
         *message = format!("{}, {message}", retry_after::note(delay));
     }
     error
@@ -75,7 +76,7 @@ fn manifest_location(reference: &str) -> String {
     format!("{host}/v2/{namespace}{repository}/manifests/{version}")
 }
 
-/// The header's value is a number of seconds or a date (RFC 9110, section 10.2.3).
+/// Parses a `Retry-After` value, which is a number of seconds or a date (RFC 9110, section 10.2.3).
 fn delay(header: &str, now: OffsetDateTime) -> Option<Nanos> {
     let seconds = match header.parse::<u32>() {
         Ok(seconds) => i64::from(seconds),

@@ -76,7 +76,8 @@ pub(super) fn read_parts(
     for entry in archive.entries().map_err(convert)? {
         let mut entry = entry.map_err(convert)?;
         let mut part = Part::Entry(describe(&entry)?);
-        // All content is read here, so the allowance cannot be spent on the next entry's headers.
+        // Raise the read limit by the entry's size. The loop below reads all of the content, so
+        // none of that allowance is left for oversized headers in the next entry.
         let end = position.get().saturating_add(entry.size());
         limit.set(end.saturating_add(HEADERS_BYTES_MAX));
         loop {
@@ -99,7 +100,7 @@ fn describe(entry: &tar::Entry<'_, impl Read>) -> Result<Entry, TarError> {
         EntryType::Link | EntryType::Symlink => {
             EntryKind::Link(text(&entry.link_name_bytes().unwrap_or_default()))
         }
-        // Engines write none, and their holes can expand to any size.
+        // Engines never write sparse files, and the holes of one could expand to any size.
         EntryType::GNUSparse => return Err(TarError::Sparse),
         _ => EntryKind::Other,
     };

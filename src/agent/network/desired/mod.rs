@@ -1,9 +1,9 @@
 //! Computes the desired state of the data path (overlays, load balancing and DNS) from an
 //! assignment.
 //!
-//! The managers' list of serving endpoints is reduced by local knowledge ([`Exclusions`]). A dead
-//! container is removed immediately, before any manager learns of it, and an unresponsive node gets
-//! no new connections.
+//! The assignment lists the serving endpoints, and this node removes those that it knows to have
+//! failed ([`Exclusions`]). A dead container is removed immediately, before any manager learns of
+//! it, and an unresponsive node gets no new connections.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -269,7 +269,7 @@ pub(crate) fn serving_addresses(service: &NetworkService, out: &Exclusions) -> V
         .iter()
         .filter(serving)
         .partition(|endpoint| silence(endpoint, out).is_none());
-    // A suspected backend is better than none.
+    // Use backends on suspected nodes only if there are no others.
     let best = if heard.is_empty() { suspected } else { heard };
     best.into_iter().map(|endpoint| endpoint.address).collect()
 }
@@ -353,8 +353,8 @@ fn at_addresses(port: &PublishedPort, want: DesiredPort) -> Vec<DesiredPort> {
 /// Maps each address of a local task to all networks that the task is attached to.
 fn callers(assignment: &Assignment) -> BTreeMap<Ipv4Addr, Vec<String>> {
     let mut callers = BTreeMap::new();
-    // A stopped task, which is listed for its history, may have an address that a live task has
-    // reused. Insert the live tasks last, so that they win.
+    // A stopped task stays in the assignment as task history, and a live task may have reused its
+    // address. Insert the live tasks last, so that they overwrite such entries.
     let (stopped, live): (Vec<_>, Vec<_>) = assignment
         .tasks
         .iter()

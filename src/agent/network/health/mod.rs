@@ -1,5 +1,5 @@
 //! The background check of the data path. It probes other nodes across the overlays, and adds
-//! lasting faults to the node's description, from which `swarmr status` reports them.
+//! persistent faults to the node's description, from which `swarmr status` reports them.
 
 pub(crate) mod probes;
 
@@ -15,12 +15,13 @@ use tokio_util::sync::CancellationToken;
 use self::probes::{PeerTarget, Prober};
 
 const INTERVAL: Duration = Duration::from_secs(4);
-/// A fault is reported when it has lasted this long. Peers need a moment to install a network.
+/// A fault is reported only after it has lasted this long, because peers need time to install a new
+/// network.
 const GRACE: Duration = Duration::from_secs(8);
-/// Peers that are probed per round and kind of overlay, so that the cost does not grow with the
-/// cluster. Successive rounds cover all of them.
+/// Number of peers probed per check on encrypted overlays, and again on unencrypted ones. The limit
+/// keeps the cost independent of the cluster's size. Successive checks cover all peers.
 const SAMPLE: usize = 8;
-/// Limits on what a node adds to the replicated state.
+/// Limits on the number and size of reported faults, which are stored in the replicated state.
 const FAULTS_MAX: usize = 10;
 const FAULT_BYTES_MAX: usize = 1 << 10;
 
@@ -59,7 +60,8 @@ impl HealthCheck {
     }
 }
 
-/// The targets of one round: those that failed before, and the next few of each kind of overlay.
+/// Selects the targets of check number `round`: those that failed the previous check, and the next
+/// `SAMPLE` encrypted and unencrypted ones in rotation.
 fn sample(all: Vec<PeerTarget>, failing: &[PeerTarget], round: usize) -> Vec<PeerTarget> {
     let again = all.iter().filter(|target| failing.contains(target));
     let mut chosen: BTreeSet<&PeerTarget> = again.take(FAULTS_MAX).collect();
@@ -71,7 +73,8 @@ fn sample(all: Vec<PeerTarget>, failing: &[PeerTarget], round: usize) -> Vec<Pee
     chosen.into_iter().cloned().collect()
 }
 
-/// Records when each of the current `faults` began, and returns those that have lasted.
+/// Records when each of the current `faults` began, and returns those that have lasted at least
+/// `GRACE`.
 fn lasting(
     first_seen: &mut BTreeMap<String, Instant>,
     faults: BTreeSet<String>,

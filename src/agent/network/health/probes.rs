@@ -100,8 +100,8 @@ impl Prober {
         described.collect()
     }
 
-    /// Faults that the node knows without sending a packet, such as a network that it could not
-    /// install or a published port that another program holds.
+    /// Returns the faults that are known without probing, such as a network that could not be
+    /// installed or a published port that another program has bound.
     pub(crate) fn local_faults(&self) -> BTreeSet<String> {
         let mut faults: BTreeSet<String> = self.driver.problems().into_iter().collect();
         let progress = self.progress.borrow();

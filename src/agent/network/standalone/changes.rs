@@ -38,8 +38,9 @@ pub(super) fn attachable_networks(assignment: &Assignment) -> BTreeMap<String, A
     overlays.chain(local).collect()
 }
 
-/// The next batch of changes that brings `recorded` in line with `containers`. Reservations that
-/// are not `pending` are released with the last batch, when every container holds its own address.
+/// Returns the next batch of changes that makes the managers' record, `recorded`, match
+/// `containers`. Address reservations that are not `pending` are released only in the last batch,
+/// when every container's address has been recorded.
 pub(super) fn changes(
     networks: &BTreeMap<String, Attachable>,
     containers: &[StandaloneContainer],
@@ -79,11 +80,12 @@ pub(super) fn changes(
     }
 }
 
-/// Keeps a request well below a worker's size limit.
+/// Maximum number of reservations released per request. It keeps the request well below the size
+/// limit for requests from workers.
 const RELEASED_MAX: usize = 128;
 
-/// `None` for a container that was put on an overlay's bridge without an address. The engine
-/// cannot start it.
+/// Builds the record of a container's attachment to `network`. Returns `None` if the container was
+/// connected to an overlay's bridge without an address, in which case the engine cannot start it.
 fn record(
     container: &StandaloneContainer,
     network: Attachable,

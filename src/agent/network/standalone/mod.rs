@@ -1,8 +1,9 @@
 //! Standalone containers (those that are not tasks) on this node's attachable networks.
 //!
-//! The API reserves an address before it creates or connects such a container. The tracker here
-//! scans the engine whenever a container changes, gives the result to the resolver, and reports
-//! the differences to the managers. It therefore also notices changes made on the bare engine.
+//! The API reserves an address before it creates or connects a standalone container. The tracker
+//! scans the engine whenever a container changes, passes the result to the DNS resolver, and
+//! reports to the managers what differs from their record. It therefore also notices changes made
+//! directly through the engine's own API.
 
 mod changes;
 
@@ -33,16 +34,16 @@ use super::progress::Progress;
 use super::resolver::{default_upstreams, split_name_servers};
 use crate::backoff::Backoff;
 
-/// The limit for installing a network after an address on it was reserved.
+/// Deadline for installing a network on this node after an address on it was reserved.
 const INSTALL_WITHIN: Duration = Duration::from_secs(30);
 /// How long an API request waits for its container to be known to the resolver and the managers.
 const REFRESH_WITHIN: Duration = Duration::from_secs(3);
-/// Between two scans when nothing happens, in case an event was lost.
+/// Interval between scans when no event arrives, in case an event was lost.
 const RESCAN_AFTER: Duration = Duration::from_secs(30);
-/// The least time between two scans.
+/// Minimum time between two scans.
 const SCAN_PAUSE: Duration = Duration::from_millis(10);
-/// A container that is still unrecorded after this many accepted reports was rejected, because
-/// its address belongs to another one.
+/// Number of successful reports after which a container that the managers still have not recorded
+/// is treated as rejected. The managers reject a container whose address belongs to another one.
 const REPORTS_MAX: u32 = 6;
 /// How long a rejected container is left out of reports.
 const REJECTED_FOR: Duration = Duration::from_secs(600);
@@ -58,7 +59,7 @@ pub trait AttachmentRegistry: Send + Sync {
 /// The result of one scan of the engine.
 #[derive(Debug, Default)]
 pub(crate) struct Scan {
-    /// How many refreshes had been requested when it began.
+    /// The number of refreshes that had been requested when the scan began.
     pub(crate) number: u64,
     pub(crate) containers: Vec<StandaloneContainer>,
 }
@@ -72,7 +73,7 @@ pub struct Tracker {
     scan: watch::Sender<Arc<Scan>>,
     /// Counts the requested refreshes.
     requested: watch::Sender<u64>,
-    /// The newest refresh after which the managers' record matched the engine.
+    /// The number of the newest refresh after which the managers' record matched the engine.
     reported: watch::Sender<u64>,
     /// Reservations whose API request is still in progress.
     pending: Mutex<BTreeSet<RequestId>>,
@@ -80,7 +81,7 @@ pub struct Tracker {
     rejected: watch::Sender<Vec<(AttachedContainer, Instant)>>,
 }
 
-/// Keeps a reservation from being released until it is dropped.
+/// A guard that prevents a reservation from being released while the guard exists.
 struct Pending {
     tracker: Arc<Tracker>,
     id: RequestId,
@@ -171,12 +172,13 @@ impl Tracker {
         problem.map_or(Ok((assignment, reservation)), Err)
     }
 
-    /// The name servers for a new container on `overlay` whose user asked for `requested`.
+    /// Returns the name servers for a new container on `overlay`. `requested` holds the user's
+    /// `--dns` servers.
     pub fn name_servers(&self, overlay: &OverlayAddress, requested: &[String]) -> Vec<String> {
         let mut servers = vec![overlay.gateway.to_string()];
         servers.extend_from_slice(split_name_servers(requested).1);
-        // A container's name servers cannot be changed. These take over if it is disconnected
-        // from the overlay later.
+        // A container's name servers cannot be changed after its creation. Add the node's upstream
+        // servers as a fallback, in case the container is later disconnected from the overlay.
         if requested.is_empty() && !overlay.internal {
             let machine = self.machine.borrow();
             let fallback = default_upstreams(&machine).iter();
@@ -203,7 +205,7 @@ impl Tracker {
         }
     }
 
-    /// Tracks the containers until `stop`.
+    /// Tracks the containers until `stop` is cancelled.
     pub async fn run(&self, registry: &dyn AttachmentRegistry, stop: CancellationToken) {
         // Separate loops, so that the resolver learns of containers while no manager answers.
         let report = watch::Sender::new((0, AttachmentChanges::default()));
@@ -222,8 +224,8 @@ impl Tracker {
         let mut backoff = Backoff::new(RETRY.0, RETRY.1);
         let mut events: Option<BoxStream<'static, ()>> = None;
         loop {
-            // Both are read before the scan. A reservation that is not pending at this point has
-            // its container already, or will never get one.
+            // Read the refresh number and the pending reservations before the scan. A reservation
+            // that is not pending at this point has its container already, or will never get one.
             let number = *requested.borrow_and_update();
             let assignment = assignments.borrow_and_update().clone();
             let pending = self.pending().clone();
@@ -273,7 +275,8 @@ impl Tracker {
         }
     }
 
-    /// Subscribes to the engine's events first, so that no change goes unnoticed.
+    /// Lists the standalone containers on `networks`. Subscribes to the engine's events first, so
+    /// that no change is missed.
     async fn scan_engine(
         &self,
         networks: &[String],
@@ -289,7 +292,8 @@ impl Tracker {
         self.runtime.standalone_containers(networks).await
     }
 
-    /// Sends the newest differences until the assignment shows that there are none.
+    /// Reports the latest differences to the managers, and retries until the assignment shows that
+    /// their record matches the engine.
     async fn report(
         &self,
         registry: &dyn AttachmentRegistry,
@@ -363,7 +367,8 @@ impl Tracker {
     }
 }
 
-/// Waits for an event and discards those that are queued behind it. Clears `events` at their end.
+/// Waits for an event and discards those that are queued behind it. Sets `events` to `None` when
+/// the stream ends.
 async fn next_event(events: &mut Option<BoxStream<'static, ()>>) {
     use futures::FutureExt as _;
 
@@ -376,7 +381,7 @@ async fn next_event(events: &mut Option<BoxStream<'static, ()>>) {
     }
     if next == Some(None) {
         *events = None;
-        // Keeps an engine that closes every stream at once from causing a busy loop.
+        // Pause, to avoid a busy loop if the engine closes every event stream immediately.
         sleep(RETRY.0).await;
     }
 }

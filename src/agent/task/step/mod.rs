@@ -25,8 +25,9 @@ pub(crate) struct TaskRecord {
     /// Why the container was stopped although it should have been running.
     #[serde(default)]
     pub(crate) fate: Option<String>,
-    /// Number of completed init containers. The engine is authoritative, because the last init
-    /// container is kept until the next container is created.
+    /// Number of completed init containers. After an agent restart, the engine's container list
+    /// overrides this value; a completed init container is kept for that purpose until the next
+    /// container is created.
     #[serde(default)]
     pub(crate) stage: u32,
     /// When the engine last sent the container a signal, or the host began to shut down. Only the
@@ -53,7 +54,8 @@ impl TaskRecord {
         self.state > TaskState::Running
     }
 
-    /// Returns whether a container was started for the task, which must then not be started again.
+    /// Returns whether a container was started for the task. If so, the task must not be started
+    /// again.
     pub(crate) fn was_started(&self) -> bool {
         self.state >= TaskState::Starting
     }
@@ -129,7 +131,7 @@ pub(crate) enum Step {
     Remove,
     /// Wait until something changes. Carries the reason, if it should be reported.
     Wait(Option<String>),
-    /// Finish, because the task is no longer assigned and nothing of it remains.
+    /// End the worker, because the task is no longer assigned and its container has been removed.
     Forget,
 }
 
@@ -199,8 +201,8 @@ fn clean_up(input: &StepInput<'_>) -> Step {
 
 fn remove(input: &StepInput<'_>) -> Step {
     match stop(input) {
-        // Report the stop before removing the container, because the slot is free as soon as it has
-        // stopped.
+        // Report the stop before removing the container, because the task's slot is free as soon as
+        // the container has stopped.
         Step::Wait(_) if *input.observed != ObservedState::Absent => Step::Remove,
         step => step,
     }
@@ -270,7 +272,8 @@ fn run_init(input: &StepInput<'_>, init: Init<'_>) -> Step {
     match input.observed {
         ObservedState::Unknown => Step::Observe,
         ObservedState::Absent => prepare(input),
-        // Do not start yet: it could interfere with the previous task, which is still running.
+        // Do not start the init container yet: it could interfere with the task that this one
+        // replaces, which is still running.
         ObservedState::Present(Phase::Created) if input.want == Some(DesiredPhase::Ready) => {
             Step::Wait(None)
         }

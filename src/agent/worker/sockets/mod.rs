@@ -1,7 +1,8 @@
-//! Task sockets: the API sockets that tasks get in place of the engine's.
+//! Task sockets: the API sockets that are mounted into tasks in place of the engine's socket.
 //!
-//! Each task has its own, so that the daemon knows the caller. The file is named after the task, which
-//! lets a restarted daemon listen again before it has an agent or an engine.
+//! Each task has its own socket, so that the daemon can identify the caller. The socket file is
+//! named after the task, which lets a restarted daemon listen again before its agent or the engine
+//! is running.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, Metadata, Permissions};
@@ -19,13 +20,13 @@ use tokio::net::UnixListener;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_util::task::AbortOnDropHandle;
 
-/// Open connections of one task; more wait.
+/// Maximum number of open connections per task. Further connections wait to be accepted.
 const MAX_CONNECTIONS: usize = 1024;
-/// Accepted connections that the API server has not taken yet.
+/// Maximum number of accepted connections that wait for the API server.
 const QUEUE: usize = 16;
-/// After a failed accept, which usually means that file descriptors ran out.
+/// Delay after a failed accept, which usually means that file descriptors ran out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// The name of a socket until it has its owner and mode.
+/// The temporary file name of a new socket, until its owner and mode are set.
 const STAGING: &str = "new";
 
 /// The sockets of this node's tasks.
@@ -59,8 +60,8 @@ pub enum SocketError {
 }
 
 impl TaskSockets {
-    /// Listens again on the sockets that a previous daemon left. `own` and `engine` are absolute paths.
-    /// Must be called in a tokio runtime.
+    /// Listens again on the task sockets that a previous daemon left. `own` and `engine` are the
+    /// absolute paths of the daemon's and the engine's sockets. Must be called in a tokio runtime.
     pub fn start(
         own: &Path,
         engine: &Path,
@@ -90,7 +91,8 @@ impl TaskSockets {
         task.filter(|_| !name.contains('/'))
     }
 
-    /// Listens on a socket that a previous daemon gave to a task, whether or not its file is left.
+    /// Listens on a socket that a previous daemon gave to a task, whether or not the socket file
+    /// still exists.
     pub fn reopen(&self, path: &Path) {
         let name = path.file_name().and_then(|name| name.to_str());
         if let Some((task, name)) = self.task_at(path).zip(name)
@@ -100,7 +102,8 @@ impl TaskSockets {
         }
     }
 
-    /// Points the mounts of the engine's socket at the task's own socket, which it creates if needed.
+    /// Redirects the mounts of the engine's socket to the task's own socket, and creates that
+    /// socket if needed.
     pub(crate) fn redirect(
         &self,
         task: TaskId,
@@ -141,7 +144,7 @@ impl TaskSockets {
             tracing::warn!(%task, %error, "cannot remove the task's API socket");
         }
         if open.is_empty() {
-            // It stays if anything else was put there.
+            // This fails and keeps the directory if it contains other files.
             drop(fs::remove_dir(&self.directory));
         }
     }
@@ -160,7 +163,8 @@ impl TaskSockets {
 
     fn is_for_engine(&self, mount: &Mount) -> bool {
         let source = Path::new(&mount.source);
-        // Other sources are not resolved: they may be on a network file system that hangs.
+        // Resolve symbolic links only if the file name matches the engine socket's. Other sources
+        // may be on a network file system that hangs.
         let is_engine = mount.binds_engine_socket()
             || (mount.is_bind()
                 && source.file_name() == self.engine.file_name()
@@ -175,7 +179,8 @@ impl TaskSockets {
             return Ok(listener.path.clone());
         }
         let path = self.directory.join(name);
-        // While the engine is down, the socket of a previous daemon still has its owner and mode.
+        // Copy the owner and mode from the engine's socket. While the engine is down, copy them
+        // from the task socket that a previous daemon left.
         let model = fs::metadata(&self.engine).or_else(|error| {
             fs::metadata(&path).map_err(|_| SocketError::NoEngine {
                 path: self.engine.clone(),
@@ -201,8 +206,10 @@ impl TaskSockets {
             .recursive(true)
             .mode(0o700)
             .create(&self.directory)?;
-        // Under userns-remap, an unprivileged user resolves the source of a mount. But if a directory
-        // protects the engine's socket, its mode alone is not enough here.
+        // Under userns-remap, an unprivileged user resolves the source of a mount, so this
+        // directory must be searchable by all. But if a parent directory restricts access to the
+        // engine's socket, copying the socket's mode would not protect the task sockets, so this
+        // directory is closed too.
         let mode = match is_reachable_by_all(&self.engine) {
             true => 0o711,
             false => 0o700,
