@@ -46,8 +46,8 @@ pub fn others(node: &Node) -> Vec<HostProblem> {
     shortage.into_iter().chain(keys).collect()
 }
 
-/// Returns at most one remark of each kind, because an alert is identified by its kind and its
-/// node.
+/// Returns a node's network problems, merged into at most one of each kind, because an alert is
+/// identified by its kind and its node.
 pub fn network_remarks(node: &Node) -> Vec<HostProblem> {
     let blocked: Vec<_> = node
         .blocked_networks

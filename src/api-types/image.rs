@@ -30,7 +30,8 @@ impl ResolvedImage {
             *reference = image::pinned(reference, &self.descriptor.digest);
         }
         let platforms = self.platforms.iter().flatten().map(|platform| Platform {
-            // As in Docker's client: nodes report 32-bit ARM under many names, such as armv7l.
+            // Do not restrict the architecture for 32-bit ARM, which nodes report under many names,
+            // such as armv7l. Docker's client does the same.
             architecture: match platform.architecture.as_str() {
                 "arm" => String::new(),
                 other => other.to_owned(),

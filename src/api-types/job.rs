@@ -21,7 +21,7 @@ pub struct JobStatus {
     pub runs: Vec<JobRun>,
 }
 
-/// The number of a job's run. `{}` for the first.
+/// The number of a job's run. The first run is serialized as `{}`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JobIteration {
@@ -29,7 +29,7 @@ pub struct JobIteration {
     pub index: u64,
 }
 
-/// One run, or scheduled times at which no run started.
+/// One run of a job, or a record of scheduled times at which no run started.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct JobRun {
@@ -71,7 +71,7 @@ pub enum RunState {
     Replaced,
     /// An earlier run was still in progress.
     Skipped,
-    /// There was no leader in time to start it.
+    /// The cluster had no leader to start the run before its start deadline.
     Missed,
 }
 

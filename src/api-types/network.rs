@@ -1,4 +1,5 @@
-//! Networks: `GET /networks`, the body of `create`, and how a task shows the networks it is on.
+//! Network types: the response to `GET /networks`, and the body and response of `POST
+//! /networks/create`.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -43,12 +44,12 @@ pub struct Network {
     pub config_from: ConfigFrom,
     #[serde(default)]
     pub config_only: bool,
-    /// By container id; `null` in lists.
+    /// The attached containers, by container ID. `null` in network lists.
     #[serde(default)]
     pub containers: Option<BTreeMap<String, EndpointResource>>,
     #[serde(default, deserialize_with = "nullable")]
     pub options: Labels,
-    /// Docker shows `null` where there are none.
+    /// The network's labels, or `null` if it has none, as in Docker.
     #[serde(default)]
     pub labels: Option<Labels>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -186,7 +187,7 @@ pub struct NetworkCreated {
     pub warning: String,
 }
 
-/// A network of the cluster as lists show it.
+/// Converts an overlay network to the form used in network lists.
 pub fn render(network: &swarmr_state::Network) -> Network {
     let mut options = network.spec.options.clone();
     options.insert(VNI_OPTION.to_owned(), network.vni.to_string());
@@ -216,8 +217,9 @@ pub fn render(network: &swarmr_state::Network) -> Network {
     }
 }
 
-/// A network as `inspect` shows it on node `here`: with the containers that run there, the nodes
-/// that take part and, if `verbose`, the services behind their addresses.
+/// Converts a network to the form that `inspect` shows on node `here`. It includes the containers
+/// on that node, the nodes on the network and, if `verbose`, the services with their virtual IPs
+/// and tasks.
 pub fn render_whole(
     network: &swarmr_state::Network,
     state: &State,
@@ -232,7 +234,8 @@ pub fn render_whole(
     }
 }
 
-/// An overlay as `inspect` shows it on a worker.
+/// Converts an overlay network to the form that `inspect` shows on a worker, using that node's
+/// assignment.
 pub fn render_assigned(
     network: &swarmr_state::Network,
     assignment: &Assignment,
@@ -252,7 +255,7 @@ pub fn render_assigned(
     }
 }
 
-/// A cluster network of either kind as lists show it.
+/// Converts an overlay or node-local network to the form used in network lists.
 pub fn render_any(network: &AnyNetwork) -> Network {
     match network {
         AnyNetwork::Overlay(overlay) => render(overlay),
@@ -260,8 +263,8 @@ pub fn render_any(network: &AnyNetwork) -> Network {
     }
 }
 
-/// `host`, `bridge` or `none` as a network that services can use. Its name serves as its id,
-/// because every engine has another id for it.
+/// Describes `host`, `bridge` or `none` as a network that services can use. Its name serves as its
+/// ID, because each engine has a different ID for it.
 pub fn render_predefined(name: &str) -> Network {
     let network = LocalNetwork {
         id: NetworkId::from_bits(0),
@@ -347,7 +350,8 @@ fn assigned_services(
         let vip = service.virtual_address.map(|it| it.to_string());
         let info = ServiceInfo {
             vip: vip.unwrap_or_default(),
-            // A worker knows published ports only for the routing mesh as a whole.
+            // Left empty: a worker's assignment lists published ports for the routing mesh, not per
+            // network and service.
             ports: Vec::new(),
             local_lb_index: u64::from(network.vni),
             tasks: tasks.collect(),
@@ -357,7 +361,8 @@ fn assigned_services(
     services.collect()
 }
 
-/// IPv4's first: some clients look at no other.
+/// Returns the network's address pools. The IPv4 pool comes first, because some clients read only
+/// the first.
 pub(crate) fn ipam_configs(network: &swarmr_state::Network) -> Vec<IpamConfig> {
     let gateway = network.subnet.host(network.gateway_offset());
     let config = IpamConfig {
@@ -376,7 +381,7 @@ pub(crate) fn ipam_configs(network: &swarmr_state::Network) -> Vec<IpamConfig> {
     std::iter::once(config).chain(config6).collect()
 }
 
-/// A task's addresses on a network with their subnets' lengths, IPv4's first.
+/// Returns a task's addresses on a network in CIDR notation, with the IPv4 address first.
 pub(crate) fn addresses(network: &swarmr_state::Network, address: Ipv4Addr) -> Vec<String> {
     let twin = network.twin(address).zip(network.subnet6);
     let twin = twin.map(|(twin, subnet)| format!("{twin}/{}", subnet.prefix()));
@@ -445,7 +450,7 @@ fn services(network: &swarmr_state::Network, state: &State) -> BTreeMap<String, 
         .collect()
 }
 
-/// In Docker's words.
+/// Formats a published port as Docker's `network inspect --verbose` does.
 fn port(port: &PortConfig) -> String {
     format!(
         "Target: {}, Publish: {}",

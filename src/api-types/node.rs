@@ -58,8 +58,8 @@ pub struct NodeExtension {
 #[serde(rename_all = "PascalCase", default)]
 pub struct Release {
     pub version: String,
-    /// The highest format level that the node supports. The cluster never uses a level that a
-    /// manager does not support.
+    /// The highest cluster version (format level) that the node supports. The cluster never uses a
+    /// version that one of its managers does not support.
     pub level: u32,
 }
 
@@ -68,7 +68,7 @@ pub struct Release {
 #[serde(rename_all = "PascalCase", default)]
 pub struct Certificate {
     pub expires_at: Timestamp,
-    /// Why a due renewal is failing.
+    /// Why the certificate cannot be renewed, if a renewal is due and failing.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub trouble: String,
     /// Whether the certificate's root was dropped in an emergency rotation. The node must rejoin

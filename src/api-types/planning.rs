@@ -15,8 +15,8 @@ pub struct Explanation {
     pub waiting: Vec<WaitingTasks>,
     /// What the rollout is waiting for.
     pub rollout: Vec<String>,
-    /// The tasks' load, the replica count that it calls for, and recent scaling steps. Empty if the
-    /// service does not autoscale.
+    /// Autoscaling details: the tasks' current load, the replica count that this load requires, and
+    /// recent scaling steps. Empty if the service does not autoscale.
     pub scaling: Vec<String>,
 }
 

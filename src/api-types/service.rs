@@ -60,15 +60,16 @@ pub struct ServiceCondition {
     pub settled: Option<Settled>,
 }
 
-/// The reason why a service has settled with fewer running tasks than a client would wait for.
+/// The reason why a service is stable although not all of its tasks are running, so that a client
+/// can stop waiting for it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Settled {
-    /// The tasks that do not run have completed and are not restarted.
+    /// The tasks that are not running have completed, and will not be restarted.
     Completed,
-    /// A task has failed and is not restarted.
+    /// A task has failed and will not be restarted.
     Failed,
-    /// No task is due: no node is eligible, or a scheduled job is between runs.
+    /// No task needs to run: no node is eligible, or a scheduled job is between runs.
     Idle,
 }
 
@@ -77,13 +78,13 @@ pub enum Settled {
 #[serde(rename_all = "snake_case")]
 #[schemars(rename = "HoldWord")]
 pub enum HoldReason {
-    /// A step is complete, and the update awaits promotion.
+    /// A step of the update is complete, and the update waits to be promoted to the next step.
     Promotion,
     /// A user paused the update.
     User,
     /// New tasks failed.
     Failure,
-    /// New tasks did not run in time.
+    /// New tasks did not reach the running state before the deadline.
     Deadline,
 }
 

@@ -38,8 +38,8 @@ pub struct StatusReport {
 }
 
 impl StatusReport {
-    /// A manager that was shut down on purpose is not listed as a problem, but it rules out a clean
-    /// verdict.
+    /// Returns whether every manager is ready. A manager that was shut down on purpose is not
+    /// listed as a problem, but the cluster is not reported as healthy while it is down.
     pub fn are_managers_ready(&self) -> bool {
         self.managers.iter().all(|it| it.state == "ready")
     }
@@ -81,7 +81,8 @@ impl StatusReport {
         self.warnings.push(format!("{what}: {next}"));
     }
 
-    /// Adds only the alert, for a finding that the report words differently.
+    /// Adds an alert without a problem or warning, for a finding that the report already describes
+    /// in other words.
     pub fn alert(
         &mut self,
         kind: &Kind,

@@ -7,9 +7,9 @@ use crate::cluster::TlsInfo;
 /// The `TLSInfo` values of a cluster, computed once for all nodes.
 #[derive(Debug, Clone, Default)]
 pub struct Roots {
-    /// The cluster's value, to which every node converges.
+    /// The cluster's `TLSInfo`, which every node has once its certificate is up to date.
     pub wanted: TlsInfo,
-    /// A log index, and the value for nodes whose certificate is older than it.
+    /// A log index, and the `TLSInfo` of nodes whose certificate was issued before that index.
     older: Option<(u64, TlsInfo)>,
     /// Certificates from before this log index are invalid.
     lost_before: u64,
@@ -17,8 +17,9 @@ pub struct Roots {
 }
 
 impl Roots {
-    /// Computes the values as Docker shows a rotation: all nodes trust the old root until it
-    /// completes, and their certificates move to the new root one by one.
+    /// Computes the `TLSInfo` values in the way that Docker shows a root rotation: all nodes trust
+    /// the old root until the rotation completes, and their certificates move to the new root one
+    /// by one.
     pub fn of(cluster: &Cluster) -> Self {
         let present = TlsInfo::of(&cluster.authority.root_pem);
         let trusting = |root_pem: &str, issuer: &TlsInfo| TlsInfo {
@@ -34,7 +35,8 @@ impl Roots {
             };
         }
         let former = cluster.former.as_ref();
-        // Of a root dropped in an emergency, it is only known that some nodes may still trust it.
+        // After an emergency rotation the old root certificate is not kept. Some nodes may still
+        // trust it, so show an empty trust root for them.
         let lost = (cluster.lost_before > 0).then(|| trusting("", &present));
         Self {
             older: former
@@ -46,7 +48,7 @@ impl Roots {
         }
     }
 
-    /// Returns a node's value. A node that has left permanently needs no new certificate, so it
+    /// Returns a node's `TLSInfo`. A node that has left permanently needs no new certificate, so it
     /// never appears to hold up a rotation.
     pub fn of_node(&self, node: &Node) -> &TlsInfo {
         let certificate = node.description.certificate.as_ref();

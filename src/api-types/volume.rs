@@ -23,13 +23,13 @@ pub struct VolumeList {
 #[serde(rename_all = "PascalCase", default)]
 pub struct Volume {
     pub name: String,
-    /// The host name of the node that it is bound to; empty if it is not bound.
+    /// The host name of the node that the volume is bound to. Empty if the volume is not bound.
     pub node: String,
     #[serde(rename = "NodeID", skip_serializing_if = "Option::is_none")]
     pub node_id: Option<NodeId>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bound_by: Option<BindCause>,
-    /// The services whose spec mounts it.
+    /// The services that mount the volume.
     pub services: Vec<String>,
     pub copies: Vec<VolumeCopy>,
     #[serde(rename = "Move", skip_serializing_if = "Option::is_none")]
@@ -47,10 +47,11 @@ pub struct VolumeCopy {
     pub node_id: NodeId,
     pub status: CopyStatus,
     pub driver: String,
-    /// In bytes. Absent unless sizes were requested and the node measured it.
+    /// The size in bytes. Absent unless sizes were requested and the node could measure this one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub size: Option<u64>,
-    /// Reported together with the size, as are the labels.
+    /// The volume's directory on the node. Like the labels, it is present only if sizes were
+    /// requested.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub mountpoint: String,
     #[serde(default, skip_serializing_if = "Labels::is_empty")]
@@ -59,23 +60,23 @@ pub struct VolumeCopy {
     pub tasks: Vec<String>,
 }
 
-/// The role of a copy.
+/// The status of one node's copy of a volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum CopyStatus {
-    /// Tasks are bound to it.
+    /// Tasks that mount the volume are bound to this copy's node.
     Bound,
-    /// It binds no task.
+    /// No task is bound to this copy.
     Unbound,
-    /// Network storage.
+    /// The data is on network storage.
     Shared,
     /// The source of a move in progress.
     Moving,
     /// The target of a move in progress.
     Incoming,
-    /// Left by a move or a release, and not used.
+    /// An unused copy that remains after a move, or after the binding was released.
     Outdated,
-    /// Bound, but its node's engine no longer has it.
+    /// The volume is bound to this node, but the node's engine no longer has it.
     Missing,
     /// Bound to a node that is no longer in the cluster.
     Stranded,
@@ -93,14 +94,15 @@ pub struct MoveProgress {
     pub started_at: Timestamp,
     /// All volumes that move together.
     pub volumes: Vec<String>,
-    /// Bytes of the current pass, for the volumes that are still being copied.
+    /// Bytes copied so far in the current pass, summed over the volumes that are still being
+    /// copied.
     pub copied: u64,
     pub total: u64,
     /// What the move waits for; empty if it is making progress.
     pub message: String,
 }
 
-/// The step of a move.
+/// The current phase of a volume move.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum MovePhase {
@@ -108,7 +110,7 @@ pub enum MovePhase {
     Copying,
     /// Waiting for the tasks to stop.
     Stopping,
-    /// Copying what changed, and verifying.
+    /// Copying the remaining changes after the tasks have stopped, and verifying the copy.
     Verifying,
 }
 
@@ -119,11 +121,11 @@ pub struct MoveOutcome {
     #[serde(rename = "ID")]
     pub id: u64,
     pub ended_at: Timestamp,
-    /// Empty if the volume moved.
+    /// Why the move failed. Empty if it succeeded.
     pub error: String,
 }
 
-/// A volume as the replicated state knows it, without sizes.
+/// Builds a volume's API representation from the replicated state, which has no sizes.
 pub fn render(name: &str, state: &State) -> Volume {
     let (record, binding) = (state.volume(name), state.volume_binding(name));
     let mut nodes: Vec<NodeId> = state.volume_copies(name).collect();

@@ -6,7 +6,8 @@ use swarmr_spec::NodeId;
 
 /// The content type of a volume's backup.
 pub const ARCHIVE_TYPE: &str = "application/x-tar";
-/// Set on a backup of a volume that running containers may be changing.
+/// Response header with a warning, set if running containers may be changing the volume during its
+/// backup.
 pub const WARNING_HEADER: &str = "x-swarmr-warning";
 
 /// The node on which a volume was restored.

@@ -3,7 +3,8 @@
 use super::{rough_size, size};
 use crate::load::Usage;
 
-/// Minimum scale of CPU charts, so that near-idle usage does not look high.
+/// Minimum upper bound of a CPU chart's vertical axis, in cores, so that near-idle usage does not
+/// look high.
 pub const IDLE_CORES: f64 = 0.1;
 
 /// A metric with a history.
@@ -15,7 +16,7 @@ pub struct HistoryMetric {
     pub title: &'static str,
     pub read: fn(&Usage) -> Option<f64>,
     pub write: fn(Option<f64>) -> String,
-    /// Minimum height of a chart's scale.
+    /// Minimum upper bound of the chart's vertical axis.
     pub least: f64,
 }
 
@@ -75,7 +76,8 @@ pub fn bytes(figure: Option<u64>) -> String {
     figure.map_or_else(unknown, |it| size(i64::try_from(it).unwrap_or(i64::MAX)))
 }
 
-/// Nodes store averages with a precision of 0.4%, so more digits would be meaningless.
+/// Formats a byte count with few digits. Nodes store averages with a precision of 0.4%, so more
+/// digits would be meaningless.
 fn rough_bytes(figure: Option<f64>) -> String {
     figure.map_or_else(unknown, |figure| rough_size(figure.round() as i64))
 }
