@@ -48,7 +48,7 @@ pub type Upgraded = TokioIo<hyper::upgrade::Upgraded>;
 /// Sends requests to one daemon.
 #[derive(Debug, Clone)]
 pub struct Client {
-    /// Address for messages. For a remote manager it is `tcp://HOST:PORT`.
+    /// The server's address, as shown in messages. For a remote manager it is `tcp://HOST:PORT`.
     socket: PathBuf,
     transport: Transport,
     request_id: String,

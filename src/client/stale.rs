@@ -21,7 +21,8 @@ impl Stale {
 }
 
 impl Client {
-    /// Returns a copy of the client that reads the manager's local state.
+    /// Returns a copy of the client that accepts stale reads, which the manager serves from its
+    /// local state.
     #[must_use]
     pub fn that_waits_for_nobody(&self) -> Self {
         Self {

@@ -63,8 +63,9 @@ impl Client {
         self.exchange_once(method, target, body, key).await
     }
 
-    /// Returns whether the error came from a manager or its connection, so that a retry is safe. An
-    /// engine would apply the write twice. Timeouts are not retried.
+    /// Returns whether a retry is safe, which requires that the error came from a manager or from
+    /// the connection to one. A Docker engine ignores the idempotency key and would apply the write
+    /// twice. Timeouts are not retried.
     fn is_retry_safe(&self, error: &ClientError) -> bool {
         match error {
             ClientError::Refused { code, .. } => *code == Some(ErrorCode::OutcomeUnknown),

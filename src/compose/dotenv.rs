@@ -8,7 +8,8 @@ use crate::finding::Findings;
 use crate::node::Place;
 use crate::variables::{Expanded, Lookup};
 
-/// Maximum total size of one file's values. Each value can expand earlier ones.
+/// Maximum total size of one file's values. A value can interpolate earlier ones, so the size could
+/// otherwise grow exponentially.
 const MAX_BYTES: usize = 16 << 20;
 
 /// Adds the variables of a file to `found`, with the syntax of Docker Compose: `NAME=VALUE` or
@@ -24,7 +25,7 @@ pub(crate) fn read(
     let text = decode(file, bytes, findings);
     let mut lines = (1..).zip(text.lines());
     let mut total_bytes = 0;
-    // What follows a closing quote on its line.
+    // The text after a closing quote, if it holds another assignment that is still to be parsed.
     let mut pending = None;
     while let Some((number, line)) = pending.take().or_else(|| lines.next()) {
         let line = line.trim_start();
@@ -93,7 +94,8 @@ pub(crate) fn read(
     }
 }
 
-/// The same for `format: raw`, in which quotes and dollar signs are plain text, as in Docker's client.
+/// Like [`read`], but for `format: raw`, in which quotes and dollar signs are plain text, as in
+/// Docker's client.
 pub(crate) fn read_raw(
     file: &str,
     bytes: &[u8],
@@ -170,7 +172,8 @@ fn unescape(inside: &str, quote: char, known: &Lookup<'_>) -> Result<Expanded, S
             unset: Vec::new(),
         });
     }
-    // Escapes are resolved first, so that backslashes in a variable's value stay.
+    // Resolve escapes before interpolating, so that backslashes in a variable's value are
+    // preserved.
     let mut text = String::new();
     let mut chars = inside.chars();
     while let Some(char) = chars.next() {
@@ -202,7 +205,8 @@ fn unescape(inside: &str, quote: char, known: &Lookup<'_>) -> Result<Expanded, S
     known.expand(&text)
 }
 
-/// The character of three leading octal digits. NUL cannot be part of an environment.
+/// Decodes the first three characters of `text` as an octal character code. Returns `None` for NUL,
+/// which an environment variable cannot contain.
 fn octal(text: &str) -> Option<char> {
     let digits = text.get(..3).filter(|it| !it.starts_with('+'))?;
     let code = u8::from_str_radix(digits, 8).ok()?;
@@ -316,7 +320,7 @@ mod tests {
         );
     }
 
-    /// Were each line looked for in all before it, this would take an hour.
+    /// If the parser rescanned all earlier lines for each new line, this test would take an hour.
     #[test]
     fn unclosed_quote_is_reported_quickly() {
         let findings = Findings::default();

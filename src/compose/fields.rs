@@ -13,7 +13,7 @@ use crate::node::{Node, Place, Value, path};
 #[derive(Debug)]
 pub(crate) struct Fields<'a> {
     node: Node,
-    /// The path of the map.
+    /// The key path of the map, such as `services.web`.
     at: String,
     /// The keys requested so far, which are the valid keys of this map.
     known: Vec<&'static str>,
@@ -115,7 +115,7 @@ impl<'a> Fields<'a> {
         })
     }
 
-    /// As [`Self::parsed`], but `parse` gets any of YAML's numbers in decimal notation.
+    /// Like [`Self::parsed`], but first converts a number in any YAML notation to decimal.
     pub(crate) fn amount<T, E: Display>(
         &mut self,
         key: &'static str,
@@ -311,7 +311,7 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// A boolean of YAML 1.1, which Compose also accepts in quotes.
+/// Parses a YAML 1.1 boolean. Compose also accepts these words in quotes.
 pub(crate) fn truth(text: &str) -> Option<bool> {
     match text.to_ascii_lowercase().as_str() {
         "true" | "yes" | "y" | "on" => Some(true),
@@ -320,7 +320,7 @@ pub(crate) fn truth(text: &str) -> Option<bool> {
     }
 }
 
-/// Rewrites a YAML number such as `0x10`, `010`, `1_000` or `1e3`.
+/// Converts a YAML number such as `0x10`, `010`, `1_000` or `1e3` to decimal notation.
 fn decimal(text: &str) -> Option<String> {
     let digits = text.replace('_', "");
     let prefixes = [("0x", 16), ("0o", 8), ("0b", 2), ("0", 8), ("", 10)];
@@ -335,7 +335,7 @@ fn decimal(text: &str) -> Option<String> {
 
 /// Levenshtein distance.
 fn distance(left: &str, right: &str) -> usize {
-    // A larger difference is not a typo.
+    // Words whose lengths differ by more than two are not typos of each other.
     if left.len().abs_diff(right.len()) > 2 {
         return usize::MAX;
     }

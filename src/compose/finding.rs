@@ -81,8 +81,8 @@ impl Findings {
 
     fn add(&self, finding: Finding) {
         let mut all = self.0.borrow_mut();
-        // A finding in an anchor that several services use is reported once. The first error is
-        // always kept, or many warnings would hide it.
+        // Drop duplicates, which arise when several services use the same YAML anchor. Keep the
+        // first error even beyond the limit, so that many warnings cannot hide it.
         let has_capacity =
             all.len() < MAX_FINDINGS || finding.is_error && !all.iter().any(|it| it.is_error);
         if has_capacity && !all.contains(&finding) {

@@ -34,10 +34,10 @@ use swarmr_spec::validate::quoted_with;
 use file_set::FileSet;
 use finding::Findings;
 
-/// The result of a request.
+/// The result of loading the Compose files.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Outcome<T> {
-    /// These files have to be read first.
+    /// The caller must read these files and call again.
     Wants(BTreeSet<String>),
     /// Success, with warnings.
     Made(T, Vec<Finding>),
@@ -57,7 +57,7 @@ pub fn compose(request: &Request, files: &Files) -> Outcome<String> {
     })
 }
 
-/// The objects of the stack.
+/// Converts the Compose files to the API objects of the stack.
 pub fn convert(request: &Request, files: &Files) -> Outcome<Stack> {
     finish(files, |file_set, findings| {
         let project = load::load(request, file_set, findings);
@@ -68,7 +68,7 @@ pub fn convert(request: &Request, files: &Files) -> Outcome<Stack> {
     })
 }
 
-/// The variables of the environment and the env files, before any Compose file is read.
+/// Returns the variables from the environment and the env files, without reading any Compose file.
 pub fn variables(request: &Request, files: &Files) -> Outcome<Variables> {
     finish(files, |file_set, findings| {
         load::variables(request, file_set, findings)

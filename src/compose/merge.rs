@@ -1,7 +1,8 @@
 //! The merge rules of the Compose Specification: maps are merged by key, lists are appended without
-//! duplicates, and commands and tests are replaced.
+//! duplicates, and commands and health check tests are replaced.
 //!
-//! All layers are merged in one pass, so the time does not grow with their number times their size.
+//! A layer is one file's version of a value. All layers are merged in one pass, so the cost is not
+//! proportional to their number times their size.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,8 @@ use crate::finding::Findings;
 use crate::node::{Entry, Merging, Node, Value, path};
 use crate::yaml;
 
-/// The position of a whole file. A position is a path with `*` for the names that users choose.
+/// The position of a whole file. A position is a key path in which `*` stands for user-defined
+/// names.
 pub(crate) const FILE: &str = "";
 /// The position of a service.
 pub(crate) const SERVICE: &str = "services.*";
@@ -19,7 +21,8 @@ const REPLACED: [&str; 3] = ["command", "entrypoint", "test"];
 /// Maps in which a name without a value replaces an earlier value.
 const PAIRS: [&str; 4] = ["annotations", "environment", "labels", "sysctls"];
 
-/// Merges layers without short forms. Later ones take precedence. `None` if there is no layer.
+/// Merges layers whose short syntax is already expanded. Later layers take precedence. Returns
+/// `None` if there are no layers.
 pub(crate) fn merge(layers: Vec<Node>, position: &str) -> Option<Node> {
     let is_tagged = layers.iter().any(|it| it.merging != Merging::Usual);
     let mut layers = effective(layers, position);
@@ -43,14 +46,15 @@ pub(crate) fn merge(layers: Vec<Node>, position: &str) -> Option<Node> {
         };
         Node::new(&place, value)
     };
-    // The result may become a layer itself, and the tag also applies to what is below that.
+    // The result may be merged again as a layer. A `!reset` or `!override` tag must then also
+    // discard the earlier layers of that merge.
     if is_tagged && merged.merging == Merging::Usual {
         merged.merging = Merging::Override;
     }
     Some(merged)
 }
 
-/// Removes the keys that end with `!reset`.
+/// Removes the keys whose merged value is tagged `!reset`.
 pub(crate) fn clean(node: &mut Node) {
     match &mut node.value {
         Value::Map(entries) => {
@@ -62,7 +66,8 @@ pub(crate) fn clean(node: &mut Node) {
     }
 }
 
-/// Applies the rule for lists within one service's list `key`, where a replacement is probably a mistake.
+/// Removes duplicates from a service's list `key` within a single file, keeping the last, as
+/// merging does. Warns if the duplicates differ, because that is probably a mistake.
 pub(crate) fn remove_duplicates(list: &mut Node, key: &str, at: &str, findings: &Findings) {
     let Value::List(items) = &mut list.value else {
         return;
@@ -79,7 +84,8 @@ pub(crate) fn remove_duplicates(list: &mut Node, key: &str, at: &str, findings: 
     }
 }
 
-/// The layers that no later one replaces. If there are several, all are maps or all are lists.
+/// Returns the layers that are not replaced by a later layer. If several remain, they are all maps
+/// or all lists.
 fn effective(layers: Vec<Node>, position: &str) -> Vec<Node> {
     let mut parts = position.rsplit('.');
     let (key, parent) = (parts.next().unwrap_or_default(), parts.next());
@@ -90,7 +96,8 @@ fn effective(layers: Vec<Node>, position: &str) -> Vec<Node> {
         if let Some(below) = kept.last() {
             let adds = match (&below.value, &layer.value) {
                 _ if layer.merging != Merging::Usual => false,
-                // A key that is only named changes nothing: `networks: {a: }`.
+                // A key without a value, as in `networks: {a: }`, leaves the earlier value
+                // unchanged.
                 (_, Value::Null) if !null_counts => continue,
                 _ if below.merging == Merging::Reset => false,
                 (Value::Map(_), Value::Map(_)) => {
@@ -108,7 +115,8 @@ fn effective(layers: Vec<Node>, position: &str) -> Vec<Node> {
     kept
 }
 
-/// Another log driver has other options.
+/// Returns whether `layer` keeps the log driver of the earlier layers. If it does not, their
+/// options are discarded, because options are specific to a driver.
 fn keeps_driver(below: &[Node], layer: &Node) -> bool {
     fn driver(logging: &Node) -> Option<&str> {
         logging.get("driver")?.as_text()

@@ -8,7 +8,7 @@ use std::sync::Arc;
 pub struct Place {
     /// The path as the user gave it.
     pub file: Arc<str>,
-    /// From 1.
+    /// The line number, starting at 1.
     pub line: usize,
 }
 
@@ -122,7 +122,7 @@ impl Node {
         Some(entries.remove(place).node)
     }
 
-    /// Roughly the bytes that it would take in a file.
+    /// Returns the approximate size of the value in a YAML file, in bytes.
     pub fn size(&self) -> usize {
         const SYNTAX: usize = 8;
         SYNTAX
@@ -134,7 +134,7 @@ impl Node {
             }
     }
 
-    /// Whether any text in it has a dollar sign.
+    /// Returns whether any string in this value contains a dollar sign.
     pub fn has_dollar(&self) -> bool {
         match &self.value {
             Value::Null => false,
@@ -166,7 +166,7 @@ impl Entry {
     }
 }
 
-/// `services.web` and `image` make `services.web.image`.
+/// Joins a key path and a key: `services.web` and `image` give `services.web.image`.
 pub(crate) fn path(parent: &str, key: &str) -> String {
     if parent.is_empty() {
         key.to_owned()

@@ -39,7 +39,8 @@ pub fn filled(spec: &ServiceSpec) -> ServiceSpec {
 fn normalized(spec: &ServiceSpec) -> Value {
     let mut spec = filled(spec);
     spec.task_template.force_update = 0;
-    // Docker's client and ours spell these differently.
+    // Normalize image names, mount sources and aliases, which Docker's client and swarmr's write
+    // differently.
     let container = &mut spec.task_template.container_spec;
     let image = container.image.trim_start_matches("docker.io/");
     container.image = image.strip_prefix("library/").unwrap_or(image).to_owned();
@@ -80,7 +81,7 @@ fn strip(value: &mut Value) {
     match value {
         Value::Object(fields) => {
             fields.values_mut().for_each(strip);
-            // A global mode is an empty object whose key matters.
+            // Keep the global modes, which are empty objects that are identified only by their key.
             fields.retain(|key, value| !is_empty(value) || key.starts_with("Global"));
         }
         Value::Array(items) => items.iter_mut().for_each(strip),

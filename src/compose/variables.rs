@@ -7,7 +7,8 @@ use crate::node::{Node, Place, Value, path};
 
 /// Maximum nesting depth of defaults.
 const MAX_DEPTH: usize = 16;
-/// Keeps the search for matching braces linear in the input.
+/// Maximum number of bytes past the first closing brace that are searched for a matching one. The
+/// limit keeps the search linear in the input.
 const BRACE_LOOKAHEAD: usize = 256;
 /// Maximum size of an interpolated string.
 const MAX_TEXT_BYTES: usize = 1 << 20;
@@ -16,7 +17,7 @@ const MAX_TEXT_BYTES: usize = 1 << 20;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Variables(pub BTreeMap<String, String>);
 
-/// Several sets of variables, of which the first that has a name gives its value. Nothing is copied.
+/// A chain of borrowed variable sets. A name is resolved in the first set that defines it.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Lookup<'a>(Vec<&'a BTreeMap<String, String>>);
 
@@ -68,7 +69,8 @@ impl Variables {
         self.lookup().expand(text)
     }
 
-    /// Interpolates every text below `node`. `budget` is the total number of bytes by which they may grow.
+    /// Interpolates every string below `node`. `budget` is the total number of bytes by which the
+    /// strings may grow.
     pub fn apply(&self, node: &mut Node, at: &str, findings: &Findings, budget: &mut usize) {
         self.lookup().apply(node, at, findings, budget);
     }
@@ -79,7 +81,7 @@ impl Variables {
 }
 
 impl<'a> Lookup<'a> {
-    /// These variables, and then `others`.
+    /// Returns a lookup that tries these variables first and falls back to `others`.
     pub(crate) fn or(&self, others: &'a BTreeMap<String, String>) -> Self {
         Self(self.0.iter().copied().chain([others]).collect())
     }
@@ -114,7 +116,8 @@ impl<'a> Lookup<'a> {
                         findings.error(&node.place, at, message);
                     }
                     *text = expanded.text;
-                    // The result is a string, as in Compose. Our own settings take their type from the text.
+                    // An interpolated value is a string, as in Compose. The exception is
+                    // `x-swarmr`, where the type is inferred from the resulting text.
                     *quoted |= !at.contains(".x-swarmr");
                 }
                 Err(message) => findings.error(&node.place, at, message),
@@ -233,7 +236,7 @@ impl<'a> Lookup<'a> {
     }
 }
 
-/// Doubles the dollar signs of what [`Lookup::apply`] would change.
+/// Escapes `$` as `$$` in every string that [`Lookup::apply`] would interpolate.
 pub(crate) fn escape(tree: &mut Node) {
     for entry in tree.as_map_mut().into_iter().flatten() {
         if !entry.key.starts_with("x-") {
@@ -251,7 +254,7 @@ fn double(node: &mut Node) {
     }
 }
 
-/// The name at the beginning of a text.
+/// Returns the variable name at the start of `text`, which may be empty.
 fn name_of(text: &str) -> &str {
     let ends = |(place, char): (usize, char)| {
         let fits =

@@ -84,8 +84,9 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
     /// Explains why a service's tasks are pending, and suggests fixes.
     fn explain(&self, state: &State, service: &Service) -> Explanation;
 
-    /// Returns the tasks that a client waits for. The default compares only versions, so it misses the tasks
-    /// that an update leaves running.
+    /// Returns the tasks of the service's current spec or job run, which a client waits for. The
+    /// default implementation compares only spec versions, so it misses older tasks that an update
+    /// leaves running.
     fn current_tasks(&self, state: &State, service: &Service) -> BTreeSet<TaskId> {
         let tasks = state.tasks_of(service.id);
         let current = tasks.filter(|task| match (&service.job, task.slot.run()) {
@@ -115,12 +116,14 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
     /// seconds.
     async fn reach_engine(&self, node: NodeId, addr: &str) -> Result<Pipe, String>;
 
-    /// This node's current assignment. It is all that a worker knows of the cluster's networks.
+    /// Returns this node's current assignment, which is a worker's only source of information about
+    /// the cluster's networks.
     fn assignment(&self) -> Option<Arc<Assignment>> {
         None
     }
 
-    /// Attaches this node's standalone containers; `None` outside a cluster.
+    /// Returns the interface that attaches this node's standalone containers to networks; `None`
+    /// outside a cluster.
     fn standalone(&self) -> Option<Arc<dyn StandaloneControl>> {
         None
     }
@@ -218,7 +221,8 @@ pub trait StandaloneControl: Send + Sync {
     /// Reserves an address, and returns when the network is installed on this node.
     async fn reserve(&self, request: AttachRequest) -> Result<ReservedAttachment, AttachError>;
 
-    /// Returns the name servers for a new container on `overlay` whose user specified `requested`.
+    /// Returns the name servers for a new container on `overlay`. `requested` holds the servers
+    /// that the user specified.
     fn name_servers(&self, overlay: &OverlayAddress, requested: &[String]) -> Vec<String>;
 
     /// Waits a few seconds at most until the resolver and the managers know the engine's current
@@ -230,14 +234,15 @@ pub trait StandaloneControl: Send + Sync {
 pub struct InitRequest {
     /// `ADDR:PORT` or interface, empty for the default 0.0.0.0:2377.
     pub listen_addr: String,
-    /// If empty, it is detected, provided that there is exactly one candidate.
+    /// The address that other nodes connect to. If empty, it is detected, provided that there is
+    /// exactly one candidate.
     pub advertise_addr: String,
     pub data_path_addr: String,
-    /// 0 for 4789.
+    /// The UDP port for overlay traffic; 0 for the default 4789.
     pub data_path_port: u16,
-    /// Empty for 10.0.0.0/8.
+    /// The pools from which network subnets are allocated; empty for the default 10.0.0.0/8.
     pub address_pools: Vec<Subnet>,
-    /// 0 for the default: 20, or 24 if pools are specified.
+    /// The prefix length of allocated subnets; 0 for the default: 20, or 24 if pools are specified.
     pub subnet_prefix: u8,
     pub availability: Availability,
     pub force_new_cluster: bool,
@@ -264,8 +269,8 @@ pub struct RestoreRequest {
     pub listen_addr: String,
     pub advertise_addr: String,
     pub data_path_addr: String,
-    /// The manager in the backup that this node replaces. If `None`, it replaces the one that had its
-    /// address, or else becomes a new node.
+    /// The manager in the backup that this node replaces. If `None`, this node replaces the manager
+    /// that had the same address, or becomes a new node if there was none.
     pub instead_of: Option<NodeId>,
 }
 

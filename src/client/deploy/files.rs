@@ -66,7 +66,7 @@ pub struct ListedFileSpec {
     data: Payload,
 }
 
-/// The object that a service will reference.
+/// The name and ID of the secret or config that a service will reference.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct FileRef {
     pub(super) name: String,
@@ -112,7 +112,8 @@ pub(super) async fn ensure(
     Ok(placed)
 }
 
-/// `s_key` is the first generation of `s_key`, `s_key.7` the seventh.
+/// Returns the generation of `name`: 1 for `s_key`, 7 for `s_key.7`. Returns `None` if `name` is
+/// not a generation of `base`.
 fn generation(name: &str, base: &str) -> Option<u64> {
     let rest = name.strip_prefix(base)?;
     if rest.is_empty() {
@@ -170,7 +171,8 @@ async fn renew(
     let (id, name) = (listed.id, listed.spec.name);
     let is_same = match kind {
         Kind::Config => file.data.as_ref() == Some(&listed.spec.data),
-        // Secrets cannot be read back. The daemon accepts an update of the labels, and rejects changed content.
+        // A secret's content cannot be read back, so it is compared by submitting it as an update,
+        // which the daemon rejects if the content differs. A dry run cannot do that.
         Kind::Secret if journal.mode == DeployMode::DryRun => {
             journal.say(&format!(
                 "secret {name}: a dry run cannot detect whether its content changed"

@@ -22,9 +22,10 @@ pub enum ResolvePolicy {
     Never,
 }
 
-/// Longer than the daemon waits for a registry, so that its explanation arrives.
+/// Deadline for resolving a tag. It exceeds the daemon's own registry timeout, so that the client
+/// receives the daemon's error instead of timing out first.
 pub const RESOLVE_DEADLINE: Duration = Duration::from_secs(240);
-/// For an image that has a digest already, of which only the platforms are missing.
+/// Deadline for looking up the platforms of an image that already has a digest.
 const PLATFORMS_DEADLINE: Duration = Duration::from_secs(5);
 /// Delay before the command reports that it is waiting for a registry.
 const NOTICE_AFTER: Duration = Duration::from_secs(5);
@@ -66,7 +67,7 @@ pub async fn pin(
     Ok(())
 }
 
-/// The warning for a service whose image stays without a digest.
+/// Returns the warning for a service whose image tag could not be resolved to a digest.
 pub fn unpinned_warning(why: &str) -> String {
     format!("warning: {why}; each node resolves the tag itself, so nodes may run different images")
 }
@@ -109,7 +110,7 @@ impl ResolvePolicy {
     }
 }
 
-/// Pins one service of a stack. `previous` is the service as it is deployed.
+/// Pins the image of one service of a stack. `previous` is the currently deployed service.
 async fn pin_member(
     client: &Client,
     spec: &mut ServiceSpec,
@@ -129,7 +130,8 @@ async fn pin_member(
         return;
     }
     let is_explicit = written.as_ref().is_some_and(|it| !it.platforms.is_empty());
-    // Adding platforms alone would count as an update, and so run a job again.
+    // If the image is unchanged, do not add platforms: that alone would count as an update, and
+    // would run a job again.
     let is_unchanged = previous.is_some_and(|previous| {
         previous.container_spec.image == spec.task_template.container_spec.image
             && previous.placement().platforms.is_empty()

@@ -43,7 +43,7 @@ pub struct Deployment {
     pub services: Vec<DeployedService>,
     /// The names of secrets and configs.
     pub files: BTreeSet<String>,
-    /// The services as they were before.
+    /// The stack's services as they were before the deployment.
     pub previous: Vec<Service>,
 }
 

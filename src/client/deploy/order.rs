@@ -1,11 +1,12 @@
-//! The order in which a stack's services are written.
+//! The order in which a stack's services are deployed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_spec::ServiceSpec;
 
-/// Puts first the services that decide where a shared volume is created: its writers, and of these
-/// the ones with constraints. The others can then follow the binding from their first task on.
+/// Sorts the services that determine the node of a shared volume to the front: the volume's
+/// writers, starting with those that have placement constraints. The volume is then already bound
+/// to a node when the tasks of the other services are scheduled.
 pub(super) fn volume_owners_first(services: &mut [ServiceSpec]) {
     let mut users: BTreeMap<String, usize> = BTreeMap::new();
     for spec in services.iter() {

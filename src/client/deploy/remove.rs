@@ -88,7 +88,8 @@ async fn wait_for_tasks(
     while !services.is_empty() {
         // The API cannot filter by a removed service.
         let tasks: Vec<Task> = client.get(&target(&["tasks"], &[])).await?;
-        // A node that is down removes its containers when it returns, which may be never.
+        // Do not wait for tasks on a node that is down: it removes its containers only when it
+        // comes back, which may never happen.
         let nodes: Vec<Node> = client.get(&target(&["nodes"], &[])).await?;
         let down = nodes.iter().filter(|node| node.is_down());
         let down: BTreeSet<_> = down.map(|node| node.id).collect();

@@ -21,7 +21,8 @@ const ATTEMPTS: usize = 8;
 pub struct DeployedService {
     pub id: String,
     pub name: String,
-    /// The update status from before the deployment, to be ignored while waiting. `None` if every status counts.
+    /// The update status from before the deployment, which the caller ignores while waiting. `None`
+    /// if no status is to be ignored.
     pub before: Option<Option<UpdateStatus>>,
     /// The service had already converged and was not changed, so there is nothing to wait for.
     pub is_converged: bool,
@@ -62,7 +63,8 @@ pub async fn place(
     for attempt in 1.. {
         let (old, new) = comparable(&spec, &service, networks);
         if same(&old, &new) {
-            // An update in progress was started by another client. Its outcome still counts.
+            // If an update is in progress, another client started it. The caller must still wait
+            // for its outcome.
             deployed.before = deployed
                 .before
                 .filter(|before| !is_in_progress(before.as_ref()));
@@ -96,7 +98,8 @@ fn is_in_progress(update: Option<&UpdateStatus>) -> bool {
     update.is_some_and(|update| !word(&update.state).ends_with("completed"))
 }
 
-/// Returns whether the service has converged. An unchanged job has, because it does not run again.
+/// Returns whether the service has converged. An unchanged job counts as converged, because it does
+/// not run again.
 fn is_converged(service: &Service) -> bool {
     let status = service.service_status.unwrap_or_default();
     let all_run = status.running_tasks >= status.desired_tasks;
@@ -114,7 +117,8 @@ fn summarize_changes(old: &ServiceSpec, new: &ServiceSpec) -> String {
 }
 
 fn warn(journal: &ChangeLog<'_>, spec: &ServiceSpec, warnings: &[String]) {
-    // The loader has already reported these, with their file and line.
+    // Skip validation warnings, which the Compose loader has already reported with their file and
+    // line.
     let known: Vec<String> = validate::warnings(spec)
         .iter()
         .map(ToString::to_string)
@@ -146,7 +150,8 @@ fn comparable(
     if let (Mode::Replicated(old), Mode::Replicated(new)) = (&old.mode, &mut new.mode) {
         new.replicas = new.replicas.filter(|_| !scales).or(old.replicas);
     }
-    // Docker's client adds the digest that a registry gave for the same image.
+    // Docker's client appends the digest to the image name. If the deployed image differs only by
+    // that digest, keep the digest and the platforms.
     let (old_image, image) = (
         &old.task_template.container_spec.image,
         &mut new.task_template.container_spec.image,

@@ -67,7 +67,8 @@ fn oom_score(text: &str) -> Result<i64, String> {
     score.ok_or_else(|| format!("expected a number from -1000 to 1000, got {text:?}"))
 }
 
-/// An empty list clears the image's entrypoint. The engine needs one empty word for that.
+/// Converts `entrypoint`. An empty list clears the image's entrypoint, which the engine expects as
+/// a list with one empty string.
 fn entrypoint(fields: &mut Fields<'_>) -> Vec<String> {
     let is_cleared = fields
         .peek("entrypoint")
@@ -149,7 +150,7 @@ fn labels(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Labels {
 
 fn dns(fields: &mut Fields<'_>) -> Option<DnsConfig> {
     let mut nameservers = fields.texts("dns");
-    // A variable that is not set leaves an empty one.
+    // An unset variable expands to an empty entry.
     nameservers.retain(|it| !it.is_empty());
     let config = DnsConfig {
         nameservers,
@@ -170,7 +171,8 @@ fn healthcheck(mut fields: Fields<'_>) -> Healthcheck {
         retries: fields.number("retries", "a number").unwrap_or(0),
     };
     if disabled {
-        // The test may come from a file that this one overrides.
+        // Discard the test instead of reporting a conflict, because it may come from a base file
+        // that this file overrides.
         health = Healthcheck {
             test: vec!["NONE".to_owned()],
             ..Healthcheck::default()

@@ -112,7 +112,7 @@ pub(super) fn run_once(spec: &mut ServiceSpec, service: &Fields<'_>) {
     }
 }
 
-/// `no`, `always`, `unless-stopped`, `on-failure[:ATTEMPTS]`.
+/// Parses `restart`: `no`, `always`, `unless-stopped` or `on-failure[:ATTEMPTS]`.
 fn restart(text: &str) -> Result<RestartPolicy, String> {
     let (word, attempts) = match text.split_once(':') {
         Some((word, attempts)) => (word, attempts.parse().ok()),
@@ -187,7 +187,7 @@ pub(super) fn resources(
                     .extend(generic_resource(&mut generic));
                 generic.end();
             }
-            // `extension` has read them.
+            // The `extension` module has already read the device reservations.
             drop(fields.take("devices"));
             fields.end();
         }
@@ -207,14 +207,15 @@ pub(super) fn resources(
     );
     let plain = service.amount("mem_reservation", parse::bytes);
     reservations.memory_bytes = preferred(reserved, plain, "mem_reservation", service).unwrap_or(0);
-    // -1 means no limit, which is 0 in a service.
+    // In Compose, -1 means no limit. A service spec uses 0 for that.
     let limits = Resources {
         nano_cpus: cpus.unwrap_or(0),
         memory_bytes: memory.unwrap_or(0).max(0),
         pids: max_pids.unwrap_or(0).max(0),
         ..Resources::default()
     };
-    // A Compose file counts memory and swap together, and 0 is the engine's default.
+    // `memswap_limit` is the total of memory and swap, whereas the spec holds swap alone. 0 selects
+    // the engine's default.
     let swap_bytes = service
         .amount("memswap_limit", memory_limit)
         .and_then(|all| match all {
@@ -239,7 +240,8 @@ fn memory_limit(text: &str) -> Result<i64, parse::ParseError> {
     }
 }
 
-/// The value under `deploy`, or else that of the service's `key` for the same setting.
+/// Returns the value from the `deploy` section, or else `plain`, the value of the equivalent
+/// service-level `key`. Warns if they conflict.
 fn preferred<T: PartialEq>(
     deploy: Option<T>,
     plain: Option<T>,

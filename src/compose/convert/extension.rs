@@ -45,7 +45,7 @@ pub(super) fn extension(
     }
     extension.host_config = host_config(scope, service);
     let reserved = resources.and_then(|resources| {
-        // The rest of it is read by `deploy`.
+        // The `deploy` module reads the other keys of `reservations`.
         let reservations = resources.peek("reservations")?.get("devices")?.clone();
         Some(reservations)
     });
@@ -64,7 +64,9 @@ pub(super) fn extension(
     extension
 }
 
-/// Only a node's engine can resolve CDI names, so they are passed through and not scheduled.
+/// Moves requests for CDI (Container Device Interface) devices to the host configuration. Only a
+/// node's engine can resolve CDI names, so they are passed to the engine and the scheduler ignores
+/// them.
 fn move_cdi_requests(extension: &mut Extension, mut names: Vec<String>) {
     const CDI: &str = "cdi";
     extension.device_requests.retain_mut(|request| {
@@ -86,7 +88,7 @@ fn move_cdi_requests(extension: &mut Extension, mut names: Vec<String>) {
     }
 }
 
-/// `all`, a number, or a list of requests.
+/// Converts `gpus`, which is `all`, a number, or a list of device requests.
 fn gpus(service: &mut Fields<'_>) -> Vec<DeviceRequest> {
     let is_text = service
         .peek("gpus")

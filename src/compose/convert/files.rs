@@ -93,13 +93,14 @@ pub(super) fn references(scope: &Scope<'_>, kind: Kind, service: &mut Fields<'_>
         }
         fields.end();
     }
-    // Docker's client orders them by name, so that both make the same spec.
+    // Sort by name, as Docker's client does, so that both clients produce the same spec.
     let name = format!("{word}Name");
     references.sort_by_cached_key(|reference| reference[&name].as_str().map(str::to_owned));
     references
 }
 
-/// The key `mode`. A string is octal, as in Compose, and a number is decimal unless YAML reads it as octal.
+/// Parses the `mode` key. A quoted string is octal, as in Compose. A number is decimal unless it
+/// has YAML's octal prefix.
 pub(super) fn file_mode(fields: &mut Fields<'_>) -> Option<u32> {
     let is_string = matches!(
         fields.peek("mode").map(|it| &it.value),
@@ -118,8 +119,8 @@ pub(super) fn file_mode(fields: &mut Fields<'_>) -> Option<u32> {
     Some(mode)
 }
 
-/// A mode, and whether it was written as a decimal number that looks like an octal one. YAML's
-/// octal numbers begin with 0 or 0o.
+/// Parses a file mode. Also returns whether it is a decimal number that was probably meant as
+/// octal. In YAML, octal numbers begin with `0` or `0o`.
 fn mode(text: &str) -> Option<(u32, bool)> {
     let octal = text.strip_prefix("0o").or_else(|| text.strip_prefix('0'));
     let (mode, is_doubtful) = match octal {

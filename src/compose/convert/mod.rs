@@ -28,7 +28,8 @@ use mounts::VolumeDefinition;
 
 /// The label that ties objects to a stack.
 pub const NAMESPACE: &str = swarmr_spec::service::STACK_LABEL;
-/// The image as it was written, for clients that pin digests.
+/// The label that holds the image name as written in the Compose file, before a client pins it to a
+/// digest.
 pub const IMAGE: &str = "com.docker.stack.image";
 
 /// The API objects of a stack.
@@ -39,7 +40,7 @@ pub struct Stack {
     pub networks: Vec<StackNetwork>,
     pub secrets: Vec<StackFile>,
     pub configs: Vec<StackFile>,
-    /// They refer to networks, secrets and configs by name.
+    /// The service specs, which refer to networks, secrets and configs by name.
     pub services: Vec<ServiceSpec>,
 }
 
@@ -73,11 +74,12 @@ struct Scope<'a> {
     /// See [`Project::contents`].
     contents: &'a BTreeMap<String, String>,
     file_set: &'a FileSet<'a>,
-    /// How many more bytes of env and label files may be read. Every service may name the same one.
+    /// How many more bytes of env and label files may be read. The limit is shared, because every
+    /// service could reference the same large file.
     budget: Cell<usize>,
     findings: &'a Findings,
     left_out: &'a BTreeSet<String>,
-    /// Keyed by their names in the file.
+    /// This map and the following ones are keyed by the names in the Compose file.
     volumes: BTreeMap<String, VolumeDefinition>,
     networks: BTreeMap<String, StackNetwork>,
     secrets: BTreeMap<String, StackFile>,
@@ -85,7 +87,8 @@ struct Scope<'a> {
     services: BTreeSet<String>,
     /// Services whose completion others wait for.
     run_once: BTreeSet<String>,
-    /// Such a file is written for `docker stack deploy`, which ignores `depends_on`.
+    /// Whether the file declares `version: 3.x`. Those files are written for `docker stack deploy`,
+    /// which ignores `depends_on`.
     is_version_3: bool,
 }
 
@@ -94,7 +97,8 @@ impl Scope<'_> {
         format!("{}_{name}", self.stack)
     }
 
-    /// Counts a file that a service names towards the limit. A missing file is empty.
+    /// Deducts the size of an env or label file from `budget`, and returns its content. Returns no
+    /// bytes if the file is missing or exceeds the budget.
     fn counted<'b>(&self, bytes: Option<&'b [u8]>, fields: &Fields<'_>) -> &'b [u8] {
         let bytes = bytes.unwrap_or_default();
         let Some(left) = self.budget.get().checked_sub(bytes.len()) else {

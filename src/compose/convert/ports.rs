@@ -43,13 +43,14 @@ pub(super) fn publish(spec: &mut ServiceSpec, service: &mut Fields<'_>) {
     ports.values().for_each(|port| spec.publish_anew(port));
 }
 
-/// Adds another entry for the same port. Compose keeps addresses that overlap, and then cannot bind them.
+/// Merges another entry for the same port into `known`. If their host addresses overlap, the later
+/// entry wins. Compose keeps both, and then fails to bind them.
 fn add_address(known: &mut PortRequest, request: PortRequest, service: &Fields<'_>) {
     let addresses = &mut known.extension.host_ips;
     let new = request.extension.host_ips.first().copied();
     let before = addresses.len();
     let is_replaced = match new {
-        // It is published on every address already.
+        // The port is already published on every address.
         _ if before == 0 && new.is_none_or(|it| it.is_unspecified()) => return,
         Some(new) => {
             addresses.retain(|old| !overlap(*old, new));

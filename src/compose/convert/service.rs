@@ -38,14 +38,15 @@ const IGNORED_KEYS: &[(&str, &str)] = &[
     ("volumes_from", "list the volumes explicitly"),
 ];
 
-/// Keys that a cluster has no use for, and whose absence changes nothing in the container.
+/// Keys that do not apply in a cluster, and that can be ignored without affecting the container.
 const HARMLESS: [&str; 5] = ["attach", "build", "container_name", "develop", "expose"];
 
-/// Takes the harmless keys of all services, and reports them in one line.
+/// Consumes the `HARMLESS` keys of all services, and reports them in a single warning.
 pub(super) fn summarize_harmless_keys(services: &mut [(String, Fields<'_>)], findings: &Findings) {
     let (mut keys, mut first) = (BTreeSet::new(), None);
     for (_, fields) in services {
-        // A service that has only `build` gets an error of its own.
+        // Leave `build` in a service without an image, so that the service gets a specific error
+        // later.
         let has_image = fields.peek("image").is_some();
         for key in HARMLESS
             .into_iter()
@@ -107,7 +108,8 @@ pub(super) fn service(
     }
     apply_autoscale_labels(&mut spec, &deploy);
     fields.warn_ignored(IGNORED_KEYS);
-    // Secrets and configs get their IDs only when they are created.
+    // Secrets and configs have no IDs until they are created, so validate a copy with placeholder
+    // IDs.
     let mut presumed = spec.clone();
     presumed.task_template.container_spec.presume_files();
     for problem in validate(&presumed) {

@@ -56,7 +56,7 @@ pub(super) fn add(spec: &mut ServiceSpec, service: &mut Fields<'_>) {
     }
 }
 
-/// `/run`, or `/run:size=64m,mode=1777`.
+/// Parses an entry such as `/run` or `/run:size=64m,mode=1777`.
 fn tmpfs(text: &str) -> Result<Tmpfs, String> {
     let (target, written) = text.split_once(':').unwrap_or((text, ""));
     let mut options = Map::new();
@@ -102,7 +102,8 @@ fn tmpfs(text: &str) -> Result<Tmpfs, String> {
     Ok(Tmpfs::Mount(mount))
 }
 
-/// The kernel interprets it as a percentage of the node's memory.
+/// Returns whether `size` is a percentage, which the kernel interprets relative to the node's
+/// memory.
 fn is_percentage(size: &str) -> bool {
     size.strip_suffix('%')
         .is_some_and(|it| it.parse::<u32>().is_ok())

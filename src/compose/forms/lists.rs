@@ -7,7 +7,7 @@ use swarmr_spec::parse;
 use crate::finding::Findings;
 use crate::node::{Entry, Node, Place, Value};
 
-/// `[A=1, B]` is `{A: 1, B: null}`. All values become strings.
+/// Converts `[A=1, B]` to `{A: 1, B: null}`. All non-null values become strings.
 pub(super) fn pairs_to_map(node: &mut Node, at: &str, findings: &Findings) {
     match &mut node.value {
         Value::Map(entries) => {
@@ -43,12 +43,12 @@ pub(super) fn pairs_to_map(node: &mut Node, at: &str, findings: &Findings) {
     }
 }
 
-/// `[a, b]` is `{a: null, b: null}`.
+/// Converts `[a, b]` to `{a: null, b: null}`.
 pub(super) fn names_to_map(node: &mut Node, at: &str, findings: &Findings) {
     list_to_map(node, at, findings, |place| Node::new(place, Value::Null));
 }
 
-/// `[a, b]` is `{a: …, b: …}` with values from `value`.
+/// Converts `[a, b]` to `{a: …, b: …}`, calling `value` for each value.
 pub(super) fn list_to_map(
     node: &mut Node,
     at: &str,
@@ -76,7 +76,7 @@ pub(super) fn list_to_map(
     }
 }
 
-/// `a` is `[a]`.
+/// Converts the scalar `a` to the list `[a]`.
 pub(crate) fn one_to_list(node: &mut Node) {
     if node.as_text().is_some() {
         let one = node.clone();
@@ -96,7 +96,7 @@ pub(super) fn words_to_list(node: &mut Node, at: &str, findings: &Findings) {
     }
 }
 
-/// `{db: 10.0.0.5}` and `[db=10.0.0.5]` are `[db:10.0.0.5]`.
+/// Converts `{db: 10.0.0.5}` or `[db=10.0.0.5]` to `[db:10.0.0.5]`.
 pub(super) fn hosts_to_list(node: &mut Node) {
     let mut lines = Vec::new();
     match &node.value {

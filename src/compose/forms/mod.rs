@@ -28,7 +28,7 @@ const PARSED: [&str; 8] = [
     "security_opt",
     "volumes",
 ];
-/// Lists without duplicates.
+/// Keys of lists from which duplicates are removed.
 const UNIQUE: [&str; 10] = [
     "configs",
     "devices",
@@ -146,7 +146,7 @@ fn service(service: &mut Node, at: &str, context: &mut Context<'_>) {
     }
 }
 
-/// A network, volume, secret or config.
+/// Expands the short syntax in a top-level network, volume, secret or config.
 fn resource(resource: &mut Node, at: &str, context: &Context<'_>) {
     let findings = context.findings;
     if matches!(resource.value, Value::Null) && resource.merging == Merging::Usual {
@@ -198,7 +198,7 @@ pub(crate) fn text_to_map(node: &mut Node, key: &str) {
     }
 }
 
-/// `/dev/a:/dev/b:rwm`, or a CDI name.
+/// Expands a device string such as `/dev/a:/dev/b:rwm`, or a CDI name, to a map.
 fn device(node: &mut Node, at: &str, findings: &Findings) {
     let Some(text) = node.as_text() else { return };
     let parts: Vec<&str> = text.split(':').collect();
@@ -222,7 +222,8 @@ fn device(node: &mut Node, at: &str, findings: &Findings) {
     ]);
 }
 
-/// `VENDOR/CLASS=NAME`, as in `nvidia.com/gpu=all`.
+/// Returns whether `text` is a CDI (Container Device Interface) name: `VENDOR/CLASS=NAME`, as in
+/// `nvidia.com/gpu=all`.
 pub(crate) fn is_cdi_name(text: &str) -> bool {
     let kind = text.split_once('=').filter(|(_, name)| !name.is_empty());
     let parts = kind.and_then(|(kind, _)| kind.split_once('/'));

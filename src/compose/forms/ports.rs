@@ -11,7 +11,8 @@ use crate::node::{Entry, Node, Value};
 /// Maximum number of ports per file. A few lines with ranges could otherwise exhaust memory.
 pub(super) const MAX_PORTS: usize = 200_000;
 
-/// Each port becomes a map; a range becomes several.
+/// Converts each port to a map, and a port range to one map per port. `left` is the number of ports
+/// that the file may still define.
 pub(super) fn normalize(node: &mut Node, at: &str, left: &mut usize, findings: &Findings) {
     let Value::List(items) = &mut node.value else {
         return;
@@ -34,7 +35,8 @@ pub(super) fn normalize(node: &mut Node, at: &str, left: &mut usize, findings: &
     *items = ports;
 }
 
-/// The protocol may be in upper case, and `published` may be a range.
+/// Normalizes an entry in the long syntax, whose protocol may be in upper case and whose
+/// `published` may be a range.
 fn long(mut node: Node, at: &str, findings: &Findings) -> Vec<Node> {
     if let Some(Value::Text { text, .. }) = node.get_mut("protocol").map(|it| &mut it.value) {
         text.make_ascii_lowercase();

@@ -8,7 +8,7 @@ use crate::node::{Entry, Node, Value};
 const PROPAGATIONS: [&str; 6] = [
     "rprivate", "private", "rshared", "shared", "rslave", "slave",
 ];
-/// `nocopy` is ignored on a bind mount only.
+/// Volume options that are ignored with a warning. `nocopy` is ignored only on bind mounts.
 const IGNORED: [&str; 6] = ["z", "Z", "cached", "delegated", "consistent", "nocopy"];
 
 pub(super) fn normalize(node: &mut Node, at: &str, folder: &Folder, findings: &Findings) {
@@ -44,7 +44,7 @@ fn long(node: &mut Node, at: &str, folder: &Folder, findings: &Findings) -> Resu
     Ok(())
 }
 
-/// `C:\data`, `C:/data` or `\\server\share`.
+/// Rejects a Windows path such as `C:\data`, `C:/data` or `\\server\share`.
 fn refuse_windows_path(text: &str) -> Result<(), String> {
     match text.as_bytes() {
         [b'a'..=b'z' | b'A'..=b'Z', b':', b'\\' | b'/', ..] | [b'\\', b'\\', ..] => Err(format!(
@@ -54,7 +54,8 @@ fn refuse_windows_path(text: &str) -> Result<(), String> {
     }
 }
 
-/// `[SOURCE:]TARGET[:OPTION,…]`; a source with a slash, a dot or a tilde first is a path.
+/// Expands `[SOURCE:]TARGET[:OPTION,…]`. A source that starts with a slash, a dot or a tilde is a
+/// host path.
 fn short(
     text: &str,
     node: &Node,
@@ -67,7 +68,7 @@ fn short(
     let group =
         |key: &str, inner: Entry| Entry::new(key, Node::new(&node.place, Value::Map(vec![inner])));
     let parts: Vec<&str> = text.split(':').collect();
-    // `c:/data` alone is the volume c.
+    // `c:/data` without a further path is not a Windows path: it mounts the volume `c` at `/data`.
     if text.contains('\\') || parts.get(2).is_some_and(|it| it.starts_with('/')) {
         refuse_windows_path(text)?;
     }

@@ -15,9 +15,9 @@ pub(super) fn volumes(spec: &ServiceSpec) -> impl Iterator<Item = &Mount> {
     written.filter(|mount| !mount.keeps_no_local_data() && mount.name_scope() != NameScope::Task)
 }
 
-/// Returns the volumes that bind a slot of the service, each with the node that has its data.
-/// Returns `None` if a volume is on several nodes, or if another service has different data under
-/// the same name.
+/// Returns the volumes that tie a slot of the service to a node, as pairs of volume name and host
+/// name. Returns `None` if a volume is on several nodes, or if another service has different data
+/// under the same name.
 pub(super) fn bindings(
     old: &Swarm,
     service: &Service,
@@ -39,8 +39,8 @@ pub(super) fn bindings(
     (volumes(spec).all(binds) && own.iter().all(is_unique)).then(|| own.into_iter().collect())
 }
 
-/// Returns a slot with its own volume whose number exceeds the replica count, so that a new service
-/// would not have it.
+/// Returns a slot number that has its own volume but exceeds the replica count. The imported
+/// service would not have that slot.
 pub(super) fn slot_beyond_replicas(
     old: &Swarm,
     service: &Service,
@@ -98,7 +98,8 @@ fn tasks<'a>(old: &'a Swarm, service: &Service) -> Vec<&'a Task> {
     if there.is_empty() { ended } else { there }
 }
 
-/// Returns the host names of the nodes that those tasks are on.
+/// Returns the host names of the nodes of the service's current tasks, or of its earlier tasks if
+/// it has none.
 pub(super) fn nodes<'a>(old: &'a Swarm, service: &Service) -> Vec<&'a str> {
     let nodes = tasks(old, service)
         .into_iter()

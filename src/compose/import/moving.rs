@@ -1,8 +1,9 @@
-//! Plans moving services from a swarm on the same hosts, and back.
+//! Plans moving services to swarmr from a Docker Swarm cluster on the same hosts, and moving them
+//! back.
 //!
 //! A moved service stays in Docker Swarm without tasks, with a label that records its previous
-//! scale. That makes the move visible there, lets an interrupted import resume, and allows undoing
-//! it.
+//! scale. The label makes the move visible in Docker Swarm, lets an interrupted import resume, and
+//! allows undoing the move.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -30,7 +31,7 @@ pub struct Move {
     pub stops_first: Option<String>,
     /// The ports that the service publishes on all nodes.
     pub ports: Vec<u16>,
-    /// Services that share a network with it and stay in Docker Swarm.
+    /// Services that share a network with this service but stay in Docker Swarm.
     pub apart: Vec<String>,
 }
 
@@ -144,8 +145,8 @@ impl fmt::Display for Move {
     }
 }
 
-/// Returns the spec that leaves a service without tasks, or `None` if it is a job or already moved.
-/// Works on Docker's raw JSON, so that no field is lost.
+/// Returns the spec that scales a Docker Swarm service down to no tasks and labels it as moved, or
+/// `None` if it is a job or already moved. Works on Docker's raw JSON, so that no field is lost.
 pub fn parked(spec: &Value) -> Option<Value> {
     if !spec["Labels"][MOVED].is_null() {
         return None;
@@ -188,8 +189,8 @@ pub fn unparked(spec: &Value) -> Option<Value> {
     Some(spec)
 }
 
-/// Returns the spec with a constraint to one node, replacing any earlier one. Docker Swarm has no
-/// other way to keep a task with its volume.
+/// Returns the spec with a constraint that selects `hostname`, replacing any earlier host name
+/// constraint. Docker Swarm has no other way to keep a task on the node that has its volume.
 pub fn constrained_to(mut spec: Value, hostname: &str) -> Value {
     let constraints = &mut spec["TaskTemplate"]["Placement"]["Constraints"];
     let mut kept = constraints.as_array().cloned().unwrap_or_default();

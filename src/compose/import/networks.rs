@@ -66,8 +66,8 @@ fn refusal(network: &Network) -> Option<String> {
     })
 }
 
-/// Builds the request that creates the network. `keeps` fails with the reason if a subnet cannot be
-/// kept.
+/// Builds the request body that creates the network. `keeps` checks whether a subnet can be kept,
+/// and returns the reason as an error if not.
 fn body(
     network: &Network,
     keeps: impl Fn(&str) -> Result<(), &'static str>,

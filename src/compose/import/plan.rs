@@ -58,7 +58,7 @@ pub enum ImportAction {
     Made(Value),
     /// Do nothing, for this reason.
     Stays(String),
-    /// Skip it, because swarmr cannot import it.
+    /// Skip the object, because swarmr cannot import it. Holds the reason.
     LeftOut(String),
     /// Skip it, because the contents of these secrets are missing.
     Lacks(BTreeSet<String>),
@@ -78,8 +78,8 @@ pub enum Note {
     },
 }
 
-/// Plans how to import the objects of `old` into `here`. Existing objects are never changed, except
-/// that missing node labels are added.
+/// Plans how to import the objects of `old`, the Docker Swarm cluster, into `here`, the swarmr
+/// cluster. Existing objects are never changed, except that missing node labels are added.
 pub fn plan(old: &Swarm, here: &Swarm, settings: &ImportOptions) -> Plan {
     let is_alongside = old.shares_machines(here);
     let mut items = networks::items(old, here, settings, is_alongside);

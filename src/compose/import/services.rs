@@ -109,7 +109,8 @@ impl ImportContext<'_> {
         }
     }
 
-    /// Converts a service for the new cluster. It refers to other objects by name instead of ID.
+    /// Converts a service for the new cluster. The result refers to other objects by name instead
+    /// of by ID.
     fn converted(
         &self,
         service: &Service,
@@ -201,7 +202,9 @@ impl ImportContext<'_> {
         }
         match data::nodes(self.old, service).as_slice() {
             [] => {}
-            // A volume has one binding, so services with different data under one name cannot use it.
+            // All the data is on one node, but cannot be expressed as bindings, for example because
+            // another service has different data under the same volume name and a name has only one
+            // binding. Use a placement constraint instead.
             [node] => {
                 let mounts = spec.task_template.container_spec.mounts.iter_mut();
                 mounts.filter(|it| sources.contains(&it.source)).for_each(|it| it.set_pin(false));

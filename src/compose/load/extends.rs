@@ -9,7 +9,7 @@ use crate::fields::Fields;
 use crate::merge::{SERVICE, merge};
 use crate::node::{Entry, Node, Place};
 
-/// The longest chain of services that extend each other.
+/// Maximum length of a chain of services that extend each other.
 const MAX_DEPTH: usize = 100;
 
 /// A file in which extended services are looked up.
@@ -19,12 +19,13 @@ struct Source<'a> {
     services: BTreeMap<String, Node>,
 }
 
-/// The files that the services of one file extend.
+/// The files in which the base services of one file's `extends` keys are looked up.
 struct Sources<'a> {
     own: Rc<Source<'a>>,
-    /// By path, so that each is parsed once.
+    /// Other files, cached by path so that each is parsed once.
     others: BTreeMap<String, Rc<Source<'a>>>,
-    /// The files that `own` overrides, and an index of their services that is made on first use.
+    /// The earlier files that `own` overrides. `earlier_services` indexes their services, and is
+    /// built on first use.
     earlier: &'a [Node],
     earlier_services: OnceCell<BTreeMap<&'a str, Vec<&'a Node>>>,
 }
@@ -56,7 +57,7 @@ impl Loader<'_> {
         }
     }
 
-    /// A service and all that it extends, the deepest base first.
+    /// Returns a service and all the services that it extends, the deepest base first.
     fn chain(&self, service: &Entry, sources: &mut Sources<'_>) -> Vec<Node> {
         let mut source = Rc::clone(&sources.own);
         let mut stack = vec![(source.file.clone(), service.key.clone())];
@@ -97,7 +98,7 @@ impl Loader<'_> {
         layers
     }
 
-    /// The service and the file that `extends` names.
+    /// Parses `extends` into the name of the base service and its file, if one is given.
     fn reference(&self, extends: Node, at: &str) -> Option<(String, Option<String>)> {
         if let Some(name) = extends.as_text() {
             return Some((name.to_owned(), None));
@@ -114,7 +115,7 @@ impl Loader<'_> {
         Some(reference)
     }
 
-    /// The file that a service of `from` names.
+    /// Loads and caches the file that an `extends` key in `from` refers to.
     fn source<'a>(
         &self,
         file: &str,
@@ -126,7 +127,8 @@ impl Loader<'_> {
         let load = || {
             let mut context = from.context.clone();
             context.folder = context.folder.of_file(&file);
-            // Prevents endless recursion if that file includes this one.
+            // Record the extending file, to prevent endless recursion if the extended file includes
+            // it.
             context
                 .within
                 .push(from.context.folder.absolute(&from.file));

@@ -1,4 +1,4 @@
-//! `include`: the objects of other files are added to this one's.
+//! `include`: adds the services and other objects of further files to the including file.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,8 @@ use crate::yaml;
 const MAX_DEPTH: usize = 16;
 
 impl Loader<'_> {
-    /// The file overrides what it includes key by key, and an earlier include a later one, as in Compose.
+    /// Merges the included files into `tree`. As in Compose, the including file overrides included
+    /// files key by key, and an earlier include overrides a later one.
     pub(super) fn include(
         &self,
         tree: Node,
@@ -43,7 +44,7 @@ impl Loader<'_> {
         whole
     }
 
-    /// The sections of the files that one item names.
+    /// Loads the files of one `include` entry and returns their merged top-level sections.
     fn included(&self, mut item: Node, file: &str, context: &LoadContext<'_>) -> Option<Node> {
         let place = item.place.clone();
         text_to_map(&mut item, "path");
@@ -90,13 +91,15 @@ impl Loader<'_> {
             within,
         };
         let mut tree = self.files(&paths, &inner, &place);
-        // Other keys stay, so that a misspelt section is reported.
+        // Drop the keys that apply only to the included file. Keep all others, so that a misspelt
+        // section is reported.
         let is_local = |key: &str| ["version", "name"].contains(&key) || key.starts_with("x-");
         tree.as_map_mut()?.retain(|entry| !is_local(&entry.key));
         Some(tree)
     }
 
-    /// The including file overrides on purpose. Two included files probably use one name by accident.
+    /// Warns if two included files define the same name differently, which is probably an accident.
+    /// An override by the including file is deliberate and gets no warning.
     fn warn_of_conflicts(&self, included: &[Node]) {
         for section in SECTIONS {
             let mut seen: BTreeMap<&str, &Entry> = BTreeMap::new();

@@ -18,7 +18,8 @@ use crate::{dotenv, yaml};
 /// Maximum total size of all files after interpolation. A file can be referenced repeatedly, even
 /// recursively.
 pub(crate) const MAX_BYTES: usize = 64 << 20;
-/// Minimum size that a file is charged.
+/// Minimum number of bytes that each file counts towards `MAX_BYTES`, which also bounds the number
+/// of files.
 const MIN_BYTES: usize = 16 << 10;
 const SECTIONS: [&str; 5] = ["services", "networks", "volumes", "secrets", "configs"];
 
@@ -44,7 +45,8 @@ pub struct Request {
 #[derive(Debug)]
 pub(crate) struct Project {
     pub tree: Node,
-    /// The values of the variables that secrets and configs are read from, by the object's path.
+    /// The content of each secret and config that is read from an environment variable, keyed by
+    /// its path, such as `secrets.key`.
     pub contents: BTreeMap<String, String>,
     pub variables: Variables,
     /// Services that are disabled by their profiles.
@@ -65,7 +67,7 @@ struct Loader<'a> {
 struct LoadContext<'a> {
     folder: Folder,
     variables: Lookup<'a>,
-    /// The files that include or extend these.
+    /// The chain of files that include or extend these files, used to detect cycles.
     within: Vec<String>,
 }
 
@@ -155,7 +157,8 @@ impl<'a> Loader<'a> {
         left > 0
     }
 
-    /// The variables of `files`, or else of `.env`. Their values may refer to `variables`.
+    /// Reads the variables from `files`, or from `.env` if `files` is empty. Their values may refer
+    /// to `variables`.
     fn env_files(
         &self,
         folder: &Folder,
@@ -239,7 +242,9 @@ impl<'a> Loader<'a> {
         }
     }
 
-    /// Looks up the variables that a file names without a dollar sign. An included file has its own.
+    /// Resolves the variables that a file references by name alone: `environment` entries without a
+    /// value, and the `environment` source of secrets and configs. This is done per file, because
+    /// an included file has its own variables.
     fn take_variables(&self, tree: &mut Node, variables: &Lookup<'_>) {
         let services = tree.get_mut("services").and_then(Node::as_map_mut);
         for service in services.into_iter().flatten() {
@@ -253,7 +258,8 @@ impl<'a> Loader<'a> {
                 }
             }
         }
-        // These stay out of the tree, which `stack config` prints.
+        // Keep the content of secrets and configs out of the tree, because `stack config` prints
+        // the tree.
         for section in ["secrets", "configs"] {
             for entry in tree
                 .get(section)

@@ -2,7 +2,7 @@
 
 use crate::node::{Node, Value};
 
-/// Block style, two spaces to a level.
+/// Serializes `node` in block style, indented by two spaces per level.
 pub(crate) fn write(node: &Node) -> String {
     let mut text = String::new();
     match &node.value {
@@ -47,7 +47,7 @@ fn after_key(node: &Node, level: usize, text: &mut String) {
     }
 }
 
-/// A map begins on the line of its dash.
+/// Writes a list item after its dash. A nested map or list starts on the same line as the dash.
 fn after_dash(node: &Node, level: usize, text: &mut String) {
     let mut below = String::new();
     block(node, level, &mut below);
@@ -97,7 +97,8 @@ fn scalar(text: &str, is_text: bool) -> String {
     if is_plain {
         return text.to_owned();
     }
-    // JSON's way of quoting is one of YAML's, but YAML refuses or folds some more characters.
+    // A JSON string is a valid YAML string, except that YAML rejects or folds a few more
+    // characters, which must be escaped.
     let mut quoted = String::new();
     for char in serde_json::Value::from(text).to_string().chars() {
         match char {

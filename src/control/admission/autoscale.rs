@@ -15,9 +15,10 @@ pub fn scale_new(spec: &mut ServiceSpec) -> Result<(), AdmissionError> {
 
 /// Sets up autoscaling for an updated service from its labels.
 ///
-/// A client that knows swarmr's extensions (`knows_ours`) means the replica count that it sends,
-/// unless that is the count it read. Other clients send the count from their files, which takes
-/// effect only if it differs from the one sent before.
+/// If the client knows swarmr's extensions (`knows_ours`), its replica count is taken as a request
+/// to scale, unless it is the count that the client read. Other clients resend the count from their
+/// files with every update, so it takes effect only if it differs from the previously requested
+/// count.
 pub fn scale_changed(
     spec: &mut ServiceSpec,
     service: &Service,

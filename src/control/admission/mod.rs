@@ -45,8 +45,9 @@ fn require_none(kind: &'static str, problems: Vec<Problem>) -> Result<(), Admiss
     }
 }
 
-/// Validates the spec in an operation. Front ends validate earlier, to report all problems of a request
-/// together; this check keeps one that does not from storing an invalid spec.
+/// Validates the spec in an operation. Front ends should validate earlier, to report all problems
+/// of a request together. This check prevents a front end that omits validation from storing an
+/// invalid spec.
 pub(crate) fn check(op: &Op, state: &State) -> Result<(), AdmissionError> {
     match op {
         Op::CreateService { spec, .. } => {

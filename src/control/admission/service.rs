@@ -46,7 +46,8 @@ pub fn normalise(spec: &mut ServiceSpec) {
         template.networks = former;
     }
     for mount in &mut template.container_spec.mounts {
-        // Docker's default type is bind. Other sources stay the names of volumes, which Docker fails to mount.
+        // Docker's default mount type is bind. Apply it only to absolute paths: any other source is
+        // treated as a volume name, whereas Docker would fail to mount it.
         let is_volume = mount
             .options
             .get("VolumeOptions")

@@ -19,7 +19,8 @@ pub const ALERT: &str = "alert";
 /// events.
 pub(crate) fn differences(former: &State, state: &State, tasks_max: usize) -> Vec<Event> {
     let cluster = |state: &State| state.cluster().map(|cluster| cluster.id);
-    // Joining or leaving a cluster does not change that cluster's objects.
+    // If this node joined or left a cluster, the objects only appeared in or vanished from its
+    // local state. They were not created or removed.
     if cluster(former) != cluster(state) {
         return Vec::new();
     }
@@ -86,7 +87,8 @@ fn tasks(former: &State, state: &State, most: usize) -> Vec<Event> {
     let too_many = changed.len().saturating_sub(most);
     let latest = changed.into_iter().skip(too_many);
     let event = |(at, action, old, task): (_, _, Option<&Arc<Task>>, &Arc<Task>)| {
-        // A service's name is in the state as long as the service has tasks.
+        // A service stays in the state as long as it has tasks, so look up names in the state that
+        // contains the task.
         let names = if action == "remove" { former } else { state };
         let attributes = of_task(old.map(|old| &**old), task, names);
         new_event(TASK, action, task.id.to_string(), at, attributes)
@@ -94,7 +96,8 @@ fn tasks(former: &State, state: &State, most: usize) -> Vec<Event> {
     latest.map(event).collect()
 }
 
-/// Returns the attributes of a task event: what changed, and the keys of its container's labels.
+/// Returns the attributes of a task event: what changed, and the service and node under the same
+/// keys as in the container's labels.
 fn of_task(former: Option<&Task>, task: &Task, state: &State) -> Labels {
     let mut attributes = Labels::new();
     let mut set = |key: &str, value: String| {
@@ -134,7 +137,7 @@ trait Observed: Named {
     fn changes(&self, former: &Self) -> Labels;
 }
 
-/// Returns the event for a changed object. Many changes do not increase its version, and those
+/// Returns the event for a changed object. Changes that do not increase the object's version
 /// produce no event.
 fn of<T: Observed>((old, new): Difference<'_, T>, now: Timestamp) -> Option<Event> {
     match (old, new) {

@@ -123,7 +123,8 @@ impl Reader {
         let first = self.next().await?;
         let at = first.time_nano;
         let mut moment = vec![first];
-        // They were published together, so they were read together.
+        // Events of one change are published together, so they are all in the `read` buffer
+        // already.
         while self
             .read
             .front()

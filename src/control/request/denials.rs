@@ -30,7 +30,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_secs(5);
 
 impl RequestContext {
-    /// Queues an audit record that the client at this address was denied a request.
+    /// Queues an audit record stating that client `by`, at address `from`, was denied a request.
     pub fn record_denial(&self, (by, from): (String, IpAddr), request: &str, why: &str) {
         let Some(manager) = self.here() else { return };
         let short = |text: &str| text.chars().take(MAX_CHARACTERS).collect();
@@ -45,7 +45,8 @@ impl RequestContext {
             request: short(request),
             why: short(why),
         };
-        // If the queue is full, the denial is still in the log.
+        // If the queue is full, the record is dropped, but the denial still appears in the daemon's
+        // log.
         let _ = self.denials.try_send(refusal);
     }
 }
@@ -68,7 +69,7 @@ pub(crate) async fn commit(
     let committing = async {
         let mut batch = Vec::new();
         while refusals.recv_many(&mut batch, BATCH).await > 0 {
-            // Each has an ID, so a retry does not record it twice.
+            // Each record has an operation ID, so a retry does not store it twice.
             while let Err(error) = control.propose(Op::NoteRefusals(batch.clone()), None).await {
                 tracing::debug!(%error, "failed to record denied requests in the audit log");
                 if !is_transient(&error) {

@@ -39,7 +39,8 @@ impl IdempotentWrite {
         }
     }
 
-    /// Returns the operation ID, which also identifies a request to run a job.
+    /// Returns the operation ID. If the request runs a job, the ID also identifies that run
+    /// request.
     pub const fn id(&self) -> OperationId {
         self.id
     }
@@ -111,7 +112,8 @@ impl IdempotentWrite {
     }
 
     pub(crate) fn note_proposal(&self, begin: Timestamp, end: Timestamp) {
-        // Only the first is recorded. Later proposals count as part of the request.
+        // Only the first proposal is timed. Later ones count towards the duration of the request as
+        // a whole.
         let _ = self.proposed.set((begin, end));
     }
 

@@ -27,7 +27,7 @@ use crate::admission::{self, AdmissionError};
 use crate::daemon::Control;
 use crate::events::hub::EventHub;
 
-/// Docker's own deadline for a request to the managers.
+/// Deadline for a read or a proposal to the managers. Docker uses the same value.
 const MANAGER_DEADLINE: Duration = Duration::from_secs(20);
 
 /// A caller's access to the cluster for one request. [`crate::start`] creates the first context, and
@@ -87,8 +87,8 @@ impl RequestContext {
             .check(|| swarmr_access::proposal(self.caller.role(), op, &self.control.local_state()))
     }
 
-    /// Authorizes, admits and commits an operation. Without [`Self::write`], it gets an operation ID
-    /// of its own.
+    /// Authorizes, admits and commits an operation. If [`Self::write`] is `None`, a new operation
+    /// ID is generated for it.
     pub async fn propose(&self, op: Op) -> Result<Reply, WriteError> {
         self.authorize(&op)?;
         admission::check(&op, &self.control.local_state())?;
@@ -121,7 +121,7 @@ impl RequestContext {
         Arc::new(IdempotentWrite::new(id, key))
     }
 
-    /// Records that a backup was taken, which suppresses the reminder.
+    /// Records that a backup was taken, which suppresses the reminder to take one.
     pub async fn record_backup(&self) -> Result<(), ProposeError> {
         self.control.propose(Op::NoteBackup, None).await.map(drop)
     }

@@ -55,8 +55,8 @@ pub fn with_host_names(text: &str, state: &State) -> String {
     words.collect()
 }
 
-/// Returns whether the leader's clock is the wrong one. Nodes compare their clocks with the
-/// leader's, so that is assumed if most of them differ.
+/// Returns whether the leader's clock is probably wrong. Each node compares its clock with the
+/// leader's, so the leader is blamed if most nodes report an offset.
 fn is_leader_off(state: &State) -> bool {
     let differ = state.nodes().filter(|node| {
         let clock = node.description.condition.clock_ahead;

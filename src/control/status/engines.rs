@@ -1,4 +1,5 @@
-//! Settings that a node's engine is too old for, and that are not worth failing a task.
+//! Warnings about service settings that a node's engine is too old to support, but that do not
+//! justify failing the task.
 
 use std::collections::BTreeSet;
 

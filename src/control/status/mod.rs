@@ -1,5 +1,5 @@
 //! `/swarmr/v1/status`: a one-screen summary of the cluster. It is built from this node's local
-//! state, so it works when nothing else does.
+//! state, so it is available even without a quorum.
 
 pub mod alerts;
 mod certificates;
@@ -39,7 +39,8 @@ pub async fn now(context: &RequestContext) -> StatusReport {
 pub async fn findings(context: &RequestContext) -> StatusReport {
     let mut consensus = context.control.consensus();
     if consensus.leader.is_some() {
-        // A follower cannot know locally whether the leader it knows is still the leader.
+        // Confirm with a quorum read, because a follower cannot know locally whether its last known
+        // leader still leads.
         let agreed = timeout(QUORUM_READ_DEADLINE, context.control.read()).await;
         if !matches!(agreed, Ok(Ok(_))) {
             consensus.leader = None;
@@ -54,7 +55,8 @@ pub async fn findings(context: &RequestContext) -> StatusReport {
     if report.has_quorum {
         report.autopilot = context.control.autopilot(&state);
     }
-    // Only workers add this, because managers already report it for all nodes.
+    // Only a worker adds its own renewal failure, because a manager's report already covers all
+    // nodes.
     let trouble = context.control.certificate_trouble();
     if let Some(why) = trouble.filter(|_| report.role == Role::Worker.to_string()) {
         report.problems.push(certificates::of_this_node(&why));

@@ -53,7 +53,8 @@ pub(super) fn missing_managers(
         let node = state.node(**id);
         node.is_none_or(|node| !node.is_expected_back(now))
     };
-    // Raft reports only its members, and a follower may not know of an outage yet.
+    // Also count managers that the state marks as down: Raft reports only on its own members, and a
+    // follower may not know of an outage yet.
     let down = state
         .nodes()
         .filter(|node| node.is_manager() && node.is_down());
@@ -121,8 +122,8 @@ pub(super) fn missing_workers(state: &State, now: Timestamp, report: &mut Status
         .nodes()
         .filter(|node| !node.responds() && !node.is_manager() && !node.is_expected_back(now))
         .collect();
-    // Oldest first, so that a new failure does not displace a node that is still down and resolve
-    // its alert.
+    // Oldest first, so that a new failure does not push a node that is still down off the truncated
+    // list, which would resolve that node's alert.
     down.sort_by_key(|node| node.status.since);
     for node in down.iter().take(MAX_PROBLEMS) {
         let (name, since) = (name(node), since(node, now));

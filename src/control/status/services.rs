@@ -111,7 +111,8 @@ fn describe_job(state: &State, service: &Service, job: &Job, report: &mut Status
             counts.running_tasks, counts.completed_tasks
         ));
     }
-    // Ignore unfinished runs. Otherwise each new run would resolve the alert, and its failure raise it again.
+    // Ignore unfinished runs. Otherwise each new run would resolve the alert, only to raise it
+    // again by failing.
     let mut runs = job.runs().rev();
     let last = runs.find_map(|run| Some((run.number, run.end.as_ref()?)));
     if let Some((run, end)) = last.filter(|(_, end)| end.outcome == Outcome::Failed) {

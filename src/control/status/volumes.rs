@@ -61,7 +61,8 @@ fn describe_loss(state: &State, volume: &Volume, report: &mut StatusReport) {
     report.problem(VOLUME_LOST, (name, None), wait.summary(), wait.advice());
 }
 
-/// Lists a service that an upgrade has bound, until the service is next changed.
+/// Warns about each service that an upgrade of swarmr bound to this volume's node. The warning
+/// lasts until the service is next updated.
 fn describe_upgrade(state: &State, volume: &Volume, report: &mut StatusReport) {
     let Some(binding) = volume
         .binding
@@ -94,7 +95,8 @@ fn describe_upgrade(state: &State, volume: &Volume, report: &mut StatusReport) {
     }
 }
 
-/// Replicas that share a volume name each have their own copy. One that changed nodes has lost its data.
+/// Warns about volume copies left on a node that a replica moved away from. Replicas that share a
+/// volume name have a separate copy on each node, so a replica that moves loses access to its data.
 fn describe_left_behind(state: &State, service: &Service, report: &mut StatusReport) {
     let wanted = || state.tasks_of(service.id).filter(|task| task.is_wanted());
     let occupied: BTreeSet<NodeId> = wanted().filter_map(|task| task.node).collect();

@@ -13,7 +13,7 @@ use crate::node::{Entry, Merging, Node, Place, Value};
 
 /// Maximum number of values in a file, after expanding aliases.
 const MAX_VALUES: usize = 200_000;
-/// Maximum total size of its strings, after expanding aliases.
+/// Maximum total size of a file's strings, after expanding aliases.
 const MAX_TEXT_BYTES: usize = 4 * MAX_BYTES;
 /// Maximum nesting depth, after expanding aliases. Later passes recurse for each level.
 const MAX_DEPTH: usize = 100;
@@ -28,7 +28,7 @@ struct Open {
     lines: BTreeMap<String, usize>,
     /// For a map: the values of `<<`.
     merged: Vec<Node>,
-    /// Levels below it.
+    /// The number of nesting levels below this value.
     height: usize,
 }
 

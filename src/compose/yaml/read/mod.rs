@@ -100,7 +100,7 @@ mod tests {
         let values = ["a", "b", "c"].map(|key| z.get(key).unwrap().as_text().unwrap());
         assert_eq!(values, ["5", "2", "4"]);
         assert_eq!(node.get("w").unwrap().get("a").unwrap().place.line, 1);
-        // Two keys `<<` are what some write instead of a list.
+        // Some files repeat the `<<` key instead of giving it a list.
         let node = tree("x: &x {a: 1}\ny: &y {c: 4}\nz:\n  <<: *x\n  <<: *y\n").unwrap();
         assert!(node.get("z").unwrap().get("c").is_some());
     }

@@ -22,7 +22,7 @@ const SERVICE: &str = "com.docker.swarm.service.id";
 /// anyway.
 const MAX_TASKS: usize = 500;
 
-/// The tasks that a request created.
+/// Collects the timelines of the tasks that a request created.
 #[derive(Debug)]
 pub(super) struct SpanBuilder {
     service: String,

@@ -13,8 +13,8 @@ use super::subject;
 /// Maximum number of firing alerts. More would add no useful information.
 const MAX_ALERTS: usize = 500;
 
-/// The leader's recent findings. A new leader starts empty, but knows the start times that the
-/// state records.
+/// When the leader first and last saw each recent finding. A new leader starts with an empty map,
+/// and takes start times from the replicated state where it records them.
 #[derive(Debug, Default)]
 pub(super) struct Debouncer(BTreeMap<AlertKey, Seen>);
 
@@ -47,7 +47,7 @@ impl Debouncer {
             current.entry(alert.key()).or_insert(alert);
         }
         for alert in state.alerts() {
-            // For an alert that a previous leader raised, the delay for resolving it starts here.
+            // If a previous leader raised the alert, the delay before resolving it starts now.
             self.0.entry(alert.key()).or_insert(Seen {
                 since: alert.since,
                 last: now,
@@ -78,8 +78,8 @@ impl Debouncer {
             is_due(&alert, since).then_some(Alert { since, ..alert })
         });
         let mut raised: Vec<Alert> = raised.collect();
-        // Critical alerts may exceed the limit: there are few kinds, and none applies to many
-        // objects.
+        // Critical alerts may exceed `MAX_ALERTS`. They stay few, because there are few critical
+        // kinds and none applies to many objects.
         raised.sort_by_key(|alert| Reverse(alert.severity));
         let urgent = raised.partition_point(|alert| alert.severity == Severity::Critical);
         raised.truncate(room.max(urgent));

@@ -26,7 +26,8 @@ use crate::daemon::Control;
 
 /// Interval between the leader's checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// Disks are checked only once in this many checks, because that takes a request to every node.
+/// Number of checks between two disk checks. Disks are checked less often, because that takes a
+/// request to every node.
 const DISKS_EVERY: u32 = 12;
 
 /// Returns the firing alerts, updated from the current findings, most severe first.
@@ -37,7 +38,7 @@ pub(crate) fn standing(state: &State, found: &[Alert]) -> Vec<Alert> {
         // Prefer the current text, because the durations in the stored one are out of date.
         let is_same = |it: &&Alert| it.id == alert.id && it.about == alert.about;
         let now = found.iter().find(is_same);
-        // The leader resolves it at its next check.
+        // Hide an alert whose object was removed. The leader resolves it at its next check.
         if now.is_none() && subject::is_obsolete(state, alert) {
             return None;
         }

@@ -39,7 +39,8 @@ pub(super) fn is_obsolete(state: &State, alert: &Alert) -> bool {
     )
 }
 
-/// Whether the object exists and was created no later than `by`. The cluster itself always has.
+/// Returns whether the object named `about` exists and was created no later than `by`. Always true
+/// for alerts about the cluster as a whole.
 pub(super) fn existed(state: &State, kind: &str, about: &str, by: Timestamp) -> bool {
     let is_among = |kinds: &[&Kind]| kinds.iter().any(|it| it.id == kind);
     let meta = if is_among(OF_NODES) {
