@@ -46,7 +46,7 @@ const NICE: i32 = -5;
 /// How long connections may take to close when the daemon stops.
 const STOP_DEADLINE: Duration = Duration::from_secs(5);
 
-/// The daemon, in a cluster or not.
+/// The daemon's state, which exists whether or not the host is in a cluster.
 #[derive(Debug)]
 pub(crate) struct Daemon {
     disk: StateDirectory,
@@ -90,8 +90,9 @@ pub fn run(options: DaemonOptions) -> anyhow::Result<()> {
         .block_on(serve(options))
 }
 
-/// Leaves half of the cores to containers. Threads that wake each other for every heartbeat also
-/// account for most of an idle manager's CPU time.
+/// Returns the number of runtime threads: half of the cores, which leaves the rest to containers.
+/// Fewer threads also save CPU time on an idle manager, which spends most of it on threads waking
+/// each other for every heartbeat.
 fn worker_threads() -> usize {
     let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
     (cores / 2).clamp(1, 8)
@@ -100,7 +101,7 @@ fn worker_threads() -> usize {
 /// Raises the calling thread's priority. Every runtime thread handles heartbeats, and busy
 /// containers must not delay them enough to trigger an election.
 fn raise_priority() {
-    // On Linux a priority belongs to a thread: `None` is the calling one.
+    // On Linux the priority is per thread, and `None` selects the calling thread.
     if let Err(error) = rustix::process::setpriority_process(None, NICE) {
         tracing::debug!(%error, "cannot raise the thread priority");
     }
@@ -110,7 +111,8 @@ async fn serve(options: DaemonOptions) -> anyhow::Result<()> {
     let disk = StateDirectory::open(&options.state_dir)?;
     let mut engine = Engine::connect(&options, &disk).await?;
     let listener = socket::listen(&options.socket, &options.group)?;
-    // Only after that: it fails if another daemon owns the socket, and with it the task sockets.
+    // Start the task sockets only after `listen` has succeeded. It fails if another daemon owns the
+    // API socket, and that daemon also owns the task sockets.
     let (from_tasks, _remounting) = match &options.engine {
         Some(socket) => {
             let absolute = |path| std::path::absolute(path).context("cannot resolve a socket path");

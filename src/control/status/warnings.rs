@@ -21,7 +21,8 @@ const MAX_LISTED: usize = 5;
 
 /// A service is flapping if this many of its tasks have failed within this period.
 const FLAPPING: (usize, Nanos) = (5, Nanos::from_secs(600));
-/// One failure per this many tasks is tolerated, because a few of thousands always fail.
+/// A service is flapping only if it also has at least one failure per this many tasks, because a
+/// service with thousands of tasks always has a few failures.
 const TASKS_PER_FAILURE: usize = 50;
 /// Maximum age of the last backup.
 const BACKED_UP_WITHIN: Nanos = Nanos::from_secs(7 * 24 * 3600);
@@ -71,7 +72,8 @@ fn warn_of_failures(state: &State, service: &Service, report: &mut StatusReport)
     }
 }
 
-/// Adds only the alert, because the report's autopilot line already shows the shortage.
+/// Reports that there are fewer managers than autopilot is configured to keep. Adds an alert but no
+/// warning, because the report's autopilot line already shows the shortage.
 fn warn_of_missing_managers(state: &State, report: &mut StatusReport) {
     let Some(wanted) = state.autopilot().map(|it| usize::from(it.managers)) else {
         return;
@@ -87,7 +89,8 @@ fn warn_of_missing_managers(state: &State, report: &mut StatusReport) {
     }
 }
 
-/// Reported here, because the response to a swarm update cannot carry warnings.
+/// Warns about Raft settings that have no effect. The warning is in the status report, because the
+/// response to a swarm update cannot carry warnings.
 fn warn_of_raft_settings(state: &State, report: &mut StatusReport) {
     let changed = state.cluster().map(|it| changed_raft_settings(&it.spec));
     if let Some(names) = changed.filter(|names| !names.is_empty()) {
@@ -132,7 +135,8 @@ fn warn_of_nodes(state: &State, consensus: &Consensus, report: &mut StatusReport
         });
     }
     for node in state.nodes() {
-        // For a node that is down, the message is the cause, which is reported as a problem.
+        // Only for ready nodes. If a node is down, its message is the cause of the outage and is
+        // already reported as a problem.
         if node.status.state == NodeState::Ready && !node.status.message.is_empty() {
             let warning = format!("node {}: {}", name(node), node.status.message);
             report.warnings.push(warning);

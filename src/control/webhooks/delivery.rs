@@ -17,7 +17,7 @@ const SIGNATURE: HeaderName = HeaderName::from_static("webhook-signature");
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Delivery {
-    /// Identical across retries and managers.
+    /// The message ID, which is the same across retries and managers.
     pub(super) id: String,
     body: Vec<u8>,
 }
@@ -31,7 +31,8 @@ impl Delivery {
             time_nano,
             ..
         } = event;
-        // Several alerts of one kind may be raised at the same time.
+        // Include the alert's subject in the ID, because several alerts of one kind may be raised
+        // at the same time.
         let about = actor.attributes.get("about").map_or("", String::as_str);
         let time = time_nano.to_string();
         let mut all = Sha256::new();

@@ -25,7 +25,8 @@ use crate::status::alerts::leads;
 
 /// Interval for checking the leadership and the set of webhooks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Progress is committed once in this many checks. Events delivered in between may be sent twice.
+/// Number of checks between two commits of the delivery progress. Events delivered since the last
+/// commit may be sent again after a leader change.
 const NOTE_EVERY: u32 = 5;
 
 /// Delivers events while this manager is the leader. Runs until the server shuts down.
@@ -88,7 +89,7 @@ fn reconcile_workers(
     }
 }
 
-/// Returns the progress of the workers that differs from the state.
+/// Returns the progress of each worker that differs from the progress recorded in the state.
 fn news(state: &State, workers: &BTreeMap<String, DeliveryWorker>) -> Vec<(String, Delivered)> {
     let progress = workers.iter().map(|(name, worker)| {
         let progress = worker.progress.borrow().clone();

@@ -22,13 +22,14 @@ use crate::events::hub::{EventHub, Reader};
 const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
 /// Age at which an undelivered event is dropped.
 const OLD: Nanos = Nanos::from_secs(24 * 3600);
-/// Managers sample the state, so their timestamps for a removal may differ by this much. Events
-/// within this window may be delivered twice after a leader change.
+/// Tolerance when resuming from the previous leader's progress. Each manager samples the state on
+/// its own, so their timestamps for a removal event may differ by this much. Events within this
+/// window may be delivered twice after a leader change.
 const SLACK: Nanos = Nanos::from_secs(2);
 /// Number of client error responses after which an event is dropped.
 const REFUSALS_MAX: u32 = 5;
-/// Maximum length of a failure message. All managers store it, and a receiver's certificate may
-/// list thousands of hosts.
+/// Maximum length of a failure message, in bytes. All managers store the message, and a TLS error
+/// may quote thousands of host names from the receiver's certificate.
 const TROUBLE_BYTES_MAX: usize = 500;
 
 /// A handle to the worker, which stops when this is dropped.
@@ -90,7 +91,8 @@ impl Work {
             for event in &wanted {
                 given_up = self.deliver(event).await;
             }
-            // Advance only for selected events, because all managers persist each update.
+            // Advance the progress only for events that the webhook subscribes to, because all
+            // managers persist each progress update.
             if !wanted.is_empty() {
                 self.progress.send_modify(|progress| {
                     progress.until = progress.until.max(at);

@@ -11,8 +11,8 @@ use tokio::time::timeout;
 
 use crate::Daemon;
 
-/// Deadline for the data path's metrics. It may be busy, and a collector waits only a few seconds
-/// for all nodes.
+/// Deadline for reading the data path's metrics. The data path may be busy, and a metrics collector
+/// waits only a few seconds for all nodes.
 const NETWORK_WITHIN: Duration = Duration::from_secs(2);
 
 impl Daemon {

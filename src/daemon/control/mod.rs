@@ -49,7 +49,7 @@ const LOAD_HISTORY_WITHIN: std::time::Duration = std::time::Duration::from_secs(
 const REMOVE_IMAGE_WITHIN: std::time::Duration = std::time::Duration::from_secs(30);
 /// Deadline for another node to list its volumes and compute their sizes.
 const VOLUMES_WITHIN: std::time::Duration = std::time::Duration::from_secs(6);
-/// Removing many files takes long.
+/// Deadline for another node to remove a volume. Deleting many files is slow.
 const REMOVE_VOLUME_WITHIN: std::time::Duration = std::time::Duration::from_secs(120);
 /// How long a request waits for the manager to start on a node with the manager role.
 const MANAGER_WITHIN: std::time::Duration = std::time::Duration::from_millis(1_800);
@@ -191,7 +191,8 @@ impl Control for Daemon {
             .store()
             .propose(op, origin)
             .await?;
-        // Lock the keys before replying, because the client may power this host off next.
+        // If the update enabled autolock, lock this manager's keys before replying, because the
+        // client may power this host off right afterwards.
         if is_about_lock
             && let Some(node) = self.node.borrow().clone()
             && let Err(error) = node.follow_lock()

@@ -32,7 +32,7 @@ const VOLUMES_WITHIN: Duration = Duration::from_secs(2);
 /// The container runtime and the network driver of this host.
 #[derive(Debug, Clone)]
 pub(crate) struct Engine {
-    /// Docker's socket; `None` is the fake engine.
+    /// The path of Docker's socket, or `None` for the fake engine.
     socket: Option<PathBuf>,
     runtime: Arc<dyn Runtime>,
     driver: Arc<dyn NetworkDriver>,
@@ -60,7 +60,8 @@ impl Engine {
             Some(socket) => {
                 let launch =
                     dataplane::launch(disk.root(), &options.log_level, options.log_format)?;
-                // The agent passes the upstream name servers with each table.
+                // No upstream name servers are given here, because the agent passes them with each
+                // DNS table.
                 let path = DataPath::start_beside(&[], launch).context(
                     "cannot access the kernel's network configuration: swarmr must run as root",
                 )?;
@@ -98,12 +99,12 @@ impl Engine {
         self.host.borrow().name.clone()
     }
 
-    /// The host's name and network, kept current.
+    /// Subscribes to the host's name and network configuration.
     pub(crate) fn host(&self) -> watch::Receiver<Arc<Host>> {
         self.host.clone()
     }
 
-    /// The host's network as this node reports it.
+    /// Returns the host's network configuration for this node's description.
     pub(crate) fn host_network(&self, data_path_addr: Ipv4Addr) -> HostNetwork {
         HostNetwork {
             data_path_addr: Some(data_path_addr),
@@ -111,7 +112,8 @@ impl Engine {
         }
     }
 
-    /// The fake engine installs no networks, so none can conflict with the host's.
+    /// Returns the host's network configuration. It is empty with the fake engine, which installs
+    /// no networks that could conflict with the host's.
     fn reported_network(&self) -> HostNetwork {
         match self.socket {
             Some(_) => self.host.borrow().network.clone(),

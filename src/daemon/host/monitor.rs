@@ -12,23 +12,28 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 const RESOLV_CONF: &str = "/etc/resolv.conf";
-/// Between two reads of the host name and `resolv.conf`, which send no notifications.
+/// Interval for polling the host name and `resolv.conf`, for which there are no change
+/// notifications.
 const POLL: Duration = Duration::from_secs(1);
-/// Between two reads of the kernel's tables when no IPv4 address or route changes.
+/// Interval for rereading the kernel's tables if no IPv4 address or route change is notified.
 const REREAD: Duration = Duration::from_secs(30);
-/// Changes come in bursts, as when DHCP replaces an address and its routes.
+/// Delay between a change notification and the read, because changes come in bursts, as when DHCP
+/// replaces an address and its routes.
 const SETTLE: Duration = Duration::from_millis(200);
-/// Each change of the description is a replicated write, and routes change all the time on some
-/// hosts. After a burst of this many changes, routes are reported once per `ROUTES_INTERVAL`.
+/// Rate limit for reporting route changes: a burst of this many, then one per `ROUTES_INTERVAL`.
+/// Each report changes the node's description, which is a replicated write, and routes change
+/// constantly on some hosts.
 const ROUTES_BURST: u32 = 20;
 const ROUTES_INTERVAL: Duration = Duration::from_secs(180);
-/// Limits that keep a node's description small. The widest routes are kept.
+/// Maximum numbers of routes and addresses, which keep a node's description small. The routes with
+/// the shortest prefixes are kept.
 const ROUTES_MAX: usize = 384;
 const ADDRESSES_MAX: usize = 128;
-/// VPN clients replace the default route by two routes of this length.
+/// Routes with a prefix length up to this count as default routes and are not reported. VPN clients
+/// replace the default route with two /1 routes.
 const DEFAULT_ROUTE_LENGTH: u8 = 1;
 
-/// The host as it was last seen.
+/// A snapshot of the host's name and network configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Host {
     pub(crate) name: String,
@@ -72,7 +77,8 @@ pub(crate) async fn watch() -> anyhow::Result<watch::Receiver<Arc<Host>>> {
     Ok(receiver)
 }
 
-/// Whether anything has changed besides routes and the engine's own bridges.
+/// Returns whether a change must bypass the rate limit, which applies only to changes of routes and
+/// of the engine's own bridges.
 fn is_urgent(before: &Host, after: &Host) -> bool {
     let addresses = |host: &Host| {
         let all = host.network.addresses.iter().map(|it| it.address);
@@ -133,7 +139,8 @@ fn network(tables: &HostTables, resolv_conf: &str) -> HostNetwork {
     }
 }
 
-/// Loopback and link-local ranges are always avoided, and every container interface has one.
+/// Returns false for loopback and link-local addresses. They need no reporting, because subnet
+/// allocation always avoids those ranges, and every container interface would add one.
 fn is_routable(address: IpAddr) -> bool {
     match address {
         IpAddr::V4(address) => !address.is_loopback() && !address.is_link_local(),

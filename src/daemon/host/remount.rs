@@ -22,11 +22,11 @@ use swarmr_runtime::LABEL_TASK;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-/// Between attempts while the engine is unavailable.
+/// Retry delay while the engine is unavailable.
 const RETRY: Duration = Duration::from_secs(1);
-/// Before the second pass, which finds the containers that were starting during the first.
+/// Delay before the second pass, which finds the containers that were starting during the first.
 const SETTLE: Duration = Duration::from_secs(10);
-/// For one mount: resolving its paths can hang on a network file system.
+/// Deadline for replacing one mount. Resolving its paths can hang on a network file system.
 const MOUNT_DEADLINE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Deserialize)]
@@ -49,7 +49,8 @@ struct MountPoint {
     is_writable: bool,
 }
 
-/// Gives every container of the engine that mounts `own` or a task socket the current one.
+/// Remounts the current socket in every container that mounts the daemon's API socket (`own`) or a
+/// task socket.
 pub(crate) async fn run(engine: PathBuf, own: PathBuf, sockets: Arc<TaskSockets>) {
     let engine = Client::new(&engine, "remount");
     for delay in [Duration::ZERO, SETTLE] {
@@ -68,7 +69,8 @@ async fn repair_all(engine: &Client, own: &Path, sockets: &TaskSockets) -> Resul
         for mount in mounts.filter(|mount| mount.kind == "bind") {
             let socket = match sockets.task_at(&mount.source) {
                 Some(task) => {
-                    // The directory may have been deleted while no daemon ran.
+                    // Reopen the task's socket, because its directory may have been deleted while
+                    // the daemon was down.
                     if container.labels[LABEL_TASK] == task.to_string().as_str() {
                         sockets.reopen(&mount.source);
                     }
@@ -77,7 +79,8 @@ async fn repair_all(engine: &Client, own: &Path, sockets: &TaskSockets) -> Resul
                 None if may_be_alias(&mount.source, own) => own,
                 None => continue,
             };
-            // If the container was removed meanwhile, the next attempt does not list it.
+            // If the container was removed meanwhile, this request fails, and the retry no longer
+            // lists the container.
             let path = target(&["containers", &container.id, "json"], &[]);
             let details: Value = engine.get(&path).await?;
             let Some(pid) = details["State"]["Pid"].as_u64().filter(|pid| *pid > 0) else {
@@ -101,12 +104,13 @@ async fn repair_all(engine: &Client, own: &Path, sockets: &TaskSockets) -> Resul
     Ok(())
 }
 
-/// Whether `source` is worth resolving to see if it leads to the daemon's socket.
+/// Returns whether `source` may be a link to the daemon's socket, judging by its file name alone.
 fn may_be_alias(source: &Path, own: &Path) -> bool {
     source.file_name() == own.file_name() || source.extension().is_some_and(|it| it == "sock")
 }
 
-/// Runs [`replace`] on a thread that ends afterwards, because it stays in the container's namespace.
+/// Runs [`replace`] on a dedicated thread. The thread cannot be reused, because it stays in the
+/// container's mount namespace.
 async fn on_own_thread(pid: u64, socket: PathBuf, mount: MountPoint) -> io::Result<bool> {
     let (sender, result) = oneshot::channel();
     std::thread::Builder::new()
@@ -117,8 +121,8 @@ async fn on_own_thread(pid: u64, socket: PathBuf, mount: MountPoint) -> io::Resu
         .map_err(io::Error::other)?
 }
 
-/// Mounts `socket` in place of its predecessor in the mount namespace of `pid`. Returns false if the
-/// mount is of something else, or is current.
+/// Replaces the stale socket mount with `socket` in the mount namespace of `pid`. Returns false if
+/// the mount refers to another file or is already up to date.
 fn replace(pid: u64, socket: &Path, stale: &MountPoint) -> io::Result<bool> {
     let identity = |found: &fs::Metadata| (found.dev(), found.ino());
     let Ok(source) = fs::metadata(&stale.source) else {
@@ -139,7 +143,7 @@ fn replace(pid: u64, socket: &Path, stale: &MountPoint) -> io::Result<bool> {
     unshare(CloneFlags::CLONE_FS)?;
     setns(&namespace, CloneFlags::CLONE_NEWNS)?;
 
-    // Symbolic links are resolved inside the container now.
+    // After `setns`, symbolic links resolve inside the container.
     let destination = &stale.destination.canonicalize()?;
     let mounted = fs::metadata(destination)?;
     if identity(&mounted) == identity(&source) {

@@ -60,7 +60,8 @@ impl Daemon {
         self.original.borrow().clone()
     }
 
-    /// Stops the node and removes its containers, which the original node runs.
+    /// Stops this clone's node and removes its containers, because the original node runs those
+    /// tasks.
     async fn stop_as_clone(&self, of: &str) {
         let _one_at_a_time = self.lifecycle.write().await;
         let Some(node) = self.node.borrow().clone() else {
@@ -96,7 +97,7 @@ impl Daemon {
     }
 
     async fn report_clone(&self) -> anyhow::Result<()> {
-        // Older managers would mistake the clone for the node.
+        // Older managers would mistake the clone for the original node.
         anyhow::ensure!(
             self.disk.level() >= ClusterVersion::SECOND,
             "the managers may be too old to support clone reports"

@@ -26,12 +26,13 @@ use crate::{Daemon, STOP_DEADLINE};
 
 /// Deadline for reaching the manager, which responds quickly or not at all.
 const JOIN_DEADLINE: Duration = Duration::from_secs(5);
-/// Deadline for admission, including the manager's dial-back.
+/// Deadline for admission, including the manager's connection back to this node to check that it is
+/// reachable.
 const ADMIT_DEADLINE: Duration = Duration::from_secs(10);
 /// How long `join` waits for a new manager to become a voter. After that it continues in the
 /// background.
 const PROMOTION_DEADLINE: Duration = Duration::from_secs(15);
-/// Maximum clock skew for joining. It equals the backdating of new certificates.
+/// Maximum clock skew for joining. New certificates are backdated by the same amount.
 const CLOCK_SKEW_MAX: Nanos = Nanos::from_secs(3600);
 
 impl Daemon {
@@ -85,7 +86,8 @@ impl Daemon {
         let key = NodeKey::generate().map_err(|error| failed(in_words(&error)))?;
         let description = self.engine.describe().await.map_err(failed)?;
         let grant = request_certificate(endpoint, token, remote, &key, self.clock.now()).await?;
-        // If this node is too old for the cluster, the managers report that at admission.
+        // Cap the cluster version at the newest that this node supports. If this node is too old
+        // for the cluster, the managers report that at admission.
         let raised = self
             .disk
             .raise_level(grant.level.min(ClusterVersion::NEWEST));
@@ -164,9 +166,9 @@ impl Daemon {
     }
 }
 
-/// Handles `join` on an existing member. That is an error, unless the node missed an emergency root
-/// rotation and trusts no manager. The token then identifies the current root and the managers
-/// identify the node by its key, so it keeps its ID and its tasks.
+/// Handles `join` on a node that is already a member. That is an error, unless the node missed an
+/// emergency root CA rotation and trusts no manager. In that case the token identifies the current
+/// root CA, and the managers identify the node by its key, so the node keeps its ID and its tasks.
 async fn rejoin(node: &Node, request: &JoinRequest) -> Result<NodeId, LifecycleError> {
     let token = Token::parse(&request.token).ok();
     let (Some(token), Some(identity)) = (token, node.identity()) else {
@@ -297,7 +299,7 @@ fn compare_clocks(here: Timestamp, there: Timestamp) -> Result<(), String> {
 /// Returns whether the address to join resolves to this node itself.
 async fn leads_here(remote: &str, own: &Addresses) -> bool {
     let found = timeout(JOIN_DEADLINE, tokio::net::lookup_host(remote)).await;
-    // The connection attempt reports resolution errors.
+    // Ignore a resolution error here, because the connection attempt reports it later.
     let Ok(Ok(mut found)) = found else {
         return false;
     };

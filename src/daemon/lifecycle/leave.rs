@@ -51,7 +51,8 @@ impl Daemon {
             .map_err(|error| failed(format!("{error:#}")))
     }
 
-    /// A demoted node reports that it is a worker a moment before its manager has stopped.
+    /// Waits until a demoted node's manager has stopped. The node reports the worker role shortly
+    /// before that, so an immediate `leave` would otherwise be refused.
     async fn await_demotion(&self) {
         let is_stopping = || {
             let node = self.node.borrow().clone();
@@ -63,8 +64,8 @@ impl Daemon {
         }
     }
 
-    /// Stops the node and removes everything of the cluster's from the engine. The state directory
-    /// is kept.
+    /// Stops the node and removes the cluster's containers and networks from the engine. The state
+    /// directory is kept.
     pub(crate) async fn retire(&self, node: Arc<Node>) {
         self.node.send_replace(None);
         let cluster = node.cluster;
@@ -75,7 +76,8 @@ impl Daemon {
     }
 }
 
-/// Notifies the managers. A manager also waits until it has left the Raft group.
+/// Notifies the managers that this node is leaving. If this node is a manager, also waits until it
+/// has left the Raft group.
 async fn notify_managers(node: &Node) -> Result<(), String> {
     let managers = node.settings().managers;
     let deadline = Instant::now() + LEAVE_DEADLINE;

@@ -114,8 +114,8 @@ impl Daemon {
         }
     }
 
-    /// Clears the state directory for a new cluster of `level`, so that nothing from an interrupted
-    /// attempt becomes part of it.
+    /// Clears the state directory and sets its cluster version to `level`, so that nothing from an
+    /// interrupted attempt ends up in the new cluster.
     fn reset_state(&self, level: ClusterVersion) -> Result<(), LifecycleError> {
         let cleared = self.disk.clear_all();
         cleared

@@ -81,7 +81,8 @@ impl Daemon {
             description: self.engine.describe().await?,
         };
         let (log, into, now) = (self.disk.raft(), self.disk.next_raft(), self.clock.now());
-        // The other managers no longer count, so the cluster takes this one's level.
+        // The other managers are dropped, so the cluster adopts the newest cluster version that
+        // this manager supports.
         self.disk
             .raise_level(ClusterVersion::NEWEST)
             .map_err(message)?;
@@ -110,8 +111,9 @@ impl Daemon {
     }
 }
 
-/// A recovery keeps the node's addresses and the cluster's network settings. Clients send defaults for what
-/// the user left out, so only other values count as a request to change them.
+/// Rejects options that would change the node's addresses or the cluster's network settings, which
+/// a recovery keeps. Clients send defaults for omitted options, so only non-default values count as
+/// a requested change.
 fn refuse_changes(
     request: &InitRequest,
     settings: &Settings,
@@ -161,7 +163,7 @@ fn refuse_changes(
     };
     let port = Some(request.data_path_port).filter(|port| *port != 0);
     keep("--data-path-port", cluster.data_path_port, port)?;
-    // Docker's client always sends a length, which counts only together with a pool.
+    // Docker's client always sends a mask length, so check it only if a pool is given too.
     if !request.address_pools.is_empty() {
         let list = |pools: &[Subnet]| {
             pools
@@ -185,9 +187,10 @@ fn refuse_changes(
     Ok(())
 }
 
-/// Returns whether the managers have a quorum. The read is confirmed, because a leader's lease
-/// briefly outlives its quorum. The others are also queried directly, because an unverified manager
-/// sends no Raft requests although they may have a leader.
+/// Returns whether the managers have a quorum. Uses a read that a majority confirms, because a
+/// leader's lease briefly outlives its quorum. Also queries the other managers directly: they may
+/// have a leader, but this manager sends no Raft requests until its identity is verified (see
+/// `identity_check`).
 async fn has_quorum(node: &Node, manager: &Manager) -> bool {
     let raft = manager.store().raft();
     let answered = async {

@@ -17,8 +17,8 @@ use crate::Daemon;
 use crate::node::Node;
 use crate::process::socket;
 
-/// Deadline for systemd's response. Everything on the host stops at once, so a small host takes
-/// seconds.
+/// Deadline for systemd's response. All services stop at once during a shutdown, so a small host
+/// can take seconds to respond.
 const SYSTEMD_WITHIN: Duration = Duration::from_secs(10);
 /// Deadline for the whole drain: the unit's stop timeout, minus the time that the daemon needs to
 /// exit.

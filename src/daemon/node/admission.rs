@@ -41,7 +41,8 @@ impl Admission {
         }
     }
 
-    /// Returns the current rank of the node with this certificate, as far as this node knows.
+    /// Returns the current authorization rank of the peer with this certificate, as far as the
+    /// local node knows.
     pub(crate) fn rank(&self, peer: &PeerIdentity) -> Rank {
         let Ok(node) = peer.node_id.parse::<NodeId>() else {
             return Rank::Stranger;
@@ -79,8 +80,8 @@ impl Admission {
         });
     }
 
-    /// Closes the connections of nodes that are removed or demoted. Also closes those opened under
-    /// a revoked root, in case this node got its new certificate before it learned of the
+    /// Closes the connections of peers that are removed or demoted. Also closes connections opened
+    /// under a revoked root CA, in case this node got its new certificate before it learned of the
     /// revocation.
     pub(crate) async fn follow(mut self, endpoint: Endpoint, stopping: CancellationToken) {
         let mut assignments = self.agent.assignments();
@@ -92,7 +93,7 @@ impl Admission {
             let cluster = self.states.borrow_and_update().cluster().cloned();
             let sources = (self.agent.assignment(), cluster);
             let (mut differs, mut ended) = (false, 0);
-            // Most state changes affect neither source.
+            // Most state changes affect neither the assignment nor the cluster object.
             if !same(&sources.0, &looked_at.0) || !same(&sources.1, &looked_at.1) {
                 let trust = sources.0.as_ref().map(|it| it.trust.clone());
                 let trust = trust.unwrap_or_default();
@@ -150,13 +151,14 @@ impl Admission {
         told.chain(known).collect()
     }
 
-    /// Returns the members of the Raft group, or an empty set if this node is not one.
+    /// Returns the members of the Raft group, or an empty set if this node runs no manager.
     fn group(&self) -> BTreeSet<NodeId> {
         let manager = self.manager.borrow().clone();
         manager.map_or_else(BTreeSet::new, |manager| manager.group())
     }
 
-    /// Returns the members of the Raft group, each with whether it is to remain one.
+    /// Returns the members of the Raft group, each with whether it remains a manager, that is, has
+    /// not been demoted.
     fn voters(&self) -> BTreeMap<NodeId, bool> {
         let stays = |node| self.told(node).is_none_or(|told| told.is_manager);
         let group = self.group().into_iter();

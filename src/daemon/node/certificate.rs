@@ -60,7 +60,8 @@ pub(crate) async fn renew(
     for manager in &managers {
         let renewed = match has_expired {
             false => request_renewal(node, manager, &csr_pem).await,
-            // This node rejects its own expired certificate, as others do.
+            // Skip this node's own manager, whose endpoint would present the same expired
+            // certificate and be rejected.
             true if manager.node == node.id => continue,
             true => renew_expired(node, identity, manager, &csr_pem).await,
         };
@@ -73,7 +74,8 @@ pub(crate) async fn renew(
         }
     }
     if has_expired && let Some(manager) = node.manager() {
-        // If the whole cluster was offline for long, no manager can contact another.
+        // After a long outage of the whole cluster, all certificates have expired and no manager
+        // can contact another. A manager then signs its own.
         match manager.certify_itself(&csr_pem) {
             Ok(issued) => {
                 let renewed = Renewed {
@@ -130,8 +132,8 @@ async fn request_renewal(
     }
 }
 
-/// Renews an expired certificate. The manager must be under a root that this node trusts, and
-/// identifies the node by its key.
+/// Renews an expired certificate. The manager's certificate must chain to a root CA that this node
+/// trusts. The manager identifies this node by its key.
 async fn renew_expired(
     node: &Node,
     identity: &NodeIdentity,
@@ -228,7 +230,7 @@ fn adopt(
     node.update_settings(|settings| settings.certificates_since = renewed.since)
         .map_err(|error| format!("{error:#}"))?;
     if (before, node.role()) == (Role::Worker, Role::Manager) {
-        // Open connections still use the worker certificate.
+        // Drop pooled connections to the managers, because they still use the worker certificate.
         for manager in managers {
             node.pool.remove(&manager.node.to_string());
         }

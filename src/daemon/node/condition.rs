@@ -23,8 +23,8 @@ const EVERY: Duration = Duration::from_secs(2);
 const KEYS_EVERY: u32 = 30;
 /// Larger files are not scanned for keys.
 const KEY_FILE_BYTES_MAX: u64 = 4 << 10;
-/// Maximum number of entries scanned per directory. A larger directory is an unlikely place to look
-/// for a key.
+/// Maximum number of entries scanned per directory. A key is unlikely to be kept in a larger
+/// directory.
 const FILES_MAX: usize = 1_000;
 const KEYS_MAX: usize = 5;
 
@@ -74,7 +74,7 @@ impl HostCheck {
         }
     }
 
-    /// Blocks on the disk.
+    /// Checks the disk space, and scans for key files if `with_keys` is set. Performs blocking I/O.
     fn carry_out(self, with_keys: bool) -> (Option<Shortage>, Vec<String>) {
         let shortage = match self.is_manager {
             true => check_disk_space(&self.log, self.before.shortage),

@@ -173,9 +173,10 @@ impl Node {
         }
     }
 
-    /// Returns whether the peer claims to be a node with a different known key, which suggests a
-    /// stolen root key. Managers restored from a backup have a different key too, so the few
-    /// requests that they send to the replaced group are exempt.
+    /// Returns whether the peer's key differs from the key recorded for the node that it claims to
+    /// be, which suggests a stolen root CA key. Managers restored from a backup also have a
+    /// different key, so the few requests that they send to the managers of the replaced Raft group
+    /// are exempt.
     fn has_wrong_key(&self, peer: &Peer, request: &[u8]) -> bool {
         let state = self.states.borrow().clone();
         let asks_for = || codec::decode::<ControlRequest>(request).ok();
@@ -246,8 +247,8 @@ impl Node {
                 ControlResponse::Missing(self.agent.missing_paths(paths).await)
             }
             (_, ControlRequest::PrepareLevel { level }) => done(self.prepare_level(level).await),
-            // The running manager is about to stop and delete its log, so it must not be added
-            // again.
+            // This node was demoted, so its manager is about to stop and delete its log. It must
+            // not be added to the Raft group again.
             (Some(_), ControlRequest::PrepareMember { .. }) if self.role() == Role::Worker => {
                 ControlResponse::Refused("this node is being demoted".to_owned())
             }

@@ -1,6 +1,6 @@
 //! Checks whether this node has left the Raft group. It queries the remaining managers, because a
-//! removed member may never learn of its removal. Callers wait for the result, because a voter that
-//! stops while it still counts can cost the others their quorum.
+//! removed member may never learn of its removal. Callers wait for the removal before stopping the
+//! manager, because a voter that stops while it is still a member can cost the others their quorum.
 
 use std::time::Duration;
 

@@ -1,11 +1,12 @@
 //! Keeps a newly started manager from sending Raft requests until another manager has verified its
 //! identity.
 //!
-//! Another host may run with a copy of its disk. Both would then have the same Raft ID, and each
-//! could collect votes in the same term as one candidate. The manager therefore has the others
-//! check who responds at its recorded address. Only one host can respond there, so an incoming Raft
-//! connection also counts as verification. Nothing can be committed without a majority anyway, so
-//! the wait costs only the extra request.
+//! Another host may run with a copy of this manager's disk. Both hosts would then have the same
+//! Raft ID, and each could collect votes in the same term as the same candidate. The manager
+//! therefore requests that the other managers probe its recorded address and check which host
+//! responds. Only one host can respond at that address, so an incoming Raft connection also counts
+//! as verification. Nothing can be committed without a majority anyway, so the wait costs only the
+//! extra request.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -32,7 +33,7 @@ const RETRY_MAX: Duration = Duration::from_millis(500);
 /// A warning is logged if verification takes longer than this.
 const WARN_AFTER: Duration = Duration::from_secs(10);
 
-/// Runs until this node's identity is settled or the node stops.
+/// Runs until this node is verified or found to be a clone, or until it stops.
 pub(crate) async fn follow(
     node: Weak<Node>,
     mut manager: watch::Receiver<Option<Arc<Manager>>>,

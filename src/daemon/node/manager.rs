@@ -1,4 +1,4 @@
-//! Starts and stops a node's manager, and restarts it when the level is raised.
+//! Starts and stops a node's manager, and restarts it when the cluster version is raised.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,8 +13,9 @@ use super::Node;
 use crate::peers::loads::Meters;
 use crate::storage::keyring;
 
-/// The lease to use until all managers have a later release. Leaders of the first release serve
-/// lease reads for nearly this long, so no member may vote for another earlier.
+/// The Raft leader lease to use until all managers run a release later than the first. A leader of
+/// the first release serves lease reads for nearly this long, so no member may vote for another
+/// candidate sooner.
 const FIRST_LEASE: Duration = Duration::from_millis(200);
 
 impl Node {
@@ -61,7 +62,8 @@ impl Node {
         )
         .await
         .context("cannot start the replicated store")?;
-        // The whole log is encrypted with the newest key at this point.
+        // The started manager has encrypted its whole log with the newest key, so the previous key
+        // can be discarded.
         let settled = self.disk.settle();
         let kept = settled
             .and_then(|()| self.update_settings(|settings| settings.raft_id = Some(raft_id)));
@@ -76,7 +78,8 @@ impl Node {
         self.tracker.spawn(async move {
             loop {
                 let state = published.borrow_and_update().clone();
-                // A restarted manager replays states that were already published.
+                // A restarted manager replays its log, so ignore states older than the one already
+                // published.
                 states.send_if_modified(|known| {
                     let is_news = state.index() >= known.index();
                     if is_news {
@@ -93,8 +96,8 @@ impl Node {
         Ok(manager)
     }
 
-    /// Upgrades this node's disk to `level`, after which no older swarmr can use it. Continues if
-    /// the caller is cancelled.
+    /// Upgrades this node's state directory to cluster version `level`, after which older swarmr
+    /// releases cannot use it. The upgrade continues if the caller is cancelled.
     pub(crate) async fn prepare_level(
         self: &Arc<Self>,
         level: ClusterVersion,
@@ -120,7 +123,7 @@ impl Node {
         if self.disk.keyring().is_settled() && is_whole {
             return Ok(());
         }
-        // A log is re-encrypted when its manager starts.
+        // Restart the manager, because the Raft log is re-encrypted when the manager starts.
         if let Some(manager) = self.manager.send_replace(None) {
             manager.stop().await;
         }
@@ -143,8 +146,8 @@ impl Node {
         self.disk.keyring().remove_lock()
     }
 
-    /// Stops a manager whose group was replaced. Its log is moved aside, because the new group may
-    /// have continued without its entries.
+    /// Stops a manager whose Raft group was replaced by a recovery. Its log is archived instead of
+    /// deleted, because it may hold entries that the new group lacks.
     pub(crate) async fn retire_manager(&self) -> anyhow::Result<()> {
         let _one_at_a_time = self.changing.lock().await;
         if !self.end_manager().await {
@@ -171,7 +174,7 @@ impl Node {
         true
     }
 
-    /// Applies the latest state's lock setting to this manager's keys synchronously.
+    /// Applies the latest state's autolock setting to this manager's keys synchronously.
     pub(crate) fn follow_lock(&self) -> anyhow::Result<()> {
         let state = self.manager().map(|manager| manager.state());
         state.map_or(Ok(()), |state| keyring::follow(&self.disk, &state))

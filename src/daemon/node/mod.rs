@@ -40,8 +40,8 @@ use crate::peers::{gossip, paths};
 use crate::storage::disk::{Settings, StateDirectory};
 use crate::storage::{audit_log, keyring};
 
-/// How long an exiting daemon waits for its last packets to be sent. A peer that misses them is
-/// reset by the next daemon.
+/// How long an exiting daemon waits for its last packets to be sent. If a peer misses them, the
+/// next daemon resets that peer's connection.
 const EXIT_FLUSH_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The inputs for starting a node.
@@ -277,8 +277,9 @@ impl Node {
         self.end(deadline, deadline).await;
     }
 
-    /// Like `stop`, for a process that exits and may restart. It barely waits for connections to
-    /// close, because a node that is unresponsive for five seconds loses its tasks.
+    /// Like `stop`, for a process that is exiting and may restart. Waits only briefly for
+    /// connections to close, because the tasks of a node that is unresponsive for five seconds are
+    /// rescheduled.
     pub(crate) async fn stop_to_exit(&self, deadline: Duration) {
         self.end(deadline, EXIT_FLUSH_TIMEOUT).await;
     }

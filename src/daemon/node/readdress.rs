@@ -1,8 +1,8 @@
-//! Follows a host whose name or address changes.
+//! Updates the node when its host's name or address changes.
 //!
-//! A node remembers the interface that has each of its advertised addresses. When the address
-//! disappears, the interface's new address replaces it until it returns. An address that was never on an interface
-//! belongs to a NAT, and is left alone.
+//! A node remembers which interface has each of its advertised addresses. If an address disappears,
+//! the node uses that interface's new address until the original address returns. An address that
+//! was never on an interface is assumed to belong to a NAT gateway, and is not changed.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Weak};
@@ -36,7 +36,8 @@ pub(crate) fn readdress(settings: &mut Settings, host: &[HostAddress]) {
 /// with, and its interface.
 fn current(address: IpAddr, origin: &mut Option<HostAddress>, host: &[HostAddress]) -> IpAddr {
     let find = |address| host.iter().find(|it| it.address == address);
-    // The original wins when it returns: its replacement may have been a floating address.
+    // Prefer the original address when it returns, because its replacement may have been a floating
+    // IP address.
     if let Some(found) = find(origin.as_ref().map_or(address, |it| it.address)) {
         *origin = Some(found.clone());
         return found.address;
@@ -48,7 +49,8 @@ fn current(address: IpAddr, origin: &mut Option<HostAddress>, host: &[HostAddres
     replacement.map_or(address, |it| it.address)
 }
 
-/// Passes changes of the host on to the node's settings, its description and its session.
+/// Propagates changes of the host's name and addresses to the node's settings, description and
+/// agent session.
 pub(crate) async fn follow(
     node: Weak<Node>,
     engine: Engine,

@@ -18,8 +18,8 @@ const EVERY: Duration = Duration::from_secs(60);
 /// Initial retry delay, doubled after each failure.
 const RETRY: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(30);
-/// Number of consecutive failures before they are reported to the managers. An election is over by
-/// then.
+/// Number of consecutive failures before they are reported to the managers. The retries outlast a
+/// leader election, so an election alone causes no report.
 const REPORT_AFTER: u32 = 4;
 /// How long a demoted manager waits to leave the Raft group before it reports an error.
 const LEAVE_GROUP: Duration = Duration::from_secs(10);
@@ -83,7 +83,7 @@ async fn settle(
             .map_err(|error| format!("{error:#}"))?;
     }
     let level = wanted.map_or(ClusterVersion::FIRST, |wanted| wanted.level);
-    // Managers of a later release may be at a level that this node does not support.
+    // Managers of a later release may report a cluster version that this node does not support.
     let level = level.min(ClusterVersion::NEWEST);
     if level > node.disk.level() {
         node.prepare_level(level).await?;
@@ -105,9 +105,9 @@ async fn settle(
 
 fn certificate_is_due(node: &Node, wanted: Option<&Assignment>) -> bool {
     let since = wanted.map_or(0, |wanted| wanted.trust.since);
-    // A manager's first certificate lacks the index since which it has that role, so nodes that
-    // have not learned of it yet would refuse it. Managers of older releases issue only such
-    // certificates.
+    // A manager's first certificate lacks the log index at which the managers confirmed its role,
+    // so peers that have not learned of that role yet would refuse it. Renew it to add the index,
+    // unless the managers may run an older release, which never includes one.
     let are_told = wanted.is_some_and(|wanted| wanted.level >= ClusterVersion::SECOND);
     let identity = node.identity();
     identity.is_some_and(|identity| {
@@ -125,7 +125,8 @@ async fn step_down(
     while !group::is_out(node).await {
         let wanted = assigned.borrow().as_ref().map(|assignment| assignment.role);
         if wanted == Some(Role::Manager) {
-            // Promoted again before it left the group. It keeps running and gets a new certificate.
+            // The node was promoted again before it left the group. Its manager keeps running, and
+            // it gets a new certificate.
             return Ok(());
         }
         if Instant::now() >= give_up {

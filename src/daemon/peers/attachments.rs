@@ -19,10 +19,10 @@ use tokio::sync::watch;
 
 /// A manager that cannot be reached in this time is skipped.
 const CONNECT_WITHIN: Duration = Duration::from_secs(1);
-/// Covers an election.
+/// Deadline for a manager's response. It is long enough for a leader election.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
-/// Reaches the local manager, or else any manager that answers.
+/// Sends requests to the local manager, or else to the first manager that responds.
 #[derive(Debug, Clone)]
 pub(crate) struct ManagerClient {
     pub(crate) node: NodeId,
@@ -32,7 +32,8 @@ pub(crate) struct ManagerClient {
 }
 
 impl ManagerClient {
-    /// Both requests are idempotent, so one whose outcome is unknown goes to the next manager.
+    /// Sends a request to a manager. Reserving and changing attachments are both idempotent, so a
+    /// request whose outcome is unknown is retried on the next manager.
     async fn send(&self, request: ControlRequest) -> Result<(), AttachError> {
         let local = self.local.borrow().clone();
         if let Some(manager) = local {

@@ -14,8 +14,9 @@ use tokio::time::timeout;
 
 /// Deadline for getting a connection and opening a stream on it.
 const REACH_DEADLINE: Duration = Duration::from_secs(2);
-/// The connection's flow control window, equal to the sum of all stream windows (256 of 4 MiB). A
-/// user who pages through a log must not block streams to other containers.
+/// The connection's flow control window, equal to the sum of all stream windows (256 streams of 4
+/// MiB). A stalled stream, such as a log that a user is paging through, then cannot block the
+/// streams to other containers.
 pub(crate) const WINDOW_BYTES: u32 = 1 << 30;
 
 /// Serves a manager's requests until it disconnects.

@@ -64,8 +64,9 @@ pub(crate) fn start(
     membership
 }
 
-/// Returns a start number that increases with each daemon start. If the clock was set back, peers
-/// report the number that they know and this node advances past it.
+/// Returns the current time in milliseconds, which gossip uses as a start number that increases
+/// with each daemon start. If the clock was set back, peers report the higher number that they
+/// know, and this node advances past it.
 fn milliseconds_now() -> u64 {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     u64::try_from(since.unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
@@ -91,7 +92,8 @@ fn health_of(view: &View) -> GossipHealth {
         Absence::Suspected => PeerFailure::Suspected,
         Absence::Silent | Absence::Unresponsive => PeerFailure::Gone,
     };
-    // The containers of a live host keep their traffic until the leader declares the node down.
+    // If only a node's daemon is unresponsive but its host is alive, its containers keep receiving
+    // traffic until the leader declares the node down.
     let absent = view
         .absent
         .iter()

@@ -67,7 +67,8 @@ pub(crate) async fn follow(agent: Arc<Agent>, pool: Pool, stopping: Cancellation
 
 async fn measure(pool: &Pool, node: NodeId) -> (NodeId, Option<u16>) {
     let first = measure_once(pool, node).await;
-    // A congested network drops packets of any size, so a low MTU must be measured twice.
+    // A congested network drops packets of any size, so confirm a low MTU with a second measurement
+    // and keep the higher result.
     let path = match first {
         Some(path) if path < DEFAULT_MTU => measure_once(pool, node).await.max(first),
         _ => first,

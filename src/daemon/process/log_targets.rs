@@ -1,9 +1,10 @@
-//! Keeps log filters working that name the module paths of earlier releases.
+//! Translates log filters that use the module paths of earlier releases, so that they keep working.
 //!
-//! A log target is a Rust module path, so it changes when the module moves to another crate or is renamed.
+//! A log target is a Rust module path, so it changes when the module moves to another crate or is
+//! renamed.
 
-/// Each released target that has changed, and the target of the same code today. An entry also covers
-/// the modules below it, unless they have their own.
+/// Pairs of a log target from an earlier release and the current target of the same code. An entry
+/// also covers its submodules, unless they have their own entries.
 const MOVED: &[(&str, &str)] = &[
     ("net::balance::sleep", "net::balance::activator"),
     ("net::datapath::carrier", "net::datapath::tunnel_backend"),
@@ -131,7 +132,8 @@ const MOVED: &[(&str, &str)] = &[
     ("swarmr::page", "swarmr_ui"),
 ];
 
-/// Adds the current targets to a filter, for each directive that names a released one.
+/// Extends a filter with the current targets for each directive that names a target of an earlier
+/// release.
 pub(super) fn translate(filter: &str) -> String {
     let mut directives: Vec<_> = filter
         .split(',')
@@ -140,7 +142,8 @@ pub(super) fn translate(filter: &str) -> String {
                 .split_at(it.trim().find(['=', '[']).unwrap_or(it.trim().len()))
         })
         .collect();
-    // Of two directives for one target the later wins, and that must be the more specific one.
+    // If two directives translate to the same target, the later one wins, so sort the more specific
+    // one last.
     directives.sort_by_key(|(target, _)| target.len());
     let added = directives.iter().flat_map(|&(target, rest)| {
         current_targets(target).map(move |current| format!("{current}{rest}"))
@@ -151,9 +154,10 @@ pub(super) fn translate(filter: &str) -> String {
         .join(",")
 }
 
-/// Returns the current targets of all code that a released target matched. A directive matches by prefix.
+/// Returns the current targets of all code that `target` matched in an earlier release. A directive
+/// matches by prefix.
 fn current_targets(target: &str) -> impl Iterator<Item = String> {
-    // A level or a crate's name still matches by itself.
+    // A bare log level or crate name still matches without translation.
     let moved = if target.contains("::") { MOVED } else { &[] };
     let below = moved
         .iter()
