@@ -55,8 +55,9 @@ pub(crate) fn start(level: &str, format: LogFormat) -> anyhow::Result<()> {
     started.context("cannot start logging")
 }
 
-/// Returns whether standard error is the journal. The device and inode are compared, because
-/// processes that write elsewhere also inherit the variable.
+/// Returns whether standard error is connected to the systemd journal. Compares the device and
+/// inode with `JOURNAL_STREAM`, because a process whose output is redirected still inherits that
+/// variable.
 fn is_read_by_journal() -> bool {
     let Ok(stream) = std::env::var("JOURNAL_STREAM") else {
         return false;
@@ -65,8 +66,9 @@ fn is_read_by_journal() -> bool {
         .is_ok_and(|file| stream == format!("{}:{}", file.st_dev, file.st_ino))
 }
 
-/// Formats a line with a priority prefix, as in sd-daemon(3). The fields are part of the text,
-/// because `journalctl` shows nothing else and they identify the node and the error.
+/// Formats a log line with a priority prefix, as in sd-daemon(3). The event's fields are included
+/// in the message text, because `journalctl` shows only the text, and the fields identify the node
+/// and the error.
 struct JournalLine;
 
 impl<S, N> FormatEvent<S, N> for JournalLine
@@ -92,8 +94,8 @@ where
     }
 }
 
-/// Applies a plain level to swarmr and quiets its libraries. openraft logs every step at `info` and
-/// every failed heartbeat at `warn`, and the DNS server logs every query.
+/// Expands a plain `info` or `debug` to a filter that also quiets noisy libraries. openraft logs
+/// every step at `info` and every failed heartbeat at `warn`, and the DNS server logs every query.
 fn levels(text: &str) -> String {
     match text {
         "info" => "info,openraft=error,hickory_server=warn".to_owned(),

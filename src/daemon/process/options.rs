@@ -28,7 +28,7 @@ pub struct DaemonOptions {
     pub certificate_life: Option<Nanos>,
     /// An additional address that serves `/metrics` without authentication.
     pub metrics: Option<SocketAddr>,
-    /// The destination for traces of changes.
+    /// The endpoint to which traces of cluster changes are exported.
     pub traces: Option<Target>,
     /// `info`, or levels per module: `info,swarmr::api=debug`.
     pub log_level: String,
@@ -38,7 +38,8 @@ pub struct DaemonOptions {
 /// The format of log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogFormat {
-    /// Human-readable text, in the journal's format if that is the daemon's standard error.
+    /// Human-readable text. Uses the systemd journal's format if standard error is connected to the
+    /// journal.
     Text,
     /// One JSON object per line.
     Json,

@@ -15,7 +15,8 @@ pub(crate) fn listen(path: &Path, group: &str) -> anyhow::Result<UnixListener> {
         fs::create_dir_all(directory).with_context(what)?;
     }
     match fs::symlink_metadata(path) {
-        // An engine creates one when it starts a container with "-v" before the daemon runs, as after a reboot.
+        // The engine creates a directory at this path if it starts a container that mounts the
+        // socket with "-v" before the daemon is running, for example after a reboot.
         Ok(found) if found.is_dir() && fs::remove_dir(path).is_ok() => {
             tracing::warn!(
                 socket = %path.display(),
@@ -49,7 +50,7 @@ pub(crate) fn listen(path: &Path, group: &str) -> anyhow::Result<UnixListener> {
     Ok(listener)
 }
 
-/// Returns at SIGTERM or SIGINT.
+/// Waits for SIGTERM or SIGINT.
 pub(crate) async fn wait_for_signal() -> anyhow::Result<()> {
     let mut terminate =
         signal(SignalKind::terminate()).context("cannot install the SIGTERM handler")?;

@@ -39,7 +39,8 @@ pub(crate) async fn keep_writing(
         let head = state.trail().head().number;
         let mut pause = None;
         if state.cluster().is_none() {
-            // This node is not a manager, and the next records may belong to another group.
+            // This node is not a manager. If it becomes one, the records may come from a different
+            // Raft group, so forget the last record's number.
             written = None;
         } else if written.is_none_or(|written| written < head) {
             let folder = folder.clone();

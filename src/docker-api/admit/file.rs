@@ -1,4 +1,4 @@
-//! Secrets and configs, as they are stored.
+//! Admission of secrets and configs.
 
 use base64::Engine as _;
 use serde_json::{Value, json};
@@ -10,7 +10,7 @@ use super::{refuse_own_object, unknown_field};
 use crate::http::error::ApiError;
 use crate::http::lenient::{decode, is_trivial, parse, shape};
 
-/// A config.
+/// Decodes and validates a new config.
 pub(crate) fn config(body: &[u8]) -> Result<ConfigSpec, ApiError> {
     let spec = read_config(body)?;
     match validate_config(&spec) {
@@ -19,7 +19,8 @@ pub(crate) fn config(body: &[u8]) -> Result<ConfigSpec, ApiError> {
     }
 }
 
-/// The new labels of a config; what is left out is as it was.
+/// Decodes a config update, which changes the labels. An omitted name or templating driver keeps
+/// its value from `former`.
 pub(crate) fn config_update(body: &[u8], former: &ConfigSpec) -> Result<ConfigSpec, ApiError> {
     let mut spec = read_config(body)?;
     if spec.name.is_empty() {
@@ -31,7 +32,7 @@ pub(crate) fn config_update(body: &[u8], former: &ConfigSpec) -> Result<ConfigSp
     Ok(spec)
 }
 
-/// The probable mistakes in the body of a new config or secret.
+/// Returns warnings about probable mistakes in the body of a new config or secret.
 pub(crate) fn file_warnings(body: &[u8]) -> Result<Vec<String>, ApiError> {
     let sent = parse_file(body)?;
     let spec = read_secret(body)?;
@@ -46,7 +47,8 @@ pub(crate) fn file_warnings(body: &[u8]) -> Result<Vec<String>, ApiError> {
 
 fn parse_file(body: &[u8]) -> Result<Value, ApiError> {
     let mut value = parse(body)?;
-    // `base64` wraps its output, and Go's decoder skips line breaks.
+    // The `base64` command wraps its output, and Docker accepts that because Go's decoder skips
+    // line breaks.
     if let Some(Value::String(data)) = value.get_mut("Data") {
         data.retain(|char| !matches!(char, '\r' | '\n'));
     }
@@ -67,7 +69,7 @@ fn read_config(body: &[u8]) -> Result<ConfigSpec, ApiError> {
     decode(value)
 }
 
-/// A secret.
+/// Decodes and validates a new secret.
 pub(crate) fn secret(body: &[u8]) -> Result<SecretSpec, ApiError> {
     let spec = read_secret(body)?;
     match validate_secret(&spec) {
@@ -76,7 +78,8 @@ pub(crate) fn secret(body: &[u8]) -> Result<SecretSpec, ApiError> {
     }
 }
 
-/// The new labels of a secret; what is left out is as it was.
+/// Decodes a secret update, which changes the labels. An omitted name or templating driver keeps
+/// its value from `former`.
 pub(crate) fn secret_update(body: &[u8], former: &SecretSpec) -> Result<SecretSpec, ApiError> {
     let mut spec = read_secret(body)?;
     if spec.name.is_empty() {
@@ -88,7 +91,8 @@ pub(crate) fn secret_update(body: &[u8], former: &SecretSpec) -> Result<SecretSp
     Ok(spec)
 }
 
-/// The payload is taken out before anything else is read: errors of the reader quote what they read.
+/// Decodes a secret spec. The payload is removed before the rest is decoded, because decoding
+/// errors quote their input.
 fn read_secret(body: &[u8]) -> Result<SecretSpec, ApiError> {
     let mut value = parse_file(body)?;
     let data = value.as_object_mut().and_then(|spec| spec.remove("Data"));

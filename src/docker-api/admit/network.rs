@@ -23,7 +23,8 @@ pub(crate) fn network(create: NetworkCreate) -> Result<NetworkSpec, ApiError> {
     }
     refuse_unbuilt_network(&create)?;
     let mut options = create.options;
-    // Listings show this option for every network.
+    // Encryption is on by default. Store the option explicitly, so that listings show it for every
+    // network.
     let said = options.entry(NetworkSpec::ENCRYPTED.to_owned());
     said.or_insert_with(|| "true".to_owned());
     let ipam = create.ipam.unwrap_or_default();

@@ -31,7 +31,7 @@ pub(crate) fn service(
     }
 }
 
-/// The probable mistakes in a body that [`service`] has accepted.
+/// Returns warnings about probable mistakes in a body that [`service`] has accepted.
 pub(crate) fn service_warnings(body: &[u8]) -> Result<Vec<String>, ApiError> {
     let mut sent = parse(body)?;
     let mut unknown = shape::SERVICE.conform(&mut sent)?;

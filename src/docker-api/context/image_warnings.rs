@@ -1,7 +1,7 @@
-//! Warnings from resolving a tag, kept for the write of the service that follows.
+//! Warnings from resolving an image tag, kept for the service create or update that follows.
 //!
-//! Docker's client ignores all but the digest and the platforms in the answer of `/distribution`, but
-//! prints the warnings of a create or an update.
+//! Docker's client reads only the digest and the platforms from the response of `/distribution`,
+//! but it prints the warnings of a create or an update.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 use swarmr_spec::{Digest, image};
 
-/// The write follows at once, unless the client has given up.
+/// How long warnings are kept. The service write follows immediately, unless the client has given
+/// up.
 const LIFETIME: Duration = Duration::from_secs(30);
 const ENTRIES_MAX: usize = 256;
 
@@ -24,7 +25,7 @@ struct Entry {
 }
 
 impl PendingWarnings {
-    /// `reference` is the image that the client will write into the spec.
+    /// Stores the warnings for `reference`, the image that the client will write into the spec.
     pub(crate) fn keep(&self, reference: &str, warnings: Vec<String>) {
         let (image, mut entries) = (key(reference), self.lock());
         if warnings.is_empty() {
@@ -41,7 +42,7 @@ impl PendingWarnings {
         });
     }
 
-    /// The warnings of the latest resolution that led to this image. Each is returned once.
+    /// Removes and returns the warnings of the latest tag resolution that resulted in this image.
     pub(crate) fn take(&self, reference: &str) -> Vec<String> {
         let (image, mut entries) = (key(reference), self.lock());
         entries.retain(|entry| entry.at.elapsed() < LIFETIME);
@@ -55,7 +56,7 @@ impl PendingWarnings {
     }
 }
 
-/// Clients normalize names in different ways.
+/// Returns a canonical lookup key for an image, because clients normalize names in different ways.
 fn key(reference: &str) -> (String, Option<Digest>) {
     (image::familiar(reference), image::digest(reference))
 }

@@ -13,7 +13,8 @@ use self::image_warnings::PendingWarnings;
 use crate::engine::Engine;
 use crate::http::request_metrics::Requests;
 
-/// A caller's access to the cluster, extended by what only Docker's API needs.
+/// The context of a handler: the caller's `RequestContext`, plus the state that only the Docker API
+/// needs.
 #[derive(Debug, Clone)]
 pub struct Api {
     pub request: RequestContext,
@@ -24,8 +25,9 @@ pub struct Api {
 }
 
 impl Api {
-    /// Returns this node's ID, if the caller's container operations extend to other nodes. A task's
-    /// do not: tools such as Portainer run an agent on each node and join the lists themselves.
+    /// Returns this node's ID if the caller's container operations cover the whole cluster. Returns
+    /// `None` if the caller is a task, because tools such as Portainer run an agent on each node
+    /// and merge the container lists themselves.
     pub(crate) fn here_if_cluster_wide(&self) -> Option<NodeId> {
         self.here()
             .filter(|_| !matches!(self.caller, Caller::Task { .. }))

@@ -20,8 +20,8 @@ use crate::http::error::{ApiError, engine_message};
 use crate::http::query::Query;
 use crate::http::upload::Upload;
 
-/// Limits concurrent forwarded connections on this node. More would leave no streams for a
-/// manager's other requests.
+/// Limits concurrent forwarded connections on this node. More would use up the QUIC streams that a
+/// manager needs for its other requests.
 static PLACES: Semaphore = Semaphore::const_new(128);
 /// Deadline for inspecting the container.
 const INSPECT_DEADLINE: Duration = Duration::from_secs(10);

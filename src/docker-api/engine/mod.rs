@@ -91,7 +91,8 @@ struct Outgoing {
 #[derive(Debug)]
 pub struct Engine {
     way: Transport,
-    /// Cached until a request fails, because the engine may then have been upgraded.
+    /// The engine's supported API versions. Cached until a request fails, because the engine may
+    /// then have been upgraded.
     versions: ArcSwapOption<EngineVersions>,
     tasks: TaskTracker,
     shutdown: CancellationToken,
@@ -195,8 +196,8 @@ impl Engine {
             .await
     }
 
-    /// Returns what must be translated, or `None` if the request means the same to the client and
-    /// the engine.
+    /// Returns the version gap and the endpoint to translate, or `None` if the request needs no
+    /// translation.
     async fn difference(
         &self,
         version: ApiVersion,
@@ -208,7 +209,7 @@ impl Engine {
         Ok(endpoint.map(|endpoint| (Gap::new(version, spoken), endpoint)))
     }
 
-    /// Sends a request, translated if necessary. One that cannot be translated gets an error
+    /// Sends a request, translated if necessary. A request that cannot be translated gets an error
     /// response, as if the engine had rejected it.
     async fn relay(
         &self,
@@ -352,7 +353,7 @@ impl Engine {
 
     /// Returns the engine's version that is closest to the client's.
     async fn spoken(&self, req: ApiVersion) -> Result<ApiVersion, EngineError> {
-        // Another node translates for its own engine.
+        // A remote node translates the request for its own engine, so keep the client's version.
         if matches!(self.way, Transport::There { .. }) {
             return Ok(req);
         }
@@ -408,7 +409,8 @@ impl Engine {
                 .await
                 .map_err(|error| self.unreachable(error))?;
         let shutdown = self.shutdown.clone();
-        // The task exits with the response body, whose receiver the caller holds.
+        // This task drives the connection. It exits when the caller has read or dropped the
+        // response body.
         self.tasks.spawn(async move {
             tokio::select! {
                 ended = connection.with_upgrades() => {

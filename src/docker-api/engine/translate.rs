@@ -22,11 +22,13 @@ use crate::{Body, HandlerResult};
 /// Deadline for the additional requests of a translation. An engine waits up to 10 s to resize an exec that has not
 /// started.
 const DEADLINE: Duration = Duration::from_secs(15);
-/// The engine walks every file to measure its disk usage.
+/// Deadline for `GET /system/df`. It is long because the engine walks every file to measure disk
+/// usage.
 const DISK_USAGE_DEADLINE: Duration = Duration::from_secs(600);
 
 impl Engine {
-    /// `json` is the request's body if the endpoint has a JSON body.
+    /// Sends a request, translating it and its response across `gap`. `json` is the request's body
+    /// if the endpoint has a JSON body.
     pub(super) async fn exchange_translated(
         &self,
         gap: Gap,
@@ -38,7 +40,7 @@ impl Engine {
         if let Some(translated) = translate_query(gap, endpoint, &query)? {
             request.query = Some(translated);
         }
-        // The engine explains what is wrong with a body that cannot be read.
+        // Forward an unparsable body unchanged, so that the engine reports the error.
         let sent = json.and_then(|bytes| lenient::as_sent(&bytes).ok());
         if let Some(sent) = &sent {
             let mut body = sent.clone();
@@ -49,7 +51,8 @@ impl Engine {
             }
         }
         let sent = sent.unwrap_or_default();
-        // Query this first: a container that is removed when it exits may be gone by the time of the response.
+        // Inspect the container before sending the request, because an auto-removed container may
+        // be gone by the time the response arrives.
         let container = match endpoint {
             Endpoint::ContainerStart(id) | Endpoint::ContainerStream(id) if gap.lacks(42) => {
                 self.inspect_container(id).await
@@ -118,7 +121,7 @@ impl Engine {
         Ok(response)
     }
 
-    /// The engine's own response to `GET /system/df`.
+    /// Returns the engine's untranslated response to `GET /system/df`.
     pub(crate) async fn disk_usage(&self) -> Result<Value, ApiError> {
         let request = self.ask(
             Method::GET,
@@ -141,8 +144,8 @@ impl Engine {
         status.is_success().then_some(found)
     }
 
-    /// Sets a terminal to the `ConsoleSize` in `settings`, in the background: the engine answers
-    /// only once the process has started.
+    /// Resizes a terminal to the `ConsoleSize` in `settings`. Runs in the background, because the
+    /// engine responds only once the process has started.
     fn resize(&self, kind: &str, id: &str, settings: &Value) {
         let Some((rows, columns)) = console_size(settings) else {
             return;
@@ -154,7 +157,8 @@ impl Engine {
         };
         let engine = Self::with_way(self.way.clone(), self.tasks.clone(), self.shutdown.clone());
         self.spawn(async move {
-            // It fails when the process has already ended, and then the size does not matter.
+            // The resize fails if the process has already exited, and then the size does not
+            // matter.
             if !matches!(timeout(DEADLINE, engine.send(request)).await, Ok(Ok(_))) {
                 tracing::debug!(%uri, "failed to resize a terminal");
             }
@@ -162,14 +166,15 @@ impl Engine {
     }
 }
 
-/// Rows and columns.
+/// Returns the `ConsoleSize` in `settings` as rows and columns.
 fn console_size(settings: &Value) -> Option<(u64, u64)> {
     let size = at(settings, &["ConsoleSize"])?;
     let dimension = |index: usize| size.get(index)?.as_u64().filter(|it| *it > 0);
     dimension(0).zip(dimension(1))
 }
 
-/// From API 1.42 on, the content type shows whether the stream has frame headers.
+/// Marks the response as a multiplexed stream. From API 1.42 on, the content type shows whether the
+/// stream has frame headers.
 fn mark_multiplexed(response: &mut Response<Body>) {
     let kind = HeaderValue::from_static("application/vnd.docker.multiplexed-stream");
     response.headers_mut().insert(CONTENT_TYPE, kind);

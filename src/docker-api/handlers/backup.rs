@@ -20,8 +20,8 @@ use crate::http::request::BufferedRequest;
 /// Deadline for recording a backup in the state. It is short, so that it does not delay the backup.
 const NOTE_DEADLINE: Duration = Duration::from_secs(1);
 
-/// Responds with the encrypted backup. Without a quorum, `stale` backs up this manager's local
-/// state, because that is when a backup may be needed most.
+/// Responds with the encrypted backup. If there is no quorum and the `stale` parameter is set,
+/// backs up this manager's local state, because a backup may be needed most after quorum is lost.
 pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let key = key(req)?;
     let state = match api.read().await {
@@ -44,7 +44,8 @@ pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
     Ok(response)
 }
 
-/// Records the backup in the state, which suppresses the reminder. This fails without a quorum.
+/// Records the backup in the cluster state, which suppresses the reminder to take one. Without a
+/// quorum this fails, and the failure is only logged.
 async fn note(api: &Api) {
     let noted = api.record_backup();
     if !matches!(timeout(NOTE_DEADLINE, noted).await, Ok(Ok(_))) {

@@ -85,7 +85,8 @@ pub(crate) async fn renew<S: FileResource>(
     let version = req.query.version(S::KIND.word())?;
     let former = S::find(&*api.read().await?, name)?.id;
     let spec = S::admitted(&req.body)?;
-    // Running services receive it immediately, so a probable mistake is an error.
+    // Running services receive the new payload immediately, so a probable mistake is an error
+    // instead of a warning.
     if let Some(mistake) = admit::file_warnings(&req.body)?.first() {
         return Err(ApiError::bad_request(format!(
             "invalid {}: {mistake}",

@@ -1,5 +1,5 @@
-//! Tasks. A waiting client asks for the tasks of one service five times a second, so that list
-//! comes from the index.
+//! Handlers for tasks. A client that waits for a service to converge lists its tasks five times a
+//! second, so that list is served from the per-service index.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -106,7 +106,7 @@ fn fits(task: &Task, state: &State, filters: &Filters) -> bool {
                 .is_some_and(|service| filters.fits_swarm_labels("label", &service.spec.labels)))
 }
 
-/// Keeps the tasks that a waiting client counts.
+/// Keeps only the up-to-date tasks, which a client counts while it waits for a service to converge.
 fn retain_current(api: &Api, state: &State, tasks: &mut Vec<&Arc<Task>>) {
     let mut current = BTreeMap::new();
     tasks.retain(|task| {

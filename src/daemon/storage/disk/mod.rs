@@ -1,8 +1,9 @@
 //! The state directory: `node/ tls/ raft/ agent/`, a VERSION file, and a lock that is held while
 //! the daemon runs. The `keyring` encrypts the secrets in it.
 //!
-//! VERSION holds the level of the node's cluster. An older swarmr, which would misread what
-//! managers have written since, refuses to start on the directory.
+//! VERSION holds the format level (`ClusterVersion`) of the node's cluster. A swarmr release that
+//! does not support that level refuses to start on the directory, because it would misread the
+//! data.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::Write as _;
@@ -44,10 +45,11 @@ pub(crate) struct Settings {
     /// If this host is a clone, the address of the original node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) twin_of: Option<String>,
-    /// The address that was first advertised, and its interface; `None` if no interface ever had it.
+    /// The IP address that was first advertised, and its interface; `None` if that address was
+    /// never assigned to a local interface.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) advertise_interface: Option<HostAddress>,
-    /// The same for `data_path_addr`.
+    /// Like `advertise_interface`, but for `data_path_addr`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) data_path_interface: Option<HostAddress>,
 }
@@ -58,7 +60,8 @@ pub(crate) struct StateDirectory {
     root: PathBuf,
     keyring: Keyring,
     level: Arc<Mutex<ClusterVersion>>,
-    /// Set while a small file may still be encrypted with the previous key, or unencrypted.
+    /// Set while the private key or an agent file may still be encrypted with the previous data
+    /// key, or unencrypted.
     is_behind: Arc<AtomicBool>,
     _lock: Arc<nix::fcntl::Flock<File>>,
 }
@@ -153,12 +156,14 @@ impl StateDirectory {
             .context("cannot read the certificate")
     }
 
-    /// Re-encrypts the small files that do not use the newest key; the manager does the same for
-    /// its log. Must run before anything else reads them.
+    /// Re-encrypts the private key and the agent's files if they may not use the newest data key.
+    /// The manager re-encrypts its Raft log itself. Must run before anything else reads these
+    /// files.
     pub(crate) fn reencrypt(&self) -> anyhow::Result<()> {
         self.is_behind.store(true, Ordering::Relaxed);
         if self.keyring.renew()? {
-            // The old log's key is being discarded, and may have been stored unprotected.
+            // Delete the archived Raft log. Its key is being discarded, and may have been stored
+            // unprotected.
             remove(&self.root.join(FORMER_RAFT))?;
             for name in swarmr_agent::SEALED {
                 self.reencrypt_file(name)?;
@@ -192,8 +197,8 @@ impl StateDirectory {
         }
     }
 
-    /// Discards the previous key. Call this once the log uses the newest key, or if there is no
-    /// log. If a small file could not be re-encrypted, the key is kept and the next start retries.
+    /// Discards the previous data key. Call this once the Raft log uses the newest key, or if there
+    /// is no log. If `reencrypt` failed, the previous key is kept and the next start retries.
     pub(crate) fn settle(&self) -> anyhow::Result<()> {
         match self.is_behind.load(Ordering::Relaxed) {
             true => Ok(()),
@@ -210,8 +215,8 @@ impl StateDirectory {
         self.root.join("raft")
     }
 
-    /// Returns the directory in which a new group's log is written before it replaces the current
-    /// one.
+    /// Returns the directory in which a new Raft group's log is written before it replaces the
+    /// current log.
     pub(crate) fn next_raft(&self) -> PathBuf {
         self.root.join("raft.next")
     }
@@ -226,13 +231,14 @@ impl StateDirectory {
         self.root.join("audit")
     }
 
-    /// Returns the directory in which the tasks' secrets and configs are mounted from memory.
+    /// Returns the mount point of the in-memory file system that holds the tasks' secrets and
+    /// configs.
     pub(crate) fn memory(&self) -> PathBuf {
         self.root.join("memory")
     }
 
-    /// Returns the fake engine's state directory. It is not one of `PARTS`, because an engine
-    /// outlives them.
+    /// Returns the fake engine's state directory. It is not in `PARTS`, because those directories
+    /// are cleared when the node leaves its cluster, and an engine's state must survive that.
     pub(crate) fn fake_engine(&self) -> PathBuf {
         self.root.join("fake-engine")
     }
@@ -293,7 +299,8 @@ impl StateDirectory {
         fs::rename(&path, former).with_context(|| format!("cannot move {} aside", path.display()))
     }
 
-    /// Moves the audit log aside too, because the new group may use the same record numbers.
+    /// Moves the audit log next to the archived Raft log, because the new Raft group may reuse the
+    /// record numbers.
     pub(crate) fn archive_audit(&self) -> anyhow::Result<()> {
         let former = self.root.join(FORMER_RAFT).join("audit");
         match fs::rename(self.audit(), former) {
@@ -304,8 +311,8 @@ impl StateDirectory {
         }
     }
 
-    /// Deletes all cluster data. The settings go first, so that a crash in between leaves the node
-    /// outside any cluster, not inside one without its keys or its log.
+    /// Deletes all cluster data. The settings are deleted first, so that after a crash partway
+    /// through the node is in no cluster, rather than a member without its keys or its log.
     pub(crate) fn clear_all(&self) -> anyhow::Result<()> {
         let settings = self.settings_path();
         match fs::remove_file(&settings) {
@@ -321,8 +328,8 @@ impl StateDirectory {
         remove(&self.next_raft())?;
         remove(&self.root.join(FORMER_RAFT))?;
         remove(&self.audit())?;
-        // Make the new directories durable, or a crash could lose the next cluster's files with
-        // them.
+        // Make the recreated directories durable. Otherwise a crash could lose them, together with
+        // the files that the next cluster writes into them.
         sync(&self.root)?;
         self.keyring.forget();
         self.is_behind.store(false, Ordering::Relaxed);

@@ -1,4 +1,4 @@
-//! Keeps a manager's keys in step with the cluster's lock setting.
+//! Keeps a manager's key file in sync with the cluster's autolock setting.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::storage::disk::StateDirectory;
 /// Delay before retrying a failed write.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Applies the lock setting in `state` to this manager's keys.
+/// Applies the autolock setting in `state` to this manager's keys.
 pub(crate) fn follow(disk: &StateDirectory, state: &State) -> anyhow::Result<()> {
     state.cluster().map_or(Ok(()), |cluster| {
         let lock = cluster.unlock_key.as_ref();
@@ -20,7 +20,7 @@ pub(crate) fn follow(disk: &StateDirectory, state: &State) -> anyhow::Result<()>
     })
 }
 
-/// Applies every new state until the node stops.
+/// Applies the autolock setting of every new state until the node stops.
 pub(crate) async fn keep_following(
     disk: StateDirectory,
     mut states: watch::Receiver<Arc<State>>,

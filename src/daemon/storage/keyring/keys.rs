@@ -11,7 +11,8 @@ use swarmr_state::encoding::codec;
 
 use crate::storage::disk::write_atomically;
 
-/// The file's associated data, so that no other ciphertext can be substituted for it.
+/// The AEAD associated data of the key file, which prevents another ciphertext from being
+/// substituted for it.
 const ASSOCIATED_DATA: &[u8] = b"node/keys";
 
 /// The file's content.
@@ -26,18 +27,20 @@ pub(super) enum Stored {
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Keys {
     pub(super) data: [u8; 32],
-    /// The encryption of older files, until all of them are rewritten.
+    /// How files were encrypted before `data` became the key. Kept until all of them are
+    /// re-encrypted.
     pub(super) before: Before,
-    /// Whether the key was ever stored without a lock. Deleted data may be recoverable from the
-    /// disk.
+    /// Whether the data key was ever written to disk unencrypted. If so, it may be recoverable from
+    /// the disk even after the file is replaced.
     pub(super) lay_open: bool,
     /// The unlock key that encrypts the file.
     #[serde(skip)]
     pub(super) lock: Option<UnlockKey>,
-    /// The cluster version that `lock` came from. A restarting manager replays older versions,
-    /// which must be ignored.
+    /// The version of the cluster object that `lock` came from. A restarting manager replays older
+    /// versions from its log, which must be ignored.
     pub(super) lock_version: u64,
-    /// Whether the cluster's lock applies to this node. Workers have no lock.
+    /// Whether the cluster's autolock setting applies to this node. A worker's keys are never
+    /// locked.
     #[serde(skip)]
     pub(super) of_manager: bool,
 }
@@ -67,7 +70,7 @@ impl Stored {
 }
 
 impl Keys {
-    /// Generates a key. `before` is the encryption of the existing files.
+    /// Generates a data key. `before` describes how the existing files are encrypted.
     pub(super) fn fresh(before: Before) -> Self {
         Self {
             data: rand::random(),

@@ -25,7 +25,8 @@ use self::keys::{Before, Keys, Stored};
 
 pub(crate) use self::following::{follow, keep_following};
 
-/// The associated data for the private key, so that no other ciphertext can be substituted for it.
+/// The AEAD associated data of the private key, which prevents another ciphertext from being
+/// substituted for it.
 const PRIVATE_KEY: &str = "tls/node.pem";
 
 /// The prefix of a file that is encrypted as a whole. No other file here starts with it.
@@ -46,8 +47,8 @@ pub(crate) struct WrongKey;
 #[derive(Debug, Clone)]
 pub(crate) struct Keyring {
     path: PathBuf,
-    /// Marker files of a log and a certificate. If either exists without keys, the directory has
-    /// unencrypted files.
+    /// Paths whose existence shows that a Raft log or a certificate is stored. If either exists
+    /// before any keys do, the directory has unencrypted files.
     signs: [PathBuf; 2],
     held: Arc<Mutex<KeyState>>,
 }
@@ -134,8 +135,8 @@ impl Keyring {
         }
     }
 
-    /// Applies the lock setting of the given cluster version. The change is durable when this
-    /// returns.
+    /// Applies the autolock setting from `version` of the cluster object. The change is durable
+    /// when this returns.
     pub(crate) fn follow(&self, lock: Option<&UnlockKey>, version: u64) -> anyhow::Result<()> {
         let mut held = self.held();
         let KeyState::Open(keys) = &mut *held else {
@@ -159,8 +160,8 @@ impl Keyring {
         Ok(())
     }
 
-    /// Creates the first key, or replaces a key that was once stored unlocked if there is a lock
-    /// now. Returns whether some files may not use the newest key.
+    /// Creates the first data key. If autolock is on and the data key was ever stored unencrypted,
+    /// replaces that key. Returns whether some files may not use the newest key.
     pub(crate) fn renew(&self) -> anyhow::Result<bool> {
         self.change(|keys| {
             if keys.lock.is_some() && keys.lay_open && keys.before == Before::Nothing {
@@ -173,8 +174,8 @@ impl Keyring {
         Ok(has_older == Some(true))
     }
 
-    /// Returns the encryption settings for a manager's log, if any. From then on, the keys follow
-    /// the cluster's lock.
+    /// Returns the encryption settings for a manager's Raft log, or `None` if encryption is
+    /// disabled. After this call, the cluster's autolock setting applies to the keys.
     pub(crate) fn sealing(&self) -> anyhow::Result<Option<Sealing>> {
         self.change(|keys| keys.of_manager = true)?;
         self.with_keys(|keys| Sealing {
@@ -243,7 +244,8 @@ impl Keyring {
         }
     }
 
-    /// Changes the keys, on disk first. Creates them if necessary, unless encryption is disabled.
+    /// Applies `change` to the keys, on disk first and then in memory. Creates the keys if
+    /// necessary. Does nothing if encryption is disabled.
     fn change(&self, change: impl FnOnce(&mut Keys)) -> anyhow::Result<()> {
         let mut held = self.held();
         let before = match &*held {

@@ -52,7 +52,8 @@ pub(crate) fn is_primary(mode: &str, network: &str) -> bool {
     }
 }
 
-/// API versions before 1.44 take the primary network's MAC address from the container's settings.
+/// Copies the primary network's MAC address to the container's settings, where API versions before
+/// 1.44 expect it.
 pub(crate) fn copy_mac_address_to_container(body: &mut Value) {
     let mode = text(body, &["HostConfig", "NetworkMode"]);
     let is_alone = endpoints(body).count() == 1;
@@ -88,7 +89,7 @@ fn translate_mount(
     if kind == "image" {
         gap.require(48, "a mount of type image")?;
     }
-    // `ReadOnlyNonRecursive` needs nothing: it asks for what older engines always do.
+    // `ReadOnlyNonRecursive` needs no check, because it requests what older engines always do.
     require(gap, &mount, 44, &["BindOptions", "ReadOnlyForceRecursive"])?;
     require(gap, &mount, 45, &["VolumeOptions", "Subpath"])?;
     if gap.imposes(44) && kind == "bind" && is_set(&mount, &["ReadOnly"]) {
@@ -130,11 +131,12 @@ fn check_options_match(mount: &Value, kind: &str) -> Result<(), ApiError> {
     }
 }
 
-/// The mount as an entry of `Binds`, which creates a missing source. `None` if that form cannot express it.
+/// Converts the mount to an entry of `Binds`, for which the engine creates a missing source
+/// directory. Returns `None` if `Binds` cannot express the mount.
 fn as_bind(mount: &Value) -> Option<String> {
     let (source, target) = (text(mount, &["Source"]), text(mount, &["Target"]));
     let propagation = text(mount, &["BindOptions", "Propagation"]);
-    // A relative source would name a volume there.
+    // In `Binds`, a relative source would be read as a volume name.
     let is_plain = |path: &str| path.starts_with('/') && !path.contains(':');
     if !is_plain(source) || !is_plain(target) || is_set(mount, &["BindOptions", "NonRecursive"]) {
         return None;
@@ -153,7 +155,8 @@ fn as_bind(mount: &Value) -> Option<String> {
     }
 }
 
-/// The mount's options as a value of `Tmpfs`. `None` if it has one that `Mounts` does not allow.
+/// Converts the mount's options to a value of `Tmpfs`. Returns `None` if the mount has an option
+/// that `Mounts` does not allow.
 fn as_tmpfs(mount: &Value) -> Option<String> {
     let mut options = Vec::new();
     for option in items(mount, &["TmpfsOptions", "Options"]) {

@@ -7,7 +7,8 @@ use crate::http::error::ApiError;
 use crate::http::json_path::{items, object};
 use crate::http::query::Query;
 
-/// The values of the parameter `type`, each with its list before API 1.52 and its summary from then on.
+/// For each object type: its value in the `type` parameter, the response key of its list (before
+/// API 1.52), and the response key of its summary (from 1.52 on).
 const KINDS: [(&str, &str, &str); 4] = [
     ("image", "Images", "ImageUsage"),
     ("container", "Containers", "ContainerUsage"),
@@ -39,7 +40,8 @@ pub(in crate::engine) fn translate(
             }
         } else if gap.lacks(52) {
             let mut totals = summarize(list, usage);
-            // Without `verbose` the client may be one that sends no version, so it gets both forms.
+            // A request without `verbose` may come from a client that sends no API version, so its
+            // response has both the list and the summary.
             if is_verbose {
                 totals["Items"] = object(usage).remove(list).unwrap_or_default();
             }
@@ -50,7 +52,7 @@ pub(in crate::engine) fn translate(
 }
 
 fn summarize(list: &str, usage: &Value) -> Value {
-    // The engine gives -1 for what it has not measured.
+    // The engine reports -1 for values that it has not measured.
     let bytes = |value: &Value| value.as_u64().unwrap_or(0);
     let (mut active, mut total, mut in_use) = (0_u64, 0_u64, 0_u64);
     let all = items(usage, &[list]);

@@ -11,7 +11,8 @@ const PLACEHOLDERS: [(&str, &str); 2] = [
     ("RepoDigests", "<none>@<none>"),
 ];
 
-/// `disk_usage` is the engine's answer to `GET /system/df`, if the list lacks the shared sizes.
+/// Translates an image list across `gap`. `disk_usage` is the engine's response to `GET
+/// /system/df`, passed if the list lacks the shared sizes.
 pub(in crate::engine) fn translate_list(gap: Gap, list: &mut Value, disk_usage: Option<&Value>) {
     for image in list.as_array_mut().into_iter().flatten() {
         let is_unnamed = PLACEHOLDERS

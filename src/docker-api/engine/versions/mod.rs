@@ -19,7 +19,7 @@ use swarmr_api_types::uri::segments;
 use crate::http::error::ApiError;
 use crate::http::query::ApiVersion;
 
-/// The version that a client used, and the one in which the engine gets its request.
+/// The API version that a client used, and the version in which its request is sent to the engine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Gap {
     client: ApiVersion,
@@ -42,7 +42,8 @@ impl Gap {
         Self::new(self.engine, self.client).lacks(minor)
     }
 
-    /// Refuses `what`, which came with API 1.`minor`, if the engine would ignore it.
+    /// Rejects the feature `what`, introduced in API 1.`minor`, if the engine is too old and would
+    /// ignore it.
     pub(crate) fn require(self, minor: u32, what: &str) -> Result<(), ApiError> {
         if !self.lacks(minor) {
             return Ok(());
@@ -72,7 +73,8 @@ const fn first_release(minor: u32) -> &'static str {
     }
 }
 
-/// Before API 1.48 every network has IPv4, and a newer client would read the missing field as `false`.
+/// Adds `EnableIPv4: true` to a network that lacks the field. Before API 1.48 every network has
+/// IPv4, but a newer client would read the missing field as `false`.
 pub(crate) fn complete_network(network: &mut Value) {
     if let Some(fields) = network.as_object_mut() {
         fields.entry("EnableIPv4").or_insert(true.into());
@@ -144,7 +146,8 @@ impl Endpoint {
         })
     }
 
-    /// Whether its JSON body must be read. Other bodies, such as archives, are streamed.
+    /// Returns whether the request has a JSON body that must be buffered for translation. Other
+    /// bodies, such as archives, are streamed.
     pub(super) const fn has_json_body(&self) -> bool {
         matches!(
             self,

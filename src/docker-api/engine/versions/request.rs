@@ -67,7 +67,8 @@ pub(in crate::engine) fn translate_query(
             return Ok(amount("reserved-space").map(|bytes| query.with("keep-storage", bytes)));
         }
         Endpoint::VolumeUpdate => gap.require(42, "updating a volume")?,
-        // The opposite direction takes several requests; see `volumes::prune`.
+        // This handles an old client with a new engine. A new client with an old engine takes
+        // several requests; see `volumes::prune`.
         Endpoint::VolumePrune if gap.imposes(42) => {
             let mut filters = Filters::read(query.get("filters"))?;
             if !filters.has("all") {

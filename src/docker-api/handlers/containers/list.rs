@@ -25,7 +25,8 @@ use crate::http::request::BufferedRequest;
 
 /// Deadline for another node to list its containers.
 const LIST_DEADLINE: Duration = Duration::from_secs(3);
-/// The same deadline if sizes are requested, which the engine has to compute.
+/// Replaces `LIST_DEADLINE` if the client requests container sizes, which the engine has to
+/// compute.
 const SIZES_DEADLINE: Duration = Duration::from_secs(30);
 /// Number of nodes that are queried concurrently.
 const AT_ONCE: usize = 64;
@@ -91,7 +92,7 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
 /// Lists containers without querying other nodes.
 async fn list_local(api: &Api, req: &BufferedRequest, translation: &Translation) -> HandlerResult {
     let mut request = req.clone();
-    // The engine explains what is wrong with filters that cannot be read.
+    // Forward unparsable filters unchanged, so that the engine reports the error.
     if let Ok(mut filters) = Filters::read(req.query.get("filters"))
         && filters.has("network")
     {
@@ -128,7 +129,8 @@ struct ListQuery {
     deadline: Duration,
 }
 
-/// `before=` or `since=`: only containers that were created before or after another one.
+/// A `before=` or `since=` filter, which selects containers created before or after a reference
+/// container.
 struct Bound {
     key: &'static str,
     container: String,

@@ -4,12 +4,12 @@
 use swarmr_spec::{NodeId, TaskId};
 use swarmr_state::{State, Task};
 
-/// Follows the task's name in the name of an init container.
+/// Separator that follows the task's name in the name of an init container.
 const INIT: &str = ".init-";
 /// Number of hexadecimal digits in a full container ID.
 const ID_LENGTH: usize = 64;
 
-/// The result of looking up a reference on the other nodes.
+/// The result of looking up a container name or ID on the other nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum ContainerLocation {
     Nowhere,

@@ -208,8 +208,8 @@ async fn is_here(engine: &Engine, reference: &str) -> bool {
     answer.is_ok_and(|(status, _)| status != StatusCode::NOT_FOUND)
 }
 
-/// Parses `ID.NODE`, the ID of an exec on another node. It includes the node, so that any manager
-/// can route it without keeping state.
+/// Parses `ID.NODE`, the ID of an exec on another node. The ID includes the node, so that any
+/// manager can route requests for the exec without keeping state.
 fn read_exec(exec: &str) -> Option<(NodeId, String)> {
     let (exec, node) = exec.split_once('.')?;
     Some((node.parse().ok()?, exec.to_owned()))

@@ -32,7 +32,7 @@ const MAX_LINE_BYTES: usize = 1 << 20;
 pub(super) struct Engines {
     engine: Arc<Engine>,
     control: Arc<dyn Control>,
-    /// `None` if no other node is subscribed to.
+    /// This node's ID, or `None` if only the local engine is subscribed to.
     here: Option<NodeId>,
     /// The filters for other nodes; `None` if none of their events can match.
     filters: Option<String>,
@@ -65,7 +65,8 @@ impl Engines {
             engines.listen(None, filters);
         }
         engines.discover_nodes();
-        // Fix the start time, so that nodes that are subscribed to later also send the events since then.
+        // Set the start time to now, so that a node that is discovered later also sends its events
+        // since the start of this request.
         let now = engines.control.now();
         engines.extent.since = engines.extent.since.or(Some(now));
         engines
@@ -135,7 +136,7 @@ impl Engines {
 struct Source {
     engine: Arc<Engine>,
     control: Arc<dyn Control>,
-    /// `None` is this node.
+    /// The engine's node, or `None` for the local node.
     node: Option<NodeId>,
     filters: String,
     extent: Extent,

@@ -23,8 +23,8 @@ const KINDS: [&str; 12] = [
     "volume",
 ];
 
-/// Types that Docker lacks. Its clients may not understand them, so they must be requested
-/// explicitly.
+/// Event types that Docker does not have. Docker's clients may not understand them, so they are
+/// sent only if requested explicitly.
 const UNKNOWN_TO_DOCKER: [&str; 2] = [ALERT, TASK];
 const OTHERS: [&str; 4] = ["event", "label", "scope", "type"];
 

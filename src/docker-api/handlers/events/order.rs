@@ -27,10 +27,11 @@ pub(super) enum SourceMessage {
 struct Ordered<S> {
     messages: Pin<Box<S>>,
     has_ended: bool,
-    /// Number of sources that have not started yet. They are awaited until `patience`.
+    /// Number of sources that have not started yet. The merge waits for them until the deadline
+    /// `patience`.
     beginning: usize,
     patience: Instant,
-    /// Ordered by time, then by arrival.
+    /// The events that are held back, ordered by timestamp, then by arrival.
     held: BinaryHeap<Reverse<(i64, u64, Bytes)>>,
     came: u64,
     /// The release deadline and timestamp of each held event.

@@ -22,7 +22,8 @@ enum PinKind {
     Build,
     /// The id of a registry's image, taken from a node while the registry was unreachable.
     Fallback,
-    /// A registry digest if the registry has it.
+    /// The nodes cannot classify the digest. It counts as a registry digest if the registry has
+    /// that manifest.
     Unknown,
 }
 
@@ -78,7 +79,8 @@ pub(crate) async fn resolve_forced_update(
         Ok(resolved) => resolved,
         Err(error) => return kept(&format!("invalid response from the registry: {error}")),
     };
-    // A build gives way to the registry's image only after a user has pushed or pulled that.
+    // The registry's image replaces a local build only after a user has pushed or pulled that image
+    // on some node.
     let resolved_digest: Option<Digest> = resolved.descriptor.digest.parse().ok();
     let is_adopted = of_tag.iter().any(|holder| {
         is_pulled(holder) || resolved_digest.is_some_and(|digest| holder.is_known_as(digest))
@@ -100,7 +102,8 @@ fn pin_kind(digest: Digest, repository: &str, holders: &[ImageHolder]) -> PinKin
         .iter()
         .filter(|holder| holder.is_trusted || !has_trusted)
         .map(|holder| {
-            // No registry serves the digest of a config as a manifest.
+            // The classic image store identifies an image by the digest of its config, which no
+            // registry serves as a manifest.
             let is_classic = holder.details.as_ref().is_some_and(|it| !it.is_manifest);
             let is_config = is_classic && holder.image == digest;
             match holder.origin(repository) {

@@ -24,16 +24,17 @@ use crate::http::error::ApiError;
 /// Deadline for a query whose result decides which image runs, including all logins that are tried.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(45);
 
-/// How engines report a missing or rejected login. They do so under several status codes.
+/// Phrases in an engine's error message that indicate missing or rejected credentials. The status
+/// code is not enough, because engines use several for this.
 const DENIALS: [&str; 4] = ["unauthorized", "denied", "authentication", "no basic auth"];
 
 /// The repository of one image name.
 pub(crate) struct Repository<'a> {
     api: &'a Api,
     pub(crate) name: String,
-    /// Its registry.
+    /// The host of the repository's registry.
     pub(crate) host: String,
-    /// In the order in which they are tried.
+    /// The credentials, in the order in which they are tried.
     logins: Vec<LoginSource>,
 }
 
@@ -46,13 +47,15 @@ enum LoginSource {
 }
 
 impl<'a> Repository<'a> {
-    /// The logins are the client's, then those that the nodes would pull with: that of a service that
-    /// runs this repository, and the cluster's.
+    /// Collects the credentials to try: first the client's, then those that the nodes would pull
+    /// with. These are the login of a service that runs an image of this repository, and the
+    /// cluster's login for the registry.
     pub(crate) fn new(api: &'a Api, headers: &HeaderMap, reference: &str) -> Self {
         let (name, host) = (image::repository(reference), image::registry(reference));
         let sent = services::login(headers, reference).map(|login| login.auth);
         let mut logins = Vec::from_iter(sent.map(LoginSource::Stored));
-        // Operators can have any image pulled with the stored logins anyway; viewers cannot.
+        // Only operators and admins may use the stored logins. Unlike viewers, they can already
+        // make the cluster pull any image with them.
         if api.caller.role() >= ClientRole::Operator {
             let state = api.control.local_state();
             let stored = state
@@ -81,7 +84,7 @@ impl<'a> Repository<'a> {
         }
     }
 
-    /// The registry's description of a reference: Docker's `DistributionInspect`.
+    /// Fetches the registry's description of an image reference, as Docker's `DistributionInspect`.
     pub(crate) async fn inspect(
         &self,
         reference: &str,
@@ -130,7 +133,8 @@ impl<'a> Repository<'a> {
             value.set_sensitive(true);
             headers.insert(REGISTRY_AUTH, value);
         }
-        // The caller's deadline ends first, and names the registry.
+        // This timeout is deliberately longer than the one in `inspect`, whose error message names
+        // the registry.
         let query = self
             .api
             .engine
@@ -154,7 +158,7 @@ impl<'a> Repository<'a> {
     }
 }
 
-/// Whether the registry wants another login.
+/// Returns whether the registry rejected the request because of missing or wrong credentials.
 pub(crate) fn is_denial(error: &ApiError) -> bool {
     let message = error.body.message.to_lowercase();
     matches!(

@@ -16,16 +16,18 @@ use crate::http::error::ApiError;
 use crate::http::reply;
 use crate::http::request::BufferedRequest;
 
-/// Deadline for the registry's response if it can only add a warning, so that a cluster without internet
-/// access does not wait for Docker Hub.
+/// Deadline for the registry's response when a local build takes precedence, so the response can
+/// only add a warning. It is short, so that a cluster without internet access does not wait for
+/// Docker Hub.
 const COURTESY_DEADLINE: Duration = Duration::from_secs(2);
 const CONFIG_TYPE: &str = "application/vnd.docker.container.image.v1+json";
 
-/// The image that a tag means.
+/// The image that a tag resolves to.
 pub(crate) struct Resolution {
     /// Docker's `DistributionInspect`.
     pub(crate) description: Value,
-    /// The image is the registry's, whether the registry supplied the digest or a node did.
+    /// Whether the image came from the registry, regardless of whether the registry or a node
+    /// supplied the digest.
     pub(crate) is_from_registry: bool,
     pub(crate) warnings: Vec<String>,
 }
@@ -33,7 +35,7 @@ pub(crate) struct Resolution {
 /// `GET /distribution/{name}/json`, which clients call before they write a service.
 pub(crate) async fn distribution(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
     let wants_warnings = req.query.strict_flag("warnings")?;
-    // The name becomes part of a path at the engine.
+    // Validate the name, because it becomes part of the path of an engine request.
     image::check_reference(name)
         .map_err(|error| ApiError::bad_request(format!("invalid reference format: {error}")))?;
     let repository = Repository::new(api, &req.headers, name);
@@ -42,7 +44,8 @@ pub(crate) async fn distribution(api: &Api, req: &BufferedRequest, name: &str) -
     }
     let holders = api.control.image_holders(&image::familiar(name)).await;
     let resolution = resolve(api, &repository, name, &holders).await;
-    // Docker's client shows only the warnings of the write that follows.
+    // Docker's client shows only the warnings of the service write that follows, so store the
+    // warnings for that request unless the client requested them here.
     let Resolution {
         mut description,
         warnings,
@@ -63,7 +66,8 @@ pub(crate) async fn distribution(api: &Api, req: &BufferedRequest, name: &str) -
     reply::ok(&description)
 }
 
-/// Resolves a tag: to a manager's own build, else to the registry's image, else to a node's.
+/// Resolves a tag. In order of preference, the result is an image built or loaded on a manager, the
+/// registry's image, or an image on any node.
 pub(crate) async fn resolve(
     api: &Api,
     repository: &Repository<'_>,
@@ -106,7 +110,8 @@ impl<'a> Resolver<'a> {
         holder.origin(&self.repository.name)
     }
 
-    /// The trusted holders whose image is not known to come from the registry.
+    /// Returns the trusted nodes whose image may be a local build, that is, is not known to come
+    /// from the registry.
     fn builds(&self) -> Vec<&'a ImageHolder> {
         let is_pulled = |build: &ImageHolder| {
             self.holders.iter().any(|other| {
@@ -149,7 +154,7 @@ impl<'a> Resolver<'a> {
         }
         let mut ignored = without_superseded(self.holders);
         ignored.retain(|holder| !holder.is_trusted && !is_current(holder));
-        // One example is enough, and each may cost a query.
+        // Warn about only one ignored build, because checking each may cost a registry query.
         let example = ignored.iter().find_map(|holder| match self.origin(holder) {
             ImageOrigin::Local => Some((*holder, None)),
             ImageOrigin::Unverified(digest) => Some((*holder, Some(digest))),
@@ -177,7 +182,8 @@ impl<'a> Resolver<'a> {
         })
     }
 
-    /// The distinct manifests that only the registry can classify.
+    /// Returns the distinct manifest digests for which only a registry query can show whether they
+    /// were pulled or built.
     fn unverified(&self, holders: &[&ImageHolder]) -> BTreeSet<Digest> {
         let origins = holders.iter().map(|holder| self.origin(holder));
         let digests = origins.filter_map(|origin| match origin {
@@ -199,12 +205,13 @@ impl<'a> Resolver<'a> {
         };
         let selected = select_holder(&candidates, self.here);
         let tagged = selected.clone().ok().flatten();
-        // A pull by digest moves no tag, so a node's tag may be older than what services run.
+        // Pulling by digest does not update the tag, so the image that a node has under the tag may
+        // be older than the one that services run.
         let is_build = tagged.is_some_and(|holder| self.origin(holder) == ImageOrigin::Local);
         let deployed = match is_build {
             true => None,
             false => self.deployed().await.filter(|(_, deployed)| {
-                // Zero stands for a time that the engine does not report.
+                // A creation time of zero means that the engine did not report one.
                 let created = deployed.created_at();
                 created.0 == 0 || tagged.is_none_or(|tagged| created >= tagged.created_at())
             }),
@@ -222,7 +229,7 @@ impl<'a> Resolver<'a> {
                 return Err(error);
             }
         };
-        // Docker Hub denies access to repositories that do not exist.
+        // Docker Hub responds with "access denied" for repositories that do not exist.
         let is_unpublished = !resolution.is_from_registry
             && (error.status == StatusCode::NOT_FOUND
                 || (is_build && host == "docker.io" && is_denial(&error)));
@@ -237,7 +244,8 @@ impl<'a> Resolver<'a> {
         Ok(resolution)
     }
 
-    /// The registry digest that a service was last pinned to under this name, if a node has it.
+    /// Finds the most recently changed service that pins this tag to a digest. Returns that image
+    /// if a node has it from the registry.
     async fn deployed(&self) -> Option<(Resolution, ImageHolder)> {
         let state = self.api.control.local_state();
         let (service, digest) = state
@@ -265,9 +273,10 @@ impl<'a> Resolver<'a> {
         Some((resolution, holder))
     }
 
-    /// Pins the image of a node by its id.
+    /// Resolves the tag to the ID of the image on the node `selected`.
     fn held_by(&self, selected: &ImageHolder) -> Resolution {
-        // A build that the user may have meant: a newer one, or the one on this node.
+        // Warn about a different image that the user may have meant: a newer one, or the one on
+        // this node.
         let rival = self.holders.iter().find(|other| {
             let is_newer =
                 other.copied_from().is_none() && other.created_at() > selected.created_at();

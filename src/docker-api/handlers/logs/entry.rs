@@ -8,7 +8,8 @@ const HEADER_BYTES: usize = 8;
 const SHORTEST_TIME: usize = 20;
 /// Longer TTY lines are split, because some programs never write a newline.
 const MAX_LINE_BYTES: usize = 64 << 10;
-/// Engines split output into much shorter entries, so a longer one means that the stream is corrupt.
+/// Maximum size of an entry. Engines split output into much shorter entries, so a longer one means
+/// that the stream is corrupt.
 const MAX_ENTRY_BYTES: usize = 4 << 20;
 
 /// The source of an entry.

@@ -157,7 +157,8 @@ impl Followed {
     async fn next(&mut self) -> Option<Entry> {
         loop {
             let Some(entries) = &mut self.entries else {
-                // Check this before reading the last entries, or some could be missed.
+                // Check whether the task has exited before reopening its log. In the opposite
+                // order, its last entries could be missed.
                 let has_ended = self.has_ended();
                 if !std::mem::take(&mut self.is_first) {
                     sleep(PAUSE).await;
@@ -211,7 +212,7 @@ impl Followed {
         }
     }
 
-    /// Returns a notice for the task's stderr, once per interruption.
+    /// Returns a stderr entry that notifies the client of a gap in the log, once per interruption.
     fn gap_notice(&mut self, why: &str) -> Option<Entry> {
         if std::mem::replace(&mut self.was_notified, true) {
             return None;

@@ -2,7 +2,8 @@
 
 use super::entry::{EntryDecoder, Origin, Style};
 
-/// The first byte selects whether it is a TTY log, which has no headers.
+/// Decodes a log stream and checks that its entries survive re-encoding. The first byte selects
+/// whether it is a TTY log, which has no headers.
 pub fn log(bytes: &[u8]) -> Option<()> {
     let (first, log) = bytes.split_first()?;
     let is_raw = first % 2 == 1;

@@ -163,7 +163,7 @@ fn followed(state: &State, whose: &[Subject]) -> Vec<Subject> {
 /// Parameters for reading the tails of logs.
 struct Search {
     reader: Reader,
-    /// In lower case.
+    /// The text to search for, in lower case.
     text: String,
     most: usize,
     /// Whether there is only one log.
@@ -226,7 +226,8 @@ impl Search {
     }
 }
 
-/// Converts an entry. One without a timestamp inherits that of the previous entry.
+/// Converts an entry to a line. An entry without a timestamp gets `before`, the time of the
+/// previous entry.
 fn line(task: TaskId, entry: &Entry, before: Timestamp) -> LogLine {
     let at = std::str::from_utf8(&entry.at).ok();
     LogLine {
@@ -250,7 +251,7 @@ fn readable(text: &str) -> String {
     let mut chars = text.trim_end().chars().take(MAX_CHARACTERS);
     while let Some(char) = chars.next() {
         match char {
-            // `ESC [`, numbers, and a letter.
+            // Skip an ANSI escape sequence: `ESC [`, numbers, and a letter.
             '\u{1b}' => {
                 let is_sequence = chars.next() == Some('[');
                 while is_sequence && chars.next().is_some_and(|it| !it.is_ascii_alphabetic()) {}

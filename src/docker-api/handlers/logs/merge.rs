@@ -13,13 +13,13 @@ use tokio::time::timeout;
 use super::entry::{Entry, Origin, Style};
 use super::source::Entries;
 
-/// Deadline for the next entry, or the end, of a log that is not followed.
+/// Deadline for a log to deliver its next entry or to end. It does not apply in follow mode.
 const ENTRY_DEADLINE: Duration = Duration::from_secs(10);
 
 /// Several logs, each with its next unsent entry.
 struct Merged {
     logs: Vec<Log>,
-    /// The timestamps of those entries, with the indexes of their logs.
+    /// A min-heap of the timestamp of each log's next entry, with the log's index.
     order: BinaryHeap<Reverse<(Bytes, usize)>>,
     /// The log whose entry was sent last. Its next entry has not been read yet.
     taken: Option<usize>,
@@ -128,7 +128,7 @@ impl Merged {
     }
 }
 
-/// Returns the final entry, which Docker's clients show as an error.
+/// Returns the final entry that lists the missing logs. Docker's clients show it as an error.
 fn incomplete(missing: &[String]) -> Entry {
     let why = missing.join("\n  ");
     Entry {
@@ -146,7 +146,8 @@ fn incomplete(missing: &[String]) -> Entry {
 mod tests {
     use super::*;
 
-    /// `TIME TEXT` is an entry, a word alone is why there are no more.
+    /// Builds a test log. `TIME TEXT` is an entry, and a single word is the error that ends the
+    /// log.
     fn log(name: &str, entries: &[&str]) -> Log {
         let entries: Vec<_> = entries
             .iter()

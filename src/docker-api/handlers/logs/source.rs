@@ -50,13 +50,13 @@ pub(super) struct Extent {
 #[derive(Debug, Clone)]
 pub(super) struct Source {
     pub(super) task: Arc<Task>,
-    /// `web.1.ID`
+    /// The task's name, as in `web.1.ID`.
     pub(super) name: String,
-    /// `com.docker.swarm.node.id=…,…`
+    /// The prefix that identifies the task in an entry: `com.docker.swarm.node.id=…,…`.
     pub(super) details: String,
     /// Whether the task has a TTY.
     pub(super) is_raw: bool,
-    /// Its log options make the engine store attributes with each entry.
+    /// Whether the task's log options make the engine store attributes with each entry.
     has_attributes: bool,
 }
 

@@ -26,8 +26,9 @@ enum Source {
 }
 
 impl Catalog {
-    /// Includes every change that was acknowledged before the call. Without a quorum it uses the
-    /// last known state, so that clients can still work with the engine's networks.
+    /// Reads the networks, including every change that was acknowledged before the call. Without a
+    /// quorum, uses the last known state, so that clients can still work with the engine's
+    /// networks.
     pub(super) async fn read(api: &Api) -> Self {
         match api.read().await {
             Ok(state) => Self::of_state(state),
@@ -80,7 +81,8 @@ impl Catalog {
         self.networks.iter().map(|network| &**network)
     }
 
-    /// `None` leaves the name to the engine.
+    /// Finds a cluster network by name or ID. `None` means that the request should go to the
+    /// engine.
     pub(super) fn find(&self, name: &str) -> Result<Option<&AnyNetwork>, ApiError> {
         match AnyNetwork::find(&self.networks, name) {
             Ok(network) => Ok(Some(network)),
@@ -89,7 +91,7 @@ impl Catalog {
         }
     }
 
-    /// `None` unless this node is a manager.
+    /// Returns the cluster state, or `None` if this node is not a manager.
     pub(super) fn state(&self) -> Option<&State> {
         match &self.source {
             Source::Manager(state) => Some(state),
@@ -106,7 +108,8 @@ impl Catalog {
         }
     }
 
-    /// A worker knows only networks that are in use.
+    /// Returns whether the network is in use. Always true on a worker, which knows only networks
+    /// that are in use.
     pub(super) fn is_used(&self, id: NetworkId) -> bool {
         self.state()
             .is_none_or(|state| state.network_user(id).is_some())

@@ -19,10 +19,11 @@ use crate::http::error::ApiError;
 use crate::http::request::BufferedRequest;
 
 pub(super) const ENGINE_DEADLINE: Duration = Duration::from_secs(5);
-/// The label of engine networks that carry an overlay.
+/// The label that marks an engine network as the local implementation of a cluster overlay.
 const LABEL_CLUSTER: &str = "io.swarmr.cluster";
 
-/// An engine network can expose anything on its node.
+/// Requires the admin role for changes to the engine's own networks, because these can expose
+/// anything on the node.
 pub(super) fn require_admin(api: &Api) -> Result<(), ApiError> {
     Ok(api.caller.check(|| {
         Err(Denied {
@@ -48,9 +49,10 @@ pub(super) async fn pass_to_engine(api: &Api, req: &BufferedRequest, name: &str)
     Ok(api.engine.pass(req).await?)
 }
 
-/// Whether `name` is the name, the id or the short id of one of the engine's own networks.
+/// Returns whether `name` is the name, the ID or the short ID of one of the engine's own networks.
 ///
-/// The engine also matches shorter id prefixes, which would capture overlays named like `db`.
+/// The engine also matches shorter ID prefixes. Those do not count here, because an overlay with a
+/// hexadecimal name such as `db` could be mistaken for one.
 pub(super) async fn is_engine_network(api: &Api, name: &str) -> bool {
     const SHORT_ID: usize = 12;
     let found = inspect(api, name).await;
@@ -59,7 +61,7 @@ pub(super) async fn is_engine_network(api: &Api, name: &str) -> bool {
     })
 }
 
-/// The engine network that implements one of the cluster's, if this node has it.
+/// Returns the engine network that implements a cluster network, if this node has it.
 pub(super) async fn instance(api: &Api, network: &AnyNetwork) -> Option<wire::Network> {
     serde_json::from_value(inspect(api, &network.engine_name()).await?).ok()
 }
@@ -108,7 +110,8 @@ fn is_ours(network: &Value) -> bool {
             .is_some()
 }
 
-/// An engine that is in Docker's swarm mode also lists that swarm's networks.
+/// Returns whether a network belongs to Docker Swarm. An engine in swarm mode also lists that
+/// swarm's networks.
 fn is_docker_swarms(network: &Value) -> bool {
     network["Scope"] == "swarm"
 }

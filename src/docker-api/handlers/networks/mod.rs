@@ -1,4 +1,4 @@
-//! The network routes: the cluster's networks and, beside them, the local engine's.
+//! Handlers for networks, both the cluster's and the local engine's.
 
 mod attach;
 mod catalog;
@@ -33,7 +33,8 @@ use crate::{HandlerResult, admit};
 pub(crate) const FILTERS: [&str; 7] =
     ["dangling", "driver", "id", "label", "name", "scope", "type"];
 
-/// For tasks to stop: twice the default grace period.
+/// How long the removal of a network waits for the tasks on it to stop: twice the default grace
+/// period.
 const TASKS_STOP_WITHIN: Duration = Duration::from_secs(20);
 /// Deadline for a node to report that a standalone container has stopped.
 const REPORT_WITHIN: Duration = Duration::from_secs(3);
@@ -82,7 +83,7 @@ pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
     };
     api.propose(op).await.map_err(|error| {
         let mut error = ApiError::from(error);
-        // Docker's status for this request only.
+        // Docker returns 403 for these errors, but only on this endpoint.
         if matches!(
             error.body.code,
             Some(ErrorCode::NotManager | ErrorCode::NotInCluster)
@@ -115,7 +116,8 @@ pub(crate) async fn inspect(api: &Api, req: &BufferedRequest, name: &str) -> Han
     if let Some(instance) = instance(api, network).await {
         let containers = shown.containers.get_or_insert_default();
         containers.extend(instance.containers.unwrap_or_default());
-        // Each node has its own addresses and options for such a network.
+        // A network with a node-local driver has different addresses and options on each node, so
+        // show this node's.
         if matches!(network, AnyNetwork::Local(_)) {
             (shown.ipam, shown.options) = (instance.ipam, instance.options);
             shown.enable_ipv6 = instance.enable_ipv6;
@@ -130,11 +132,13 @@ pub(crate) async fn remove(api: &Api, req: &BufferedRequest, name: &str) -> Hand
         return pass_to_engine(api, req, name).await;
     };
     let id = network.id();
-    // A refusal is stored under the request's idempotency key, so the wait comes first.
+    // Wait before proposing. A rejection is stored under the request's idempotency key, so the
+    // proposal cannot be retried.
     if let Some(limit) = catalog.state().and_then(|state| release_limit(state, id)) {
         let mut states = api.control.watch_state();
         let unused = states.wait_for(|state| state.network_user(id).is_none());
-        // If it is still in use, the proposal is refused and names the user.
+        // If the network is still in use after the timeout, the proposal is rejected with an error
+        // that names what uses it.
         let _ = timeout(limit, unused).await;
     }
     api.propose(Op::RemoveNetwork { id }).await?;

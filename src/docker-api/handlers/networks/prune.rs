@@ -48,7 +48,7 @@ pub(crate) async fn prune(api: &Api, req: &BufferedRequest) -> HandlerResult {
                 .map_err(ApiError::from)
             {
                 Ok(_) => networks_deleted.push(shown.name),
-                // It has come into use, or another request has removed it.
+                // The network has come into use, or another request has removed it.
                 Err(error) if error.status.is_client_error() => {}
                 Err(error) => return Err(error),
             }
@@ -60,7 +60,8 @@ pub(crate) async fn prune(api: &Api, req: &BufferedRequest) -> HandlerResult {
     reply::ok(&Pruned { networks_deleted })
 }
 
-/// The cluster's networks that an earlier request has removed.
+/// Rebuilds the response of an earlier prune request from the audit log. It lists the cluster
+/// networks that the request removed.
 pub(crate) fn pruned(state: &State, operation: OperationId) -> HandlerResult {
     let steps = (0..).map_while(|step| state.trail().find(operation.step(step)));
     let removed = steps.filter(|entry| entry.record.refused.is_none());
@@ -68,8 +69,8 @@ pub(crate) fn pruned(state: &State, operation: OperationId) -> HandlerResult {
     reply::ok(&Pruned { networks_deleted })
 }
 
-/// Removes the engine's networks one by one. Its own prune would also remove the networks that
-/// implement ours, and those of a Docker swarm that it manages.
+/// Removes the engine's unused networks one by one. The engine's own prune would also remove the
+/// networks that implement cluster networks, and those of a Docker swarm that it manages.
 async fn prune_engine(
     api: &Api,
     filters: &Filters,
@@ -90,7 +91,7 @@ async fn prune_engine(
             .ask(Method::DELETE, &path, HeaderMap::new(), ENGINE_DEADLINE);
         match request.await? {
             (status, _) if status.is_success() => removed.push(network.name),
-            // It has come into use, or another request has removed it.
+            // The network has come into use, or another request has removed it.
             (status, _) if status.is_client_error() => {}
             (status, value) => return Err(crate::http::error::engine_message(status, &value)),
         }

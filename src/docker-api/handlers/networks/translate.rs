@@ -55,7 +55,8 @@ impl Translation {
         if let Some(Value::Object(endpoints)) = container.pointer_mut("/NetworkSettings/Networks") {
             let keys: Vec<String> = endpoints.keys().cloned().collect();
             for (key, network) in keys.iter().filter_map(|key| self.0.get_key_value(key)) {
-                // The container is also on an engine network of the same name.
+                // Keep the engine's name if the container is also on an engine network that has the
+                // cluster network's name.
                 if endpoints.contains_key(&network.name) {
                     continue;
                 }
@@ -69,7 +70,8 @@ impl Translation {
     }
 }
 
-/// Shows the `--dns` that the user gave, so that a copy of the container gets the same.
+/// Restores the `--dns` values that the user gave, so that a container recreated from this output
+/// gets the same ones.
 fn restore_name_servers(container: &mut Value) {
     let requested = ["/Labels", "/Config/Labels"].into_iter().find_map(|path| {
         let labels = container.pointer_mut(path)?.as_object_mut()?;

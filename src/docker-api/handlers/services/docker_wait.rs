@@ -1,8 +1,8 @@
-//! Ends the docker CLI's wait for a service whose tasks will never all run.
+//! Stops the docker CLI from waiting forever for a service whose tasks will never all run.
 //!
 //! The CLI polls the service until all tasks run or `UpdateStatus` is `completed` or `paused`, so
-//! that field is the only way to end its wait. `docker service inspect` sets `insertDefaults`, which
-//! the poll does not, and sees the real status.
+//! the response to the poll gets a synthetic `UpdateStatus`. `docker service inspect` still shows
+//! the real status: it sets `insertDefaults`, and the poll does not.
 
 use hyper::header::{HeaderMap, USER_AGENT};
 use swarmr_api_types::Service;

@@ -188,7 +188,8 @@ pub(crate) async fn inspect(api: &Api, req: &BufferedRequest, name: &str) -> Han
 
 pub(crate) async fn update(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
     let version = req.query.version("service")?;
-    // Both are kept anyway: a service stores the latest credentials for each registry of its images.
+    // `registryAuthFrom` is validated but has no effect. A service stores the latest credentials
+    // for each registry of its images, which covers both the current and the previous spec.
     let auth_from = req.query.get("registryAuthFrom").unwrap_or_default();
     if !matches!(auth_from, "" | "spec" | "previous-spec") {
         return Err(ApiError::bad_request(format!(
@@ -228,7 +229,8 @@ pub(crate) async fn update(api: &Api, req: &BufferedRequest, name: &str) -> Hand
     reply::ok(&ServiceUpdated { warnings })
 }
 
-/// The probable mistakes in a request, whose admitted form is `spec`.
+/// Returns warnings about probable mistakes in a request. `spec` is the request's body after
+/// admission.
 fn mistakes(api: &Api, req: &BufferedRequest, spec: &ServiceSpec) -> Result<Vec<String>, ApiError> {
     let mut warnings = admit::service_warnings(&req.body)?;
     let state = api.control.local_state();
@@ -270,7 +272,7 @@ async fn change(
     let mut spec = admit::service(lenient::parse(&req.body)?, Some(&service.spec))?;
     resolve_networks(api, &mut spec).await?;
     admission::ports::check_reserved(&spec, &api.control.local_state())?;
-    // A client that knows only Docker's fields drops swarmr's extensions.
+    // A client that knows only Docker's fields drops swarmr's extensions, so keep the stored ones.
     let knows_ours = spec.swarmr.is_some();
     if !knows_ours && let Some(mut own) = service.spec.swarmr.clone() {
         own.keep_ports_of(spec.ports());

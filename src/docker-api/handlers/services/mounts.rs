@@ -1,5 +1,6 @@
-//! Warnings about a service's bind mounts: sources that nodes lack, which an engine would refuse only once the
-//! task is placed, and mounts that lead to the bare engine.
+//! Warnings about a service's bind mounts. They cover source paths that are missing on nodes, which
+//! the engine would reject only after a task is scheduled, and socket mounts that reach the Docker
+//! engine directly instead of swarmr's API.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,7 +40,8 @@ pub(crate) fn missing<'a>(
     })
 }
 
-/// Mounts through which a task reaches the engine instead of the cluster, without opting in.
+/// Returns warnings for mounts through which a task reaches the Docker engine instead of the
+/// cluster's API, unless they have the `bare-engine` option.
 fn bare_engine_warnings(spec: &ServiceSpec, is_alongside_swarm: bool) -> Vec<String> {
     let mounts = &spec.task_template.container_spec.mounts;
     let has_socket = mounts.iter().any(Mount::binds_engine_socket);

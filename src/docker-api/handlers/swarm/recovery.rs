@@ -14,7 +14,8 @@ use crate::{HandlerResult, admit};
 pub(crate) async fn force_new_cluster(api: &Api, request: InitRequest) -> HandlerResult {
     let (spec, availability) = (request.spec.clone(), request.availability);
     let node = api.control.init(request).await?;
-    // The recovery itself is not a write to the log, so the request has no operation yet.
+    // The recovery itself is not a write to the Raft log, so the request has no operation ID yet.
+    // Create one for the writes that follow.
     let mut api = api.clone();
     api.request.write = Some(api.new_write(None));
     apply(&api, node, &spec, availability).await.map_err(|mut error| {
@@ -70,11 +71,12 @@ async fn apply(
     Ok(())
 }
 
-/// `stored` with every setting that `given` has.
+/// Returns `stored` as JSON, with every setting that is set in `given` overriding the stored value.
 fn merged(stored: &ClusterSpec, given: &ClusterSpec) -> Value {
     fn merge(into: &mut Value, given: Value, key: &str) {
         match given {
-            // Go clients send zero values for what they leave out. A history of 0 tasks is a choice.
+            // Go clients send zero values for unset fields, so skip those. The exception is
+            // `TaskHistoryRetentionLimit`, where 0 is a valid setting.
             Value::Null | Value::Bool(false) => {}
             _ if given == "" || (given == 0 && key != "TaskHistoryRetentionLimit") => {}
             Value::Object(fields) => {

@@ -17,7 +17,7 @@ use crate::http::error::ApiError;
 /// A requested root change: the fields of `CAConfig` that are not stored, and the request's flags.
 #[derive(Default)]
 pub(crate) struct RotationRequest {
-    /// PEM. Empty if swarmr is to generate the root.
+    /// The new root certificate as PEM. Empty if swarmr is to generate the root.
     certificate: String,
     key: String,
     /// Abort the rotation that is in progress.
@@ -28,7 +28,8 @@ pub(crate) struct RotationRequest {
 }
 
 impl RotationRequest {
-    /// Removes the root and its key from the settings, which every client can read.
+    /// Moves the root certificate and its key out of `spec`, because every client can read the
+    /// stored spec.
     pub(crate) fn take_from(spec: &mut ClusterSpec) -> Self {
         let mut take = |name: &str| match spec.ca_config.other.remove(name) {
             Some(Value::String(text)) => text,

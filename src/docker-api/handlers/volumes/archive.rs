@@ -1,8 +1,8 @@
 //! Backups and restores of a volume on any node, as tar streams.
 //!
-//! The node does the work on files. This manager relays the archive, writes the audit record, and stops
-//! and starts services. Each request runs in its own task, so that services start again even if the
-//! client disconnects.
+//! The volume's node reads and writes the files. This manager relays the archive, writes the audit
+//! record, and stops and starts services. Each request runs in its own tokio task, so that services
+//! are started again even if the client disconnects.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -33,14 +33,16 @@ use crate::http::query::Query;
 use crate::http::reply;
 use crate::http::upload::Upload;
 
-/// For tasks to stop, including their grace period.
+/// Deadline for the tasks that use the volume to stop, including their grace period.
 const STOP_WITHIN: Duration = Duration::from_secs(300);
-/// Attempts to start a service again, which outlast the election of a new leader.
+/// Number of attempts to start a stopped service again. Together they take longer than a leader
+/// election.
 const START_ATTEMPTS: u32 = 10;
 const START_RETRY: Duration = Duration::from_secs(1);
-/// How long the rest of a refused upload is read, so that the client sees the refusal and not a reset.
+/// How long the rest of a rejected upload is read and discarded, so that the client receives the
+/// error response instead of a connection reset.
 const DISCARD_FOR: Duration = Duration::from_secs(2);
-/// Chunks of an archive that wait for the client.
+/// Number of archive chunks that are buffered for the client.
 const QUEUE: usize = 4;
 
 pub(crate) async fn backup(api: &Api, request: Request<Upload>, name: &str) -> HandlerResult {
@@ -73,7 +75,8 @@ pub(crate) async fn backup(api: &Api, request: Request<Upload>, name: &str) -> H
         }
     });
     let running: Vec<String> = beginning.await.map_err(internal)??;
-    // Only an explicit end completes the response. Anything else aborts the connection.
+    // Only the end marker `Ok(None)` completes the response. An error or a closed channel aborts
+    // the connection.
     let frames = stream::poll_fn(move |context| {
         body.poll_recv(context).map(|next| match next {
             Some(Ok(chunk)) => chunk.map(|chunk| Ok(Frame::data(chunk))),
@@ -124,7 +127,8 @@ async fn restore_from(
     let mut job = Job::connect(api, &state, name, node).await?;
     let restored = job.restore(stop, force, body).await;
     job.finish(restored).await?;
-    // The claim on the volume lasts until the previous files are removed. That is no part of the result.
+    // Wait for the node to release the volume, which it does after deleting the previous files. The
+    // outcome of that cleanup does not affect the result.
     let _ = job.receive().await;
     let (state, hostname) = (api.control.local_state(), job.hostname);
     let elsewhere = state.volume_node(name).filter(|bound| *bound != node);
@@ -141,7 +145,8 @@ async fn restore_from(
     })
 }
 
-/// The node in the query, else the bound one, else the only one with the volume. `None` if no node has it.
+/// Chooses the volume's node: the one in the query, else the one that the volume is bound to, else
+/// the only one that has the volume. Returns `None` if no node has it.
 fn locate(state: &State, name: &str, query: &Query) -> Result<Option<NodeId>, ApiError> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
     let starts_well = name.starts_with(|first: char| first.is_ascii_alphanumeric());
@@ -285,7 +290,8 @@ impl Job {
         if self.receive().await? != ArchiveMessage::Proceed {
             return Err(out_of_order());
         }
-        // Tasks would otherwise avoid a copy that was released before.
+        // If this copy was marked as outdated when the volume was released, bind the volume to it.
+        // Otherwise tasks would avoid the restored data.
         let state = self.api.control.local_state();
         if state.volume_node(&self.name).is_none() && state.is_outdated_copy(&self.name, node) {
             self.record(VolumeAction::Bind { node }).await?;
@@ -293,7 +299,8 @@ impl Job {
         Ok(())
     }
 
-    /// Stops early if the node closes the stream. Its next message gives the reason.
+    /// Sends the request body to the node. Returns early without an error if the node closes the
+    /// stream, because the node's next message gives the reason.
     async fn upload(&mut self, body: &mut Upload) -> Result<(), ApiError> {
         loop {
             let next = async {
@@ -324,7 +331,8 @@ impl Job {
         self.propose(Op::ChangeVolume { name, action }).await
     }
 
-    /// Each change is an operation of its own, because a stream cannot be replayed under an idempotency key.
+    /// Proposes `op` under its own operation ID. The request's idempotency key is not used, because
+    /// a stream cannot be replayed.
     async fn propose(&mut self, op: Op) -> Result<(), ApiError> {
         self.api.request.write = None;
         self.api.propose(op).await?;
@@ -338,7 +346,8 @@ impl Job {
             self.api.authorize(&steer(*id, ServiceAction::Start))?;
         }
         for (id, name) in services {
-            // Listed first, because a proposal that fails may still take effect.
+            // Record the service before stopping it, because a proposal that returns an error may
+            // still take effect.
             self.stopped.push((id, name));
             self.propose(steer(id, ServiceAction::Stop)).await?;
         }
@@ -353,7 +362,7 @@ impl Job {
         }
     }
 
-    /// Starts the stopped services, whatever the result.
+    /// Starts the services that this job stopped, whether or not the job succeeded.
     async fn finish<T: Send>(&mut self, mut result: Result<T, ApiError>) -> Result<T, ApiError> {
         for (id, name) in std::mem::take(&mut self.stopped) {
             if let Err(error) = self.start_service(id).await {
@@ -382,7 +391,8 @@ impl Job {
     }
 }
 
-/// The running services with a task on that copy, or whose next task would use it.
+/// Returns the running services that have a task on `node`'s copy of the volume, or whose next task
+/// would use that copy.
 fn services_to_stop(
     state: &State,
     name: &str,

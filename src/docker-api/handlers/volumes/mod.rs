@@ -143,8 +143,8 @@ pub(crate) async fn change(
     reply::empty(StatusCode::OK)
 }
 
-/// A volume can be bound before it exists, which selects its node in advance. Binding it to a node without
-/// its data needs `force`.
+/// Checks a request to bind a volume to `node`. A volume can be bound before it exists, which
+/// selects its node in advance. If the data is only on other nodes, binding requires `force`.
 fn check_binding(state: &State, name: &str, node: NodeId, force: bool) -> Result<(), ApiError> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
     if name.len() > NAME_BYTES_MAX
@@ -202,7 +202,8 @@ pub(crate) async fn remove(api: &Api, req: &BufferedRequest, name: &str) -> Hand
             Err(error) => errors.push(format!("node {}: {error}", node.description.hostname)),
         }
     }
-    // A service that is created next must not be bound to a copy that is gone.
+    // Wait until the state no longer lists the removed copies, so that a service created right
+    // afterwards is not bound to one of them.
     let unlisted = async {
         while api
             .control

@@ -17,7 +17,7 @@ use crate::http::reply;
 use crate::http::request::BufferedRequest;
 
 const ANONYMOUS_ONLY_SINCE: ApiVersion = ApiVersion::new(1, 42);
-/// The engine walks every file to delete a volume.
+/// Deadline for deleting one volume. It is long because the engine walks every file.
 const ENGINE_DEADLINE: Duration = Duration::from_secs(600);
 
 /// Prunes with the meaning that the request has in the client's API version.
@@ -47,7 +47,7 @@ pub(crate) async fn prune(api: &Api, req: &BufferedRequest) -> HandlerResult {
                 deleted.push(name);
                 reclaimed += volume["UsageData"]["Size"].as_u64().unwrap_or(0);
             }
-            // It has come into use, or another request has removed it.
+            // The volume has come into use, or another request has removed it.
             (status, _) if status.is_client_error() => {}
             (status, value) => return Err(crate::http::error::engine_message(status, &value)),
         }

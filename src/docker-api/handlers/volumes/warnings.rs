@@ -7,7 +7,8 @@ use swarmr_spec::{ServiceId, ServiceSpec, UpdateOrder};
 use swarmr_state::State;
 use swarmr_state::objects::volume::{Affinity, VolumeUse};
 
-/// A service with a volume per slot would otherwise get one warning for each.
+/// Maximum number of per-volume warnings. A service with one volume per slot would otherwise get a
+/// warning for every slot.
 const WARNINGS_MAX: usize = 5;
 
 pub(crate) fn warnings(state: &State, id: ServiceId, spec: &ServiceSpec) -> Vec<String> {

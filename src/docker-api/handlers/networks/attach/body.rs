@@ -1,7 +1,7 @@
-//! Reading and rewriting the network settings in the engine's request bodies. Pure.
+//! Reads and rewrites the network settings in the bodies of engine requests. Performs no I/O.
 //!
-//! The engine matches keys without regard to case, and so does this module. Everything that it
-//! does not know stays as the client sent it.
+//! Keys are matched case-insensitively, as the engine does. Fields that this module does not know
+//! stay as the client sent them.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
@@ -33,7 +33,7 @@ impl CreateBody {
         self.0
     }
 
-    /// The networks that it names, the primary one first.
+    /// Returns the networks that the body names, the primary one first.
     pub(super) fn networks(&self) -> Vec<String> {
         let mode = self.mode();
         let others = self.endpoints().into_iter().flat_map(Map::keys);
@@ -45,7 +45,8 @@ impl CreateBody {
         self.endpoints()?.get(network)
     }
 
-    /// Replaces `network` by its engine network, with the reserved addresses.
+    /// Replaces the cluster network `network` with the engine network that implements it, and sets
+    /// the reserved addresses.
     pub(super) fn attach(&mut self, network: &str, attachment: &ReservedAttachment) {
         let is_primary = self.mode() == network;
         let has_own_mac = is_primary && !text(&self.0, &[MAC]).is_empty();
@@ -137,7 +138,8 @@ pub(super) fn requested_addresses(
 
 /// Puts the reserved addresses into an endpoint's settings.
 pub(super) fn fill_endpoint(endpoint: &mut Value, attachment: &ReservedAttachment, sets_mac: bool) {
-    // A client that copies an inspected container sends the cluster's id, which the engine lacks.
+    // A client that recreates a container from its inspect output sends the cluster network's ID,
+    // which the engine does not know.
     object(endpoint).retain(|key, _| !key.eq_ignore_ascii_case("NetworkID"));
     let Some(overlay) = attachment.overlay else {
         return;
@@ -146,7 +148,8 @@ pub(super) fn fill_endpoint(endpoint: &mut Value, attachment: &ReservedAttachmen
     if let Some(address) = overlay.address6 {
         *entry(endpoint, &["IPAMConfig", "IPv6Address"]) = address.to_string().into();
     }
-    // Other nodes assume this address until they learn of another one.
+    // Use the MAC address derived from the IP address, because other nodes assume it until they
+    // learn a different one.
     if sets_mac && text(endpoint, &[MAC]).is_empty() {
         *entry(endpoint, &[MAC]) = mac_of(overlay.address).to_string().into();
     }

@@ -1,7 +1,8 @@
-//! Attaching standalone containers to the cluster's networks.
+//! Attaches standalone containers to the cluster's networks.
 //!
-//! The engine knows such a network only under another name, and does not assign its addresses. So
-//! each request gets an address from the managers and is rewritten before the engine sees it.
+//! The engine knows a cluster network only under a different name, and does not allocate its
+//! addresses. So for each request an address is reserved with the managers, and the request is
+//! rewritten before it is forwarded to the engine.
 
 mod body;
 
@@ -38,7 +39,7 @@ const LABEL_TASK: &str = "com.docker.swarm.task.id";
 
 /// `POST /containers/create`.
 pub(crate) async fn create_container(api: &Api, mut req: BufferedRequest) -> HandlerResult {
-    // The engine explains what is wrong with a body that cannot be read.
+    // Forward an unparsable body unchanged, so that the engine reports the error.
     let Ok(mut body) = lenient::as_sent(&req.body).map(CreateBody::new) else {
         return Ok(api.engine.pass(&req).await?);
     };
@@ -61,7 +62,8 @@ pub(crate) async fn create_container(api: &Api, mut req: BufferedRequest) -> Han
     if reserved.is_empty() && deferred.is_empty() {
         return Ok(api.engine.pass(&req).await?);
     }
-    // The body now has endpoint settings that older clients do not know.
+    // The request keeps the client's API version, and older versions do not read the MAC address
+    // from the endpoint settings.
     if req.version < PER_NETWORK_SETTINGS {
         body.copy_mac_address_to_container();
     }
@@ -130,7 +132,8 @@ pub(crate) async fn connect(api: &Api, req: &BufferedRequest, name: &str) -> Han
     Ok(response)
 }
 
-/// After a container was started, waits until its names resolve, if it may be on a cluster network.
+/// Waits until the DNS names of a just-started container resolve. Returns immediately if the
+/// container cannot be on a cluster network.
 pub(crate) async fn register_started(api: &Api) {
     let assignment = api.control.assignment();
     if assignment.is_some_and(|it| it.attachments.is_some()) {
@@ -144,7 +147,8 @@ async fn refresh(api: &Api) {
     }
 }
 
-/// Reserves an address on the cluster's network `name`; `None` if the name is not the cluster's.
+/// Reserves an address on the cluster network `name`. Returns `None` if `name` is not a cluster
+/// network.
 async fn reserve(
     api: &Api,
     name: &str,
@@ -158,7 +162,8 @@ async fn reserve(
         return Ok(None);
     }
     let catalog = Catalog::cached(api);
-    // A node that has just started does not know the level yet; the managers check it too.
+    // A node that has just started does not know the cluster's format level yet and skips this
+    // check. The managers check the level too.
     if catalog
         .level()
         .is_some_and(|level| level < ClusterVersion::THIRD)
@@ -185,7 +190,8 @@ async fn reserve(
         Ok(attachment) => Ok(Some(attachment)),
         Err(AttachError::NoSuchNetwork) => Ok(None),
         Err(AttachError::Rejected(rejected)) => Err(rejected.into()),
-        // A network that the engine knows, such as one of Docker's swarm, needs no managers.
+        // The managers are unavailable, but they are not needed for a network that the engine
+        // itself has, such as a Docker Swarm network.
         Err(AttachError::Unavailable(_))
             if catalog.find(name)?.is_none() && inspect(api, name).await.is_some() =>
         {
@@ -198,7 +204,8 @@ async fn reserve(
     }
 }
 
-/// A task's addresses are part of the cluster's state, so only its service can change them.
+/// Rejects network changes to a task's container. A task's addresses are part of the cluster state,
+/// so only a service update can change them.
 async fn refuse_task(api: &Api, container: &str) -> Result<(), ApiError> {
     let path = format!("/containers/{}/json", encode(container));
     let request = api
