@@ -8,8 +8,8 @@ use swarmr::cli::{self, DaemonArgs, DataplaneArgs, Parsed};
 use swarmr::daemon::dataplane::{self, DataplaneOptions};
 use swarmr::daemon::{self, DaemonOptions, LogFormat};
 
-/// One thread allocates each published state and other threads free it, which the C library's
-/// allocator handles slowly.
+/// Uses mimalloc because each published cluster state is allocated on one thread and freed on
+/// others, a pattern that the C library's allocator handles slowly.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -1,4 +1,5 @@
-//! Messages on a byte stream between nodes: four bytes of length, then the state's encoding.
+//! Length-prefixed messages on a byte stream between nodes: a four-byte length, then the message in
+//! the codec that the cluster state uses.
 //!
 //! Nothing is read ahead, so the stream can carry another protocol after a message.
 
@@ -12,8 +13,8 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::timeout;
 
 const MESSAGE_BYTES_MAX: usize = 1 << 20;
-/// How long a peer that is connected may make no progress. Flushing a large volume takes minutes.
-/// The transport detects a dead peer within seconds.
+/// Timeout for a connected peer that makes no progress. It is long, because flushing a large volume
+/// takes minutes. The transport detects a dead peer within seconds.
 const STALL: Duration = Duration::from_secs(600);
 
 pub async fn send(
@@ -35,7 +36,8 @@ pub async fn receive<T: DeserializeOwned>(stream: &mut (impl AsyncRead + Unpin))
         stream.read_exact(&mut bytes).await?;
         Ok(bytes)
     });
-    // Callers treat `UnexpectedEof` as the end of the data that the messages carry.
+    // Do not pass on `UnexpectedEof`, because callers would mistake a closed stream for the end of
+    // the data that the messages carry.
     let bytes = bytes.await.map_err(|error| match error.kind() {
         io::ErrorKind::UnexpectedEof => io::Error::other("the other node closed the stream"),
         _ => error,

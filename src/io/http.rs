@@ -134,7 +134,8 @@ fn http_proxy_uses_tls() -> bool {
 /// Converts an error without its URL, whose path may be a secret.
 fn redact(error: reqwest::Error) -> io::Error {
     let error: &dyn Error = &error.without_url();
-    // The two outer layers add nothing: "error sending request: client error (Connect)".
+    // Skip the two outermost errors, which add no information: "error sending request: client error
+    // (Connect)".
     let causes = iter::successors(Some(error), |&error| error.source());
     io::Error::other(in_words(causes.take(3).last().unwrap_or(error)))
 }
@@ -162,7 +163,7 @@ impl FromStr for Target {
         Ok(Self {
             is_encrypted,
             authority: authority.to_string(),
-            // The formatted path starts with a slash even if it is empty before the query.
+            // `to_string` adds the leading slash even if the URL has a query but no path.
             path: uri
                 .path_and_query()
                 .map_or_else(|| "/".to_owned(), |path| path.to_string()),

@@ -1,4 +1,5 @@
-//! Connections from the sockets that tasks get in place of the engine's.
+//! Connections on the per-task API sockets, which are mounted into containers in place of the
+//! engine's socket.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,11 +13,11 @@ pub struct TaskConnection {
     /// The task's name, such as `web.1.ID`.
     pub task: Arc<str>,
     pub stream: UnixStream,
-    /// Counts against the task's limit until the connection is closed.
+    /// Counts against the task's connection limit until the connection is closed.
     pub permit: OwnedSemaphorePermit,
 }
 
-/// The directory of the task sockets of the daemon that listens on `socket`.
+/// Returns the directory that holds the task sockets, given the path of the daemon's API socket.
 pub fn task_socket_directory(socket: &Path) -> PathBuf {
     socket.with_added_extension("tasks")
 }

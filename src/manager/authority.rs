@@ -30,7 +30,8 @@ pub struct Issued {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct TokenGrant {
     pub(crate) role: Role,
-    /// The token whose use is counted on admission; `None` for Docker's two permanent tokens.
+    /// The token whose use count increases when the node is admitted; `None` for Docker's two
+    /// permanent tokens.
     pub(crate) token: Option<TokenId>,
 }
 
@@ -62,8 +63,9 @@ pub fn issue(
     let former = &cluster.authority.root_pem;
     let (chain_pem, roots_pem) = match rotation {
         None => (chain, former.clone()),
-        // Peers that trust only the old root need the cross-signed new one. A node that joins with
-        // a token looks for the old root itself.
+        // During a root rotation, peers that trust only the old root need the cross-signed new
+        // root. The old root is included too, because a joining node looks for it in the chain to
+        // match its token.
         Some(rotation) => (
             format!("{chain}{}{former}", rotation.next.cross_signed_pem),
             format!("{former}{}", authority.root_pem),

@@ -1,10 +1,11 @@
 //! Detects cloned nodes. If a VM's image is copied after it has joined, two hosts have the node's
 //! ID, certificate and keys.
 //!
-//! Each daemon start generates a random start ID, and the real node is the one that responds at the
-//! node's address. Before a session with an unknown start ID gets any work, the leader dials that
-//! address. After a plain restart it finds the same ID there. If nothing responds, the node has
-//! moved. Duplicated packets cannot produce a different ID.
+//! Each daemon generates a random start ID when it starts. The real node is the host that responds
+//! at the node's registered address. Before a session with an unknown start ID gets any work, the
+//! leader dials that address and compares start IDs. The same ID means a plain restart, a different
+//! ID means that the session comes from a clone, and no response means that the node has moved.
+//! Duplicated packets cannot produce a different ID, so they cause no false alarm.
 
 use std::time::Duration;
 
@@ -21,8 +22,8 @@ use crate::returning::is_impostor;
 use crate::session::send_final;
 use crate::store::Store;
 
-/// Deadline for one probe. Together with `PAUSE`, it is shorter than the agent's timeout for its
-/// leader.
+/// Deadline for one probe. Together with `PAUSE`, it is shorter than the time after which the
+/// waiting agent gives up on the leader.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Number of unanswered probes after which the caller is accepted as the node.
 const ATTEMPTS: u32 = 5;
@@ -103,7 +104,8 @@ async fn is_clone(store: &Store, node: &Node, start: u64, sender: &mut FramedSen
         if found == Some(start) || found.is_none() && node.is_down() {
             return false;
         }
-        // Keep the waiting agent from timing out. This also detects whether it has exited.
+        // Send a heartbeat so that the waiting agent does not time out. Sending also detects
+        // whether the agent has exited.
         if let Ok(heartbeat) = codec::encode(&ToAgent::Heartbeat) {
             let _ = sender.send(Bytes::from(heartbeat)).await;
         }

@@ -73,7 +73,8 @@ pub(crate) async fn answer(
 async fn propose(store: &Store, proposal: Proposal) -> ControlResponse {
     match store.propose_for(proposal).await {
         Ok((reply, index)) => {
-            // The forwarding manager responds to its client only after applying the entry itself.
+            // Announce the commit immediately, because the forwarding manager responds to its
+            // client only after it has applied the entry itself.
             store.raft().announce(index);
             ControlResponse::Proposed { reply, index }
         }
@@ -85,7 +86,8 @@ async fn propose(store: &Store, proposal: Proposal) -> ControlResponse {
     }
 }
 
-/// Proposes a change to a node's own objects, through whichever manager leads.
+/// Proposes a change to the requesting node's own objects, forwarding it to the leader if
+/// necessary.
 async fn propose_for_node(store: &Store, op: Op) -> ControlResponse {
     match store.propose(op, None).await {
         Ok(reply) => ControlResponse::Proposed {

@@ -49,8 +49,8 @@ pub fn begin(
             Position { term, index }
         }
     };
-    // The same state may have been recovered before, and nodes never follow an older recovery
-    // epoch. The epoch is therefore derived from the clock.
+    // Derive the recovery epoch from the clock. The same state may have been recovered before, and
+    // nodes never follow an epoch that is older than one they have seen.
     let seconds = u64::try_from(now.0 / 1_000_000_000).unwrap_or(0);
     let newest = seconds.saturating_mul(swarmr_raft::ERA);
     let at = Position {
@@ -58,7 +58,7 @@ pub fn begin(
         index: found.index + 1,
     };
     let at = at.in_next_era();
-    // Greater than every ID that the old group has assigned or may still assign.
+    // The new Raft ID is greater than every ID that the old group has assigned or may still assign.
     let raft_id = at.term + at.index;
     let member = Member {
         id: raft_id,

@@ -26,8 +26,9 @@ const GRANT_TTL: Duration = Duration::from_secs(120);
 const GRANTS_MAX: usize = 1_000;
 /// Deadline for a joining node to respond when the manager dials it back.
 const DIAL_BACK_TIMEOUT: Duration = Duration::from_secs(3);
-/// Lifetime of a node's first certificate. A client that presents a token gets one even if it never
-/// completes the join, so it must not outlive the token by much. Members renew it in time.
+/// Lifetime of a node's first certificate. Any client that presents a token gets one, even if it
+/// never completes the join, so the certificate must not outlive the token by much. An admitted
+/// node renews it before it expires.
 const FIRST_CERTIFICATE_LIFETIME: Duration = Duration::from_secs(600);
 const REQUEST_BYTES_MAX: usize = 64 << 10;
 
@@ -191,7 +192,7 @@ async fn admit(store: &Store, grants: &Grants, peer: &Peer, request: AdmitReques
         availability: request.availability,
         addr: request.addr,
         data_path_addr: request.data_path_addr,
-        // Its tunnel keys are validated after it is admitted.
+        // Omit the node's tunnel keys here. They are validated after the node is admitted.
         description: NodeDescription {
             tunnel: None,
             ..request.description

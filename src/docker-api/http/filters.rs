@@ -1,4 +1,5 @@
-//! The `filters` of lists: a JSON map from a key to values, in either of the two forms in use.
+//! The `filters` parameter of list requests: a JSON map from keys to values, in either of the two
+//! encodings that Docker clients use.
 
 use std::collections::BTreeMap;
 
@@ -7,12 +8,13 @@ use swarmr_spec::service::Labels;
 
 use super::error::ApiError;
 
-/// Filters of one request. Values of one key are alternatives, keys must all match.
+/// The filters of one request. An object must match every key, with at least one of that key's
+/// values.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Filters(BTreeMap<String, Vec<String>>);
 
 impl Filters {
-    /// Reads filters as [`read`](Self::read) does; a key that is not `allowed` is refused.
+    /// Parses filters like [`read`](Self::read), and rejects keys that are not in `allowed`.
     pub(crate) fn parse(text: Option<&str>, allowed: &[&str]) -> Result<Self, ApiError> {
         let filters = Self::read(text)?;
         match filters
@@ -28,8 +30,8 @@ impl Filters {
         }
     }
 
-    /// Reads `{"key": {"value": true}}` or `{"key": ["value"]}`. Nothing, or an empty text, is no
-    /// filter.
+    /// Parses `{"key": {"value": true}}` or `{"key": ["value"]}`. A missing or empty parameter
+    /// means no filters.
     pub(crate) fn read(text: Option<&str>) -> Result<Self, ApiError> {
         let text = text.unwrap_or_default().trim();
         if text.is_empty() || text == "null" {
@@ -50,7 +52,7 @@ impl Filters {
         Ok(Self(filters))
     }
 
-    /// The values of a key; none when it is absent.
+    /// Returns the values of a key, or an empty slice if the key is absent.
     pub(crate) fn values(&self, key: &str) -> &[String] {
         self.0.get(key).map_or(&[], Vec::as_slice)
     }
@@ -59,19 +61,19 @@ impl Filters {
         !self.values(key).is_empty()
     }
 
-    /// Whether the key is absent or one of its values fits.
+    /// Returns whether the key is absent or one of its values satisfies `fits`.
     pub(crate) fn fits(&self, key: &str, fits: impl Fn(&str) -> bool) -> bool {
         let values = self.values(key);
         values.is_empty() || values.iter().any(|value| fits(value))
     }
 
-    /// Whether the key is absent or one of its values begins `text`.
+    /// Returns whether the key is absent or one of its values is a prefix of `text`.
     pub(crate) fn fits_start(&self, key: &str, text: &str) -> bool {
         self.fits(key, |value| text.starts_with(value))
     }
 
-    /// Whether the key is absent or one of its values is a part of `text`; `^` and `$` tie it to the
-    /// ends, as in `^web$`.
+    /// Returns whether the key is absent or one of its values is a substring of `text`. `^` and `$`
+    /// anchor the value, as in `^web$`.
     pub(crate) fn fits_part(&self, key: &str, text: &str) -> bool {
         self.fits(key, |value| {
             let (part, begins) = match value.strip_prefix('^') {
@@ -87,14 +89,15 @@ impl Filters {
         })
     }
 
-    /// Whether `labels` have every one of the key's values, each `name` or `name=value`.
+    /// Returns whether `labels` match all of the key's values, each of the form `name` or
+    /// `name=value`.
     pub(crate) fn fits_labels(&self, key: &str, labels: &Labels) -> bool {
         self.values(key)
             .iter()
             .all(|wanted| has_label(labels, wanted))
     }
 
-    /// The same for the objects of a swarm, for which Docker reads `name=` as `name`.
+    /// Like `fits_labels`, but for swarm objects, where Docker treats `name=` as `name`.
     pub(crate) fn fits_swarm_labels(&self, key: &str, labels: &Labels) -> bool {
         self.values(key).iter().all(|wanted| {
             let name = wanted.strip_suffix('=').filter(|name| !name.contains('='));
@@ -114,7 +117,7 @@ impl Filters {
         self.check_words(key, words)
     }
 
-    /// A key whose values must be words of a list.
+    /// Checks that every value of the key is one of `words`.
     pub(crate) fn check_words(&self, key: &str, words: &[&str]) -> Result<(), ApiError> {
         match self
             .values(key)
@@ -129,7 +132,7 @@ impl Filters {
         }
     }
 
-    /// A boolean key: `None` when it is absent.
+    /// Parses a boolean filter. Returns `None` if the key is absent.
     pub(crate) fn flag(&self, key: &str) -> Result<Option<bool>, ApiError> {
         match self.values(key) {
             [] => Ok(None),
@@ -142,12 +145,12 @@ impl Filters {
         }
     }
 
-    /// The values of a key, which is a filter no more.
+    /// Removes a key and returns its values.
     pub(crate) fn take(&mut self, key: &str) -> Vec<String> {
         self.0.remove(key).unwrap_or_default()
     }
 
-    /// One more value of a key.
+    /// Adds a value to a key.
     pub(crate) fn add(&mut self, key: &str, value: &str) {
         self.0
             .entry(key.to_owned())
@@ -155,7 +158,7 @@ impl Filters {
             .push(value.to_owned());
     }
 
-    /// As JSON, in the form that every engine reads.
+    /// Serializes the filters as JSON, in the encoding that every engine accepts.
     pub(crate) fn to_json(&self) -> String {
         let map: BTreeMap<&str, BTreeMap<&str, bool>> = self
             .0
@@ -169,7 +172,7 @@ impl Filters {
     }
 }
 
-/// Whether `labels` have `wanted`, which is `name` or `name=value`.
+/// Returns whether `labels` contain `wanted`, which is `name` or `name=value`.
 pub(crate) fn has_label(labels: &Labels, wanted: &str) -> bool {
     match wanted.split_once('=') {
         Some((name, value)) => labels.get(name).is_some_and(|has| has == value),

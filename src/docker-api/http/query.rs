@@ -20,7 +20,8 @@ impl ApiVersion {
     pub(crate) const OURS_TEXT: &str = "1.53";
     /// The oldest version that this server accepts.
     pub(crate) const OLDEST: Self = Self::new(1, 24);
-    /// The oldest version used in requests to an engine. Newer engines reject older ones.
+    /// The oldest version used in requests to an engine, because recent engines reject older API
+    /// versions.
     pub(crate) const ENGINE_FLOOR: Self = Self::new(1, 41);
 
     pub const fn new(major: u32, minor: u32) -> Self {
@@ -111,8 +112,8 @@ impl Query {
         texts.join("&")
     }
 
-    /// Reads a flag for which any value but an empty or negative one is true (`force`, `follow`,
-    /// …).
+    /// Reads a flag that is true unless it is absent, empty, `0`, `no`, `false` or `none` (`force`,
+    /// `follow`, …).
     pub(crate) fn loose_flag(&self, name: &str) -> bool {
         let value = self.get(name).unwrap_or_default().trim().to_lowercase();
         !matches!(value.as_str(), "" | "0" | "no" | "false" | "none")

@@ -21,12 +21,12 @@ pub(crate) const MAX_BYTES: usize = 4 << 20;
 const BACKUPS: [&str; 2] = ["/swarmr/v1/backup/check", "/swarmr/v1/restore"];
 const BACKUP_DEADLINE: Duration = Duration::from_secs(300);
 const MAX_BACKUP_BYTES: usize = 1 << 30;
-/// Maximum excess of an oversized body that is read and discarded, so that the client receives the
-/// error.
+/// How many bytes beyond the size limit are read and discarded, so that the client receives the
+/// error response.
 const MAX_DISCARDED_BYTES: usize = 256 << 20;
 
-/// A request whose body has been read completely. A client that is still writing when the response
-/// arrives would treat that as a broken connection.
+/// A request whose body has been read completely. The body is read before responding, because a
+/// client that is still writing when the response arrives treats that as a broken connection.
 #[derive(Debug, Clone)]
 pub struct BufferedRequest {
     pub version: ApiVersion,
@@ -114,5 +114,5 @@ async fn read_body(mut body: Upload, most: usize) -> Result<Bytes, ApiError> {
     Ok(kept.freeze())
 }
 
-/// After an accept that failed: it will be for lack of file descriptors.
+/// Delay after a failed accept, which usually means that file descriptors have run out.
 pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);

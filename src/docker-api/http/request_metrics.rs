@@ -11,8 +11,8 @@ use swarmr_metrics::{Histogram, Page};
 
 use super::query::split_version;
 
-/// Method and path pattern from the table in `swarmr_access`, so that clients cannot create new label
-/// values.
+/// A request's metric labels: its method and path pattern. They come from the table in
+/// `swarmr_access`, so that clients cannot create new label values.
 pub(crate) type RequestLabels = (&'static str, &'static str);
 
 #[derive(Debug, Default)]

@@ -11,9 +11,9 @@ use super::error::ApiError;
 use super::request::BufferedRequest;
 use crate::Body;
 
-/// Seconds since this manager was last in contact with the others.
+/// Response header with the seconds since this manager was last in contact with the other managers.
 const AGE: HeaderName = HeaderName::from_static(AGE_HEADER);
-/// Number of changes that this manager knows of but has not applied yet.
+/// Response header with the number of changes that this manager knows of but has not applied yet.
 const BEHIND: HeaderName = HeaderName::from_static("x-swarmr-behind");
 
 /// Returns whether the request selects a stale read, by `?stale=true` or by a header. Routes

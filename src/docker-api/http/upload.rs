@@ -20,12 +20,14 @@ use super::request::MAX_BYTES;
 /// Deadline for draining an unread body, and so the longest delay of the response.
 const DEADLINE: Duration = Duration::from_secs(5);
 
-/// A request body that returns to the server if it is dropped before any of it was read.
+/// A request body that is handed back to the server for draining if the handler drops it without
+/// reading any of it.
 #[derive(Debug)]
 pub(crate) struct Upload {
     /// `Some` until this is dropped.
     body: Option<Incoming>,
-    /// `Some` until the first read. From then on, the reader's own limits apply.
+    /// The channel that hands the body back. Cleared on the first read, after which the handler's
+    /// own limits apply.
     back: Option<oneshot::Sender<Incoming>>,
 }
 
@@ -79,7 +81,8 @@ impl Drop for Upload {
 #[derive(Debug)]
 pub(crate) struct Unread {
     body: oneshot::Receiver<Incoming>,
-    /// The client is waiting for `100 Continue` (RFC 9110, 10.1.1), which reading would send.
+    /// Whether the client is waiting for `100 Continue` (RFC 9110, 10.1.1). Reading the body would
+    /// send that response.
     is_withheld: bool,
 }
 

@@ -1,6 +1,6 @@
-//! Generates the OpenAPI 3.1 description from the code. The authorization table provides the
-//! requests and their roles, `route` their handlers, and the types the schemas of bodies. Performs
-//! no I/O.
+//! Generates the OpenAPI 3.1 description from the code. The authorization table lists the requests
+//! and the roles they need, `route` maps each request to its handler, and the body schemas are
+//! derived from the Rust types. Performs no I/O.
 
 mod describe;
 mod operation;

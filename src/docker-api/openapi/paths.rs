@@ -24,7 +24,7 @@ enum Part {
     },
 }
 
-/// The name of a path parameter, by the preceding segment.
+/// Maps a path segment to the name of the path parameter that follows it.
 const NAMES: [(&str, &str); 18] = [
     ("clients", "client"),
     ("configs", "config"),
@@ -80,7 +80,8 @@ impl Request {
     }
 
     pub(super) fn route(&self) -> Route {
-        // Any name works, but a revision must be a number.
+        // Substitute "1" for every parameter. Any value works as a name, but a revision must be a
+        // number.
         let path = self.path(|_| "1".to_owned());
         let method = self.method.parse().unwrap_or_default();
         route::route(&method, &path)

@@ -30,7 +30,8 @@ pub(crate) async fn dispatch(api: &Server, request: Request<Upload>) -> HandlerR
     if let Caller::Task { name } = &api.caller
         && !request.method().is_safe()
     {
-        // The replicated audit log has only changes to the cluster, not those of containers and images.
+        // Log a task's writes here, because the replicated audit log records only changes to the
+        // cluster, not changes to containers and images.
         tracing::info!(target: "swarmr::audit", task = %name, "write request");
     }
     if route == Route::Engine {

@@ -17,7 +17,8 @@ use crate::http::error::ApiError;
 use crate::http::query::split_version;
 use crate::http::request::BufferedRequest;
 
-/// Starts the write of a request that changes the cluster. Returns `None` for any other request.
+/// Creates the idempotency context for a request that changes the cluster. Returns `None` for any
+/// other request.
 pub(crate) fn write_of<B>(
     request: &Request<B>,
     api: &Api,
@@ -58,7 +59,8 @@ pub(crate) async fn once(
                     return answer;
                 }
             }
-            // The request may concern a network of the engine, which needs no quorum.
+            // Continue without a quorum, because the request may concern one of the engine's own
+            // networks, which needs none.
             Err(_) if is_about_networks(route) => {}
             Err(error) => return Err(error.into()),
         }

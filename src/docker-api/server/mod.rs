@@ -1,4 +1,4 @@
-//! Accepting connections and answering their requests.
+//! The server loop: accepts connections and handles their requests.
 
 mod dispatch;
 mod idempotency;
@@ -46,15 +46,15 @@ use crate::http::upload::Upload;
 
 pub(crate) use dispatch::dispatch;
 
-/// Clients at once; more wait.
+/// Maximum concurrent connections on the API socket. Further clients wait.
 const MAX_CONNECTIONS: usize = 1024;
-/// A connection may be idle for so long between requests.
+/// Idle timeout of a connection between requests.
 pub(crate) const IDLE_DEADLINE: Duration = Duration::from_secs(300);
-/// For requests that are being answered when the server stops.
+/// Time allowed for in-flight requests to finish when the server shuts down.
 const DRAIN_DEADLINE: Duration = Duration::from_secs(5);
 
-/// Serves the API on `listener` until `shutdown`, then lets requests finish for a moment.
-/// Everything that it starts has ended when it returns.
+/// Serves the API on `listener` until `shutdown` is cancelled, then gives in-flight requests a few
+/// seconds to finish. All background tasks that it spawned have exited when it returns.
 pub async fn serve(
     listener: UnixListener,
     control: Arc<dyn Control>,
@@ -99,7 +99,7 @@ pub async fn serve_with_tasks(
     let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     loop {
         let accepted = async {
-            // The semaphore is never closed, so there is always a place in the end.
+            // The semaphore is never closed, so a permit eventually becomes available.
             let place = places.clone().acquire_owned().await.ok()?;
             Some((place, listener.accept().await))
         };
@@ -149,7 +149,7 @@ async fn answer_tasks(
     }
 }
 
-/// The context of the listeners and the dispatcher: that of the handlers, and the web UI.
+/// The context of the listeners and the dispatcher: the handlers' `Api`, plus the web UI.
 #[derive(Debug, Clone)]
 pub struct Server {
     api: Api,
@@ -180,7 +180,7 @@ pub(crate) enum RequestSource {
     Socket,
     /// Over TLS.
     Remote(Peer),
-    /// From a browser of this machine, at that address.
+    /// The web UI's loopback listener, with the address of the local browser.
     Loopback(IpAddr),
     /// From the web UI, on behalf of a signed-in user.
     Page,

@@ -15,7 +15,8 @@ use crate::http::error::ApiError;
 use crate::http::reply;
 
 pub(crate) fn repeat(api: &Api, state: &State, route: &Route, record: &Record) -> HandlerResult {
-    // A prune succeeds even if some of its networks were in use again.
+    // A prune succeeds even if the removal of some networks was rejected because they had come into
+    // use.
     if let Some(refused) = &record.refused
         && *route != Route::NetworkPrune
     {

@@ -120,12 +120,13 @@ fn normalise_value(value: Value) -> Result<Value, ApiError> {
     })
 }
 
-/// `Options` is the user's own map in a driver, but a list or a structured object in other places.
+/// Returns whether `value` is a map of strings. This distinguishes a driver's `Options`, whose keys
+/// the user chooses, from other `Options` fields, which are lists or structured objects.
 fn holds_texts(value: &Value) -> bool {
     matches!(value, Value::Object(map) if map.values().all(|value| value.is_string() || value.is_null()))
 }
 
-/// Go reads `null` in a map of strings as the empty string.
+/// Replaces `null` values with empty strings, as Go does when it decodes a map of strings.
 fn nulls_as_empty(mut value: Value) -> Value {
     let entries = value.as_object_mut().into_iter().flat_map(Map::values_mut);
     entries

@@ -17,7 +17,8 @@ pub(crate) enum Shape {
     Unsigned,
     Text,
     Base64,
-    /// One of these in any case. The empty string means that it is not set.
+    /// One of these words, matched case-insensitively. The empty string means that the field is not
+    /// set.
     Word(&'static [&'static str]),
     List(&'static Self),
     /// An object with exactly these fields.
@@ -217,7 +218,8 @@ impl Shape {
     }
 }
 
-/// The paths of the fields that are set in `sent` and missing in `kept`, which is what serde made of it.
+/// Returns the paths of the fields that decoding dropped: those that are set in `sent` but missing
+/// in `kept`, the same body after a round trip through serde.
 pub(crate) fn dropped(sent: &Value, kept: &Value, path: &str) -> Vec<String> {
     match sent {
         _ if is_trivial(sent) => Vec::new(),

@@ -23,11 +23,12 @@ use crate::server::{self, RequestSource, Server};
 /// Deadline for confirming with a quorum that a client is still valid. After that, this manager's
 /// local state is used.
 const RECOGNISE_DEADLINE: Duration = Duration::from_secs(2);
-/// Idle timeout for an unknown client, which only needs to receive its error.
+/// Idle timeout for a connection without a known client certificate. It is short, because such a
+/// client only needs to receive its error response.
 const STRANGER_DEADLINE: Duration = Duration::from_secs(5);
 /// Grace period for responding to the request that stopped the listener.
 const LAST_ANSWER_DEADLINE: Duration = Duration::from_secs(2);
-/// Upper bound for a single sleep.
+/// Upper bound for a single sleep while waiting for a client's certificate to expire.
 const LONGEST_WAIT: Nanos = Nanos::from_secs(24 * 3600);
 
 /// A connection's address and the client certificate that it presented, if any.

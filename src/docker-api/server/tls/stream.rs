@@ -13,7 +13,7 @@ use tokio_util::sync::{CancellationToken, DropGuard, WaitForCancellationFutureOw
 pub(super) struct Revocable {
     stream: Stream,
     revoked: CancellationToken,
-    /// The future of `revoked`, which wakes a pending read.
+    /// Completes when `revoked` is cancelled, which wakes a pending read.
     wait: Pin<Box<WaitForCancellationFutureOwned>>,
     /// Signals on drop that the connection is closed.
     _over: DropGuard,

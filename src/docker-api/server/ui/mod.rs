@@ -1,5 +1,5 @@
-//! The API's side of the web UI: listeners for browsers and the identity of their users. The UI
-//! itself is a layer above, in `src/page`. It is passed to [`super::serve`] as a [`UiHandler`] and
+//! The API server's side of the web UI: listeners for browsers and the identity of their users. The
+//! UI itself is a layer above, in `src/ui`. It is passed to [`super::serve`] as a [`UiHandler`] and
 //! calls the API through an [`InProcessClient`].
 
 mod in_process;
@@ -120,7 +120,8 @@ impl UiRequest {
         is_good.then(|| self.insider(Caller::Guest { invitation, from }))
     }
 
-    /// Returns whether a client's certificate is still valid. A stream may have started long ago.
+    /// Returns whether a client's certificate is still valid. This is checked again because a
+    /// streaming request may have been authenticated long ago.
     fn lets_in(&self, id: ClientId) -> bool {
         let state = self.api.control.local_state();
         let client = state.client(id);
@@ -176,7 +177,8 @@ pub(crate) async fn answer(
     };
     let form = match request::read_within(request::DEADLINE, body, most).await {
         Err(error) if is_known => return Err(error),
-        // The handler then reports that the user is not signed in.
+        // Ignore an unauthenticated browser's unreadable form. The handler then reports that the
+        // user is not signed in.
         form => form.unwrap_or_default(),
     };
     // Forms use the same encoding as queries.

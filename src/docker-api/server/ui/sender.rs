@@ -48,7 +48,8 @@ pub(crate) fn check_sender(
     Err(error)
 }
 
-/// Some browsers send only `Origin` with a WebSocket request.
+/// Returns whether the request came from a browser. `Origin` counts too, because some browsers omit
+/// `Sec-Fetch-Site` from WebSocket requests.
 fn is_from_browser(headers: &HeaderMap) -> bool {
     headers.contains_key(&SITE) || headers.contains_key(&ORIGIN)
 }
