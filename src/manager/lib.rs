@@ -59,7 +59,8 @@ use self::unresponsive::Missing;
 
 /// Entries between snapshots; the same as Docker's default.
 const SNAPSHOT_EVERY: u64 = 10_000;
-/// Entries kept behind a snapshot for members that lag.
+/// Log entries that are kept although a snapshot covers them, so that lagging members can catch up
+/// from the log.
 const KEEP_BEHIND: u64 = 5_000;
 pub const SEGMENT_BYTES: u64 = 16 << 20;
 /// Deadline for the manager's tasks to exit during shutdown.
@@ -80,9 +81,9 @@ pub struct ManagerConfig {
     pub sealing: Option<Sealing>,
     /// The transport for fetching the nodes' resource usage.
     pub loads: Arc<dyn LoadSource>,
-    /// Whether another manager has reached this one at its recorded address. Until then it requests
-    /// no votes, because another host may run with a copy of its disk and both would count as one
-    /// candidate.
+    /// Whether another manager has reached this one at its recorded address. Until then this
+    /// manager requests no votes, because another host may run with a copy of its disk, and the two
+    /// hosts would count as one candidate.
     pub introduced: watch::Sender<bool>,
 }
 
@@ -261,8 +262,8 @@ impl Manager {
         }
     }
 
-    /// Stops the manager. A leader first transfers leadership, so it must still be able to receive
-    /// from its successor.
+    /// Stops the manager. A leader first transfers leadership, so the node must still be able to
+    /// receive messages from the new leader.
     pub async fn stop(&self) {
         self.store.raft().leave_gracefully().await;
         self.raft.send_replace(None);
@@ -278,7 +279,7 @@ impl Manager {
 }
 
 /// Starts the leader's tasks when this member is elected, and stops them when the term ends. When
-/// another leader is lost, has gossip check whether its node is alive.
+/// another manager stops being the leader, makes gossip check whether that manager's node is alive.
 async fn follow_leadership(
     store: Store,
     clock: Arc<dyn Clock>,

@@ -51,7 +51,8 @@ impl LoadReader {
         }
     }
 
-    /// Returns the resource usage of those of `nodes` that respond within 2 s, and of their tasks.
+    /// Returns the resource usage of `nodes` and their tasks. Nodes that do not respond within 2 s
+    /// are listed as missing.
     pub async fn of(&self, nodes: &[NodeId]) -> Loads {
         let state = self.states.borrow().clone();
         let result = futures::stream::iter(nodes.iter().copied()).map(|node| {

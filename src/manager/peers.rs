@@ -51,7 +51,8 @@ pub async fn connect(
 
 /// Returns the start ID of the daemon that responds as `node` at `addr`, or `None` if there is no
 /// response or the release is too old. Dials a new connection, because a pooled one may lead to the
-/// previous daemon, and the pool's backoff would delay one that has just started.
+/// node's previous daemon, and the pool's backoff would delay reaching a daemon that has just
+/// started.
 pub async fn start_of(
     endpoint: &Endpoint,
     node: NodeId,

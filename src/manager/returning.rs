@@ -15,8 +15,8 @@ use crate::store::Store;
 
 const REQUEST_BYTES_MAX: usize = 64 << 10;
 
-/// Serves a node that has no valid certificate. The result is useful only to the holder of the key,
-/// so the request needs no authentication.
+/// Serves the renewal request of a node that has no valid certificate. The new certificate is
+/// useful only to the holder of the node's private key, so the request needs no authentication.
 pub(crate) async fn serve(connection: Connection, store: Store) {
     serve_calls(connection, 1, REQUEST_BYTES_MAX, move |_, request| {
         let store = store.clone();
@@ -94,8 +94,9 @@ fn may_return(node: &Node, key: &str, now: Timestamp) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns whether the peer has a node's certificate for a key other than that node's. Issuing one
-/// requires the root key, which may have been stolen.
+/// Returns whether the peer's certificate names a node, but certifies a key other than that node's
+/// registered key. Issuing such a certificate requires the root key, so that key may have been
+/// stolen.
 pub fn is_impostor(state: &State, peer: &Peer) -> bool {
     let id = peer.node_id().and_then(|id| id.parse::<NodeId>().ok());
     let node = id.and_then(|id| state.node(id));

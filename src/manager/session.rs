@@ -1,5 +1,5 @@
-//! The manager's side of an agent session. One task per session relays between the stream and the
-//! leader's loop.
+//! The manager's side of an agent session. One async task per session relays messages between the
+//! agent's stream and the leader's loop.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -23,14 +23,14 @@ use crate::store::Store;
 const HELLO_DEADLINE: Duration = Duration::from_secs(3);
 /// Interval between the leader's heartbeats to an agent.
 const HEARTBEAT: Duration = Duration::from_millis(400);
-/// The heartbeat interval for the agent in this process.
+/// Interval between heartbeats to the agent on the leader's own node.
 const HEARTBEAT_OWN: Duration = Duration::from_millis(700);
 /// A session is closed after this long without a message. Agents send a heartbeat every 250 ms.
 const SILENCE_MAX: Duration = Duration::from_secs(6);
 
-/// Rate limit for an agent's messages, as the cost of one message and the burst allowance: 1,000 at
-/// once, then 200 per second. Agents batch their messages, and one that sent more would delay the
-/// others.
+/// Rate limit for an agent's messages: each one uses `MESSAGE_COST` of a time budget of
+/// `BURST_ALLOWANCE`. That allows 1,000 at once, then 200 per second. Agents batch their messages,
+/// and an agent that sent more would delay the other agents.
 const MESSAGE_COST: Duration = Duration::from_millis(5);
 const BURST_ALLOWANCE: Duration = Duration::from_secs(5);
 
@@ -101,7 +101,7 @@ pub(crate) async fn serve(
         session,
         message: Box::new(hello),
     };
-    // A closed inbox is also detected below.
+    // The error can be ignored, because the `select!` below also detects a closed inbox.
     let _ = handle.inbox.send(event).await;
     let own = leader_of(&store).is_some_and(|leader| leader.node == node);
     let beat = if own { HEARTBEAT_OWN } else { HEARTBEAT };
@@ -136,11 +136,12 @@ async fn first_message(receiver: &mut FramedReceiver) -> Option<ToManager> {
     codec::decode(&frame).ok()
 }
 
-/// Sends a final message.
+/// Sends the last message of a session, and waits briefly for the agent to close the connection.
 pub(crate) async fn send_final(connection: &Connection, sender: &mut FramedSender, word: ToAgent) {
     if let Ok(frame) = codec::encode(&word) {
         let _ = sender.send(Bytes::from(frame)).await;
-        // Wait for the agent to read it and close, because closing first could overtake the frame.
+        // If the manager closed first, the agent might see the close before it has read the
+        // message.
         let _ = timeout(FINAL_MESSAGE_TIMEOUT, connection.closed()).await;
     }
 }

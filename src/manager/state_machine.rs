@@ -1,5 +1,5 @@
 //! Adapts the replicated state to the `raft` crate. It decodes commands, encodes replies, and
-//! publishes a snapshot after every batch.
+//! publishes an immutable copy of the state after every batch of entries.
 
 use std::io;
 use std::sync::Arc;
@@ -31,8 +31,8 @@ impl StateMachine {
 }
 
 impl Machine for StateMachine {
-    /// Only entries that all managers understand are proposed. A manager that still meets an
-    /// unknown one stops, because its state would diverge.
+    /// Applies one log entry. The leader proposes only entries that all managers understand. A
+    /// manager that still cannot decode one stops, because its state would diverge.
     fn apply(&mut self, index: u64, _term: u64, data: &[u8]) -> io::Result<Bytes> {
         let command = codec::decode::<Command>(data).map_err(|error| {
             let why = in_words(&error);

@@ -25,8 +25,8 @@ const CONCURRENT: usize = 64;
 #[derive(Debug, Clone)]
 pub(crate) struct QuicTransport {
     pool: Pool,
-    /// The runtime that drives the connections. A call made there costs one packet and one wake-up,
-    /// and one from Raft's own thread costs several.
+    /// The tokio runtime that drives the connections. A call made on it costs one packet and one
+    /// thread wake-up, whereas a call from Raft's own thread costs several.
     runtime: Handle,
     /// See [`ManagerConfig::introduced`](super::ManagerConfig).
     introduced: watch::Receiver<bool>,
@@ -76,8 +76,8 @@ impl Transport for QuicTransport {
     }
 }
 
-/// Serves one peer's Raft calls while this node's Raft member runs. The connection is then closed,
-/// because a peer that kept it could not reach a member that the node starts later.
+/// Serves one peer's Raft calls until this node's Raft member stops, then closes the connection. A
+/// peer that kept the connection could not reach a Raft member that the node starts later.
 pub(crate) async fn serve(connection: Connection, mut raft: watch::Receiver<Option<Raft>>) {
     let mut stopped = raft.clone();
     if raft.wait_for(Option::is_some).await.is_err() {

@@ -1,4 +1,4 @@
-//! Tracks which nodes gossip reports as unresponsive, and adds the time since when.
+//! Tracks which nodes gossip reports as unresponsive, and since when.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,8 +13,8 @@ use tokio_util::sync::CancellationToken;
 
 /// How long a request waits while a majority of managers is missing.
 const WITHOUT_MAJORITY: Duration = Duration::from_millis(1_800);
-/// The minimum wait, counted from both the request and the loss of the majority. Gossip may be
-/// wrong and retract its report within this time.
+/// The minimum wait before a request is refused, counted from the request or the loss of the
+/// majority, whichever is later. Gossip may be wrong and retract its report within this time.
 const ATTEMPT: Duration = Duration::from_millis(300);
 
 /// The nodes that are unresponsive.
@@ -42,14 +42,14 @@ impl Missing {
         self.0 != before
     }
 
-    /// Returns when a request made at `requested_at` should stop waiting for a leader, or `None` while a
-    /// majority of `managers` is present.
+    /// Returns when a request made at `requested_at` should stop waiting for a leader, or `None`
+    /// while a majority of `managers` is present.
     ///
     /// Elections take a fraction of a second, but several may fail on a busy host. With a majority,
     /// a request therefore waits for seconds, and clients do not notice a leader's failure. Without
-    /// one, waiting is pointless. Gossip reports a manager 1 to 1.5 s after its last message, so
-    /// even a request made at the moment of the loss fails within 2 s. Later requests fail sooner,
-    /// because the loss is already known.
+    /// a majority, waiting is pointless. Gossip reports a manager as missing 1 to 1.5 s after its
+    /// last message, so even a request made at the moment when the majority is lost fails within 2
+    /// s. Later requests fail sooner, because the loss is already known.
     pub(crate) fn refuse_at(
         &self,
         requested_at: Instant,

@@ -7,7 +7,7 @@ use crate::Distribution;
 /// A manager's metrics since it started.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ManagerMetrics {
-    /// Raft log indexes: of the last committed entry here, and of the last snapshot below.
+    /// The Raft log index of the last committed entry; `snapshot` is that of the last snapshot.
     pub committed: u64,
     pub snapshot: u64,
     /// Latency from a proposal to its reply.

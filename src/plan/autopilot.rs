@@ -1,10 +1,10 @@
 //! Automatic selection of managers. It changes one node's role at a time, and waits for the Raft
-//! membership to follow before the next change.
+//! membership to match before the next change.
 //!
-//! An odd-sized group adds a manager and an even-sized group removes one. A replacement is
-//! therefore added before the old manager is removed, the group never settles at an even size, and
-//! neither step reduces the fault tolerance. An odd-sized group shrinks only if there are fewer
-//! nodes than before or fewer managers are desired.
+//! If a change is needed, an odd-sized group adds a manager and an even-sized group removes one. A
+//! replacement is therefore added before the old manager is removed, the group never settles at an
+//! even size, and neither step reduces the fault tolerance. An odd-sized group shrinks only if
+//! there are fewer nodes than before or fewer managers are desired.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,8 +18,8 @@ use swarmr_state::{Named as _, Node, State};
 const STABLE_FOR: Nanos = Nanos::from_secs(60);
 /// How long a node may take to become a manager before another one is tried.
 const PROMOTION_LIMIT: Nanos = Nanos::from_secs(120);
-/// Polling interval while waiting for the Raft membership to follow, which is not fully visible in
-/// the state.
+/// Polling interval while waiting for the Raft membership to match the roles. Polling is needed
+/// because not every membership change is visible in the state.
 const POLL_INTERVAL: Nanos = Nanos::from_secs(1);
 
 /// The Raft voters and leader, as a manager sees them.
@@ -142,7 +142,8 @@ impl<'a> Selector<'a> {
                     ));
                 }
                 (true, ..) => waits = Some(format!("{name} is being promoted")),
-                // Other managers failed before the group could do without this one.
+                // Undo this demotion: other managers have failed since it began, and the quorum
+                // needs this node.
                 (false, true, _) if is_reachable(node) && !self.has_quorum_without(node) => {
                     let why = format!(
                         "keeping {name} as a manager, because too few others are reachable"
@@ -159,7 +160,8 @@ impl<'a> Selector<'a> {
         waits.map(Decision::wait)
     }
 
-    /// Whether another node should be tried instead of a manager that has no vote yet.
+    /// Returns whether a promoted node that is not a voter yet is down or has taken too long, so
+    /// that another node should be tried.
     fn has_failed_to_join(&self, node: &Node) -> bool {
         node.is_down() || node.meta.updated_at + PROMOTION_LIMIT <= self.now
     }
@@ -180,8 +182,8 @@ impl<'a> Selector<'a> {
         match leaving.as_slice() {
             [first, ..] if count.is_multiple_of(2) => return self.demote_leaving(first),
             _ if healthy.len() < goal => return self.promote_spare(&nodes),
-            // No node can replace the last one, and it may return. Removing it would leave an even
-            // number of managers and gain no fault tolerance.
+            // No node can replace the only lost manager, and it may return. Removing it would leave
+            // an even number of managers and gain no fault tolerance.
             [last] if healthy.len() < self.wanted && may_manage(last) => {}
             [first, ..] if count > 1 => return self.demote_leaving(first),
             [] if healthy.len() > goal => return self.demote_surplus(&nodes),
@@ -275,9 +277,9 @@ impl<'a> Selector<'a> {
         }
     }
 
-    /// Returns a worker whose promotion spreads the managers better across zones. It does so only
-    /// if losing one zone would currently lose the quorum, and a distribution exists in which it
-    /// would not.
+    /// Returns a worker whose promotion spreads the managers better across zones. Returns one only
+    /// if the failure of a single zone would currently break the quorum, and the managers can be
+    /// distributed so that it would not.
     fn better_zone(&self, nodes: &Nodes<'a>) -> Option<&'a Node> {
         let managers = by_zone(&nodes.healthy);
         let bearable = nodes.healthy.len().saturating_sub(1) / 2;

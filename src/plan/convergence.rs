@@ -1,5 +1,5 @@
-//! Convergence checks for waiting clients: which tasks count, and whether a service has settled
-//! although not all of them are running.
+//! Convergence checks for clients that wait for a service: which tasks they should wait for, and
+//! whether the service has settled although not all of those tasks are running.
 
 use std::collections::BTreeSet;
 
@@ -14,19 +14,20 @@ use crate::reconcile::reconciler::ServiceReconciler;
 use crate::reconcile::restart;
 use crate::reconcile::rollout::update;
 
-/// Why a service stays as it is, with fewer running tasks than a client would wait for.
+/// The reason why a service will start no further task, although fewer are running than a client
+/// would wait for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Settled {
     /// The tasks that are not running have completed, and the restart policy does not restart them.
     Completed,
     /// A task has failed and is not restarted.
     Failed,
-    /// No task is due: no node is eligible, or a scheduled job is between runs.
+    /// No task is expected to run: no node is eligible, or a scheduled job is between runs.
     Idle,
 }
 
-/// The tasks that no rollout is going to replace. Of a global service, only those on nodes where a
-/// task is expected, because clients infer the number of nodes from them.
+/// Returns the tasks that no rollout is going to replace. For a global service, returns only those
+/// on nodes that should have a task, because clients infer the number of nodes from these tasks.
 pub fn current_tasks(state: &State, service: ServiceId, now: Timestamp) -> BTreeSet<TaskId> {
     let Some(reconciler) = ServiceReconciler::of(state, service, now.max(state.clock())) else {
         return BTreeSet::new();
@@ -39,7 +40,8 @@ pub fn current_tasks(state: &State, service: ServiceId, now: Timestamp) -> BTree
     tasks.map(|task| task.id).collect()
 }
 
-/// Returns `None` while tasks may still start, and when all of them are running.
+/// Returns why a service has settled with fewer running tasks than desired. Returns `None` while
+/// tasks may still start, and when all of them are running.
 pub fn settled(state: &State, service: ServiceId, now: Timestamp) -> Option<Settled> {
     let now = now.max(state.clock());
     let reconciler = ServiceReconciler::of(state, service, now)?;
@@ -99,7 +101,8 @@ fn of_slots(reconciler: &ServiceReconciler<'_>) -> Option<Settled> {
     }
 }
 
-/// False for a global service's slot on a node that is down, drained or no longer eligible.
+/// Returns whether a slot should have a task. False for a global service's slot on a node that is
+/// down, drained or no longer eligible.
 fn expects_task(reconciler: &ServiceReconciler<'_>, slot: Slot) -> bool {
     let Slot::Node(node) = slot else {
         return true;

@@ -36,9 +36,9 @@ use nodes::capacity::CapacityTracker;
 use reconcile::reconciler::ServiceReconciler;
 use reconcile::rollout::failure_policy::FailureOutcome;
 
-/// Returns what a service's rollout or a job's next run is waiting for, or nothing if there is
-/// none. It is derived from the state, so any manager can answer. A task's own reason is in
-/// `Task::waiting`.
+/// Returns what a service's rollout or a job's next run is waiting for. The list is empty if the
+/// service has neither. It is derived from the state, so any manager can compute it. The reason why
+/// an individual task waits is in `Task::waiting`.
 pub fn waits(state: &State, service: ServiceId, now: Timestamp) -> Vec<Wait> {
     let now = now.max(state.clock());
     reconcile(state, service, now, &mut CapacityTracker::new(state)).waits
@@ -82,7 +82,7 @@ fn reconcile(
         Mode::ReplicatedJob(_) | Mode::GlobalJob(_) => None,
     };
     if volumes::bind(&mut reconciler) {
-        // Everything else depends on the new bindings.
+        // The remaining steps depend on the new volume bindings, so they run in the next pass.
         return reconciler.close();
     }
     volumes::evict(&mut reconciler);

@@ -13,7 +13,7 @@ use crate::store::Store;
 
 /// Delay after an attempted role change, whether or not it succeeded.
 const RETRY_AFTER: Duration = Duration::from_millis(300);
-/// The wait when only a state change can create new work.
+/// Sleep time when no timer is pending, so that only a state change can create new work.
 const IDLE_WAIT: Duration = Duration::from_secs(3_600);
 
 pub(super) async fn run(store: Store, over: CancellationToken) {

@@ -19,8 +19,8 @@ use tokio::time::Instant;
 
 use super::sessions::Sessions;
 
-/// How long a node that does not confirm can delay a stop. A node that is merely busy confirms
-/// within this time.
+/// The longest time that a task's stop waits for the nodes to confirm that they removed it from
+/// load balancing. A node that is merely busy confirms within this time.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
@@ -73,7 +73,8 @@ impl Draining {
             .collect()
     }
 
-    /// Checks the sessions' confirmations. Returns whether any task has newly finished draining.
+    /// Marks the tasks as drained whose removal all ready nodes have confirmed, or whose deadline
+    /// has passed. Returns whether any task has newly finished draining.
     pub(super) fn confirm(&mut self, state: &State, sessions: &Sessions) -> bool {
         if self.tasks.values().all(|drain| drain.done) {
             return false;

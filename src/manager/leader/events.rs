@@ -52,7 +52,7 @@ impl Leader {
                     ToManager::MayRun(sent) => {
                         self.asking.insert(node, sent);
                     }
-                    // If the channel is full, the agent reports these again.
+                    // If the channel is full, the wake-up request is dropped. The agent repeats it.
                     ToManager::Called(services) => drop(self.calls.try_send(services)),
                     ToManager::Hello {
                         addr,

@@ -16,7 +16,7 @@ use crate::store::Store;
 
 /// Delay before retrying, after a manager was unreachable or a node changed concurrently.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
-/// Deadline for a manager to prepare, which may rewrite its whole log.
+/// Deadline for a manager to upgrade its disk format, which may rewrite its whole log.
 const PREPARE_DEADLINE: Duration = Duration::from_secs(60);
 
 pub(super) async fn run(store: Store, me: NodeId, over: CancellationToken) {
@@ -60,8 +60,8 @@ async fn raise(
     level: ClusterVersion,
 ) -> Result<(), String> {
     let mut managers: Vec<_> = state.managers().collect();
-    // Prepare one at a time, because each may be briefly unavailable. This manager goes last,
-    // because it then loses leadership.
+    // Prepare one manager at a time, because each may be briefly unavailable. This manager goes
+    // last, because preparing makes it lose leadership.
     managers.sort_by_key(|manager| manager.id == me);
     for manager in managers {
         let request = ControlRequest::PrepareLevel { level };

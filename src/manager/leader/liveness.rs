@@ -1,8 +1,9 @@
-//! Decides which nodes are alive, by combining their sessions with gossip.
+//! Decides which nodes are alive, by combining their agent sessions with gossip.
 //!
-//! Gossip is relayed, and one member's claims about another are not signed, so it never decides
-//! alone. A node is down only if its session, the leader's own evidence, is silent too. A node that
-//! has lost only the leader, but still reaches its neighbours, gets a longer timeout.
+//! Gossip is relayed, and one member's claims about another are not signed, so gossip alone never
+//! marks a node down. The node's session, which the leader observes directly, must be silent too. A
+//! node that cannot reach the leader, but still reaches its gossip neighbours, gets a longer
+//! timeout.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,18 +19,19 @@ use swarmr_state::{ClusterVersion, State};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// A session that is silent for this long confirms gossip. Agents send a heartbeat every 250 ms, or
-/// every 700 ms on the leader's own node.
+/// How long a node's session must be silent before the leader believes gossip's report that the
+/// node has failed. Agents send a heartbeat every 250 ms, or every 700 ms on the leader's own node.
 const MISSED_AFTER: Duration = Duration::from_millis(750);
-/// The time in which live agents connect to a new leader.
+/// The time that live agents need to connect to a new leader. Replaces `MISSED_AFTER` for a node
+/// that has sent no message in this term.
 const CONNECT_WITHIN: Duration = Duration::from_millis(500);
 /// How long the previous leader is assumed to have been silent when this one is elected.
 const SILENT_BEFORE_ELECTION: Duration = Duration::from_millis(300);
 /// A node that has sent no heartbeat for this long is no longer counted as healthy.
 const SILENT_AFTER: Duration = Duration::from_millis(1_000);
-/// A node is down when both its session and its neighbours have missed it for this long. If its host is
-/// known to be running, it is only unreachable. A missing session alone is not enough: with packet loss,
-/// agents need seconds to find a new leader.
+/// A node is down when neither the leader nor the node's gossip neighbours have had a message from
+/// it for this long. If its host is known to be running, it is only marked unreachable. A missing
+/// session alone is not enough: with packet loss, agents need seconds to find a new leader.
 const DOWN_AFTER: Duration = Duration::from_secs(5);
 /// How long a node has already been silent when its neighbours first suspect it.
 const SILENT_BEFORE_SUSPICION: Duration = Duration::from_secs(1);
@@ -41,16 +43,18 @@ const NO_SESSION_TIMEOUT: Duration = Duration::from_secs(20);
 pub(crate) struct Liveness {
     /// The gossip view of the leader's own node.
     view: watch::Receiver<Arc<View>>,
-    /// The time of the last check, or the start of the term. An unknown node has joined since then.
+    /// The time of the last check, or the start of the term. A node that is not in `nodes` yet has
+    /// joined since then.
     last_check: Instant,
     nodes: BTreeMap<NodeId, NodeLiveness>,
 }
 
 #[derive(Debug)]
 struct NodeLiveness {
-    /// When its last message arrived, or since when this leader could have received one.
+    /// When the node's last message arrived. If there was none, the time since which this leader
+    /// could have received one.
     heard: Instant,
-    /// Whether it has sent a message in this term.
+    /// Whether the node has sent a message in this term.
     met: bool,
     /// When this leader learned that the node's neighbours suspect it.
     missed_since: Option<Instant>,
@@ -104,7 +108,8 @@ impl Liveness {
         addr: Option<String>,
         description: NodeDescription,
     ) {
-        // A description can follow the session's first message before that one is committed.
+        // A new description can arrive before the address from the session's first message is
+        // committed, so keep that address.
         let news = &mut self.known(node).news;
         let pending = news.take().and_then(|(addr, _)| addr);
         *news = Some((addr.or(pending), description));
@@ -119,14 +124,16 @@ impl Liveness {
         }
     }
 
-    /// Returns whether this leader may extend the node's lease for strict services. Once the node
-    /// was proposed as down, it gets none until its return is committed.
+    /// Returns whether this leader may extend the node's lease for strict services. Once the leader
+    /// has proposed to mark the node down, it grants no lease until a change back to `Ready` is
+    /// committed.
     pub(super) fn may_run(&mut self, node: &Node) -> bool {
         node.status.state == NodeState::Ready && !self.known(node.id).given_up
     }
 
-    /// Returns operations for the nodes that have been down long enough to have fenced their strict
-    /// tasks. This leader measures the time itself, because managers' clocks may differ.
+    /// Returns a `NodeFenced` operation for each node that has been down for so long that it must
+    /// have stopped its strict tasks. This leader measures the time itself, because managers'
+    /// clocks may differ.
     pub(super) fn fenced(&mut self, state: &State) -> Vec<Op> {
         let mut fenced = Vec::new();
         for node in state.nodes() {
@@ -147,7 +154,7 @@ impl Liveness {
         fenced
     }
 
-    /// How long the nodes that these observations declare down have been silent.
+    /// Returns, for each node that `news` declares down, the time since its last message.
     pub(super) fn silences(&mut self, news: &[NodeObservation]) -> Vec<(NodeId, Nanos)> {
         let down = news
             .iter()
@@ -189,8 +196,9 @@ impl Liveness {
             .filter_map(|node| {
                 let id = gossip::NodeId(node.id.bits());
                 let absence = view.absent.get(&id).copied();
-                // A host that announced its shutdown has stopped its containers.
-                // Below level 3 an unreachable node cannot be fenced, which would delay strict services.
+                // The grace period applies only while containers may still run, and a host that
+                // announced its shutdown has stopped them. Below level 3 an unreachable node cannot
+                // be fenced, so a grace period would delay the replacement of strict tasks.
                 let is_live = view.live_hosts.contains(&id)
                     && !node.goes_down()
                     && state.level() >= ClusterVersion::THIRD;
@@ -235,7 +243,8 @@ impl Liveness {
                 known.given_up = true;
                 Some((NodeState::Unknown, NodeStatus::UNREACHABLE.to_owned()))
             }
-            // Messages from a node that has left were sent before it left.
+            // A node that has left never becomes ready again: its messages were sent before it
+            // left.
             Verdict::Ready
                 if (is != NodeState::Ready
                     || known.given_up
@@ -275,7 +284,8 @@ enum Verdict {
     Down(&'static str),
 }
 
-/// Softens `Down` to `Unreachable` during `grace`, which is set if the host is known to be running.
+/// Turns `Down` into `Unreachable` while `silence` is shorter than `grace`. `grace` is set if the
+/// host is known to be running.
 fn with_grace(verdict: Verdict, silence: Duration, grace: Option<Duration>) -> Verdict {
     match verdict {
         Verdict::Down(_) if grace.is_some_and(|grace| silence < grace) => Verdict::Unreachable,
@@ -283,9 +293,9 @@ fn with_grace(verdict: Verdict, silence: Duration, grace: Option<Duration>) -> V
     }
 }
 
-/// Evaluates a node's silence. `silence` counts from its last message, or from the start of the
-/// term if it has sent none (`met` is false). `absence` is its neighbours' report and that report's
-/// age.
+/// Decides from its silence whether a node is ready or down. `silence` counts from the node's last
+/// message, or from the start of the term if it has sent none (`met` is false). `absence` is
+/// gossip's report that the node is missing, with the age of that report.
 fn evaluate(silence: Duration, met: bool, absence: Option<(Absence, Duration)>) -> Verdict {
     let missed = silence >= if met { MISSED_AFTER } else { CONNECT_WITHIN };
     match absence.map(|(absence, _)| absence) {

@@ -80,7 +80,7 @@ pub(crate) enum Event {
     },
 }
 
-/// The sessions' handle to the current term's loop.
+/// The handle through which agent sessions send events to the leader's loop of the current term.
 #[derive(Debug, Clone)]
 pub(crate) struct LeaderHandle {
     pub(crate) inbox: mpsc::Sender<Event>,
@@ -187,7 +187,7 @@ impl Leader {
     }
 
     /// Grants the pending lease requests of nodes that this leader has not declared down.
-    /// Leadership is confirmed first, because another leader may have declared them down.
+    /// Leadership is confirmed first, because a newer leader may have declared those nodes down.
     async fn answer(&mut self) {
         if self.asking.is_empty() || self.store.raft().read_barrier().await.is_err() {
             // Nodes retry every second.
@@ -231,7 +231,7 @@ impl Leader {
             self.store
                 .counters()
                 .worked(Stage::Propose, begun.elapsed());
-            // The next pass sees the result, but assignments are sent right away.
+            // The next pass plans on the new state, but assignments are sent right away.
         }
         let (state, begun) = (self.store.state(), Instant::now());
         self.assign(&state);
@@ -286,7 +286,7 @@ impl Leader {
                 Ok((Reply::Rejected(why), _)) => {
                     tracing::warn!(%why, "node status update rejected")
                 }
-                // Too large for one log entry.
+                // The observations do not fit in one log entry, so split them.
                 Err(LocalProposeError::TooLarge(_)) if news.len() > 1 => {
                     let rest = news.split_off(news.len() / 2);
                     waiting.extend([rest, news]);
@@ -305,8 +305,9 @@ impl Leader {
         }
     }
 
-    /// Lets `--replace-after` count from a node's last message. If this write is lost, it counts from
-    /// the declaration, which only delays the replacement.
+    /// Records how long the nodes that were just declared down had been silent, so that
+    /// `--replace-after` counts from their last message. If this write is lost, it counts from when
+    /// they were declared down, which only delays the replacement.
     async fn note_silences(&mut self, state: &State, news: &[NodeObservation]) {
         let silences = self.liveness.silences(news);
         if silences.is_empty() || state.level() < ClusterVersion::THIRD {
@@ -339,7 +340,8 @@ impl Leader {
                     None => self.sessions.drop_node(node),
                 }
             }
-            // Nodes that never had a stopping task as a backend have nothing to confirm.
+            // A task can finish draining at once, because nodes that never had it as a backend have
+            // nothing to confirm. Assignments are then computed again.
             if !self.draining.confirm(state, &self.sessions) {
                 break;
             }

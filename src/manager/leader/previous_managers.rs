@@ -1,5 +1,5 @@
-//! Notifies the managers of a group that was replaced by a recovery, as soon as they return.
-//! Otherwise two of them could form a separate cluster.
+//! Notifies the managers of the old Raft group that a recovery has replaced it, as soon as they are
+//! reachable again. Otherwise two of them could form a separate cluster.
 
 use std::time::Duration;
 
@@ -12,7 +12,8 @@ use crate::peers::ask;
 use crate::store::Store;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Deadline for the response. The manager stops its member of the old group before it responds.
+/// Deadline for the response to a notification. The notified manager stops its old Raft member
+/// before it responds.
 const RESPONSE_DEADLINE: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(store: Store, term: u64, over: CancellationToken) {

@@ -14,7 +14,8 @@ use crate::store::Store;
 
 /// Delay before retrying a failed proposal.
 const RETRY_AFTER: Duration = Duration::from_millis(300);
-/// Interval between checks of whether an emergency rotation has waited long enough.
+/// Interval between checks of whether an emergency rotation can stop waiting for unresponsive
+/// nodes.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(store: Store, over: CancellationToken) {

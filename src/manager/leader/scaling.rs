@@ -22,7 +22,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Capacity of the wake-up queue. Nodes repeat their requests every second.
 const WAKE_QUEUE: usize = 64;
 
-/// Wake-up requests: services without tasks for which a node has waiting clients.
+/// The sender of wake-up requests. Each names services that are scaled to zero and have clients
+/// waiting on some node.
 pub(super) type WakeRequests = mpsc::Sender<BTreeSet<ServiceId>>;
 
 pub(super) fn calls() -> (WakeRequests, mpsc::Receiver<BTreeSet<ServiceId>>) {
@@ -87,7 +88,7 @@ async fn propose(store: &Store, found: Vec<ServiceScaling>) {
     match store.propose_here(Op::ScaleServices(found)).await {
         Ok((Reply::Rejected(refusal), _)) => tracing::warn!(%refusal, "autoscaling rejected"),
         Ok(_) => {}
-        // The next pass reaches the same decision.
+        // No retry is needed, because the next pass reaches the same decision.
         Err(error) => tracing::debug!(?error, "cannot commit an autoscaling decision"),
     }
 }

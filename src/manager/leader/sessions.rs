@@ -11,7 +11,7 @@ use swarmr_state::assignment::{Assignment, Stamp};
 use swarmr_state::encoding::codec;
 use tokio::sync::watch;
 
-/// Distinguishes a node's sessions. A node that reconnects briefly has two.
+/// Distinguishes a node's sessions. While a node reconnects, it has two for a moment.
 pub(crate) type SessionId = u64;
 /// The pending messages for a node. A slow node skips some, which is harmless because only the
 /// newest of each kind matters.
@@ -19,7 +19,8 @@ pub(crate) type SessionId = u64;
 pub(crate) struct Outbox {
     /// The node's assignment, encoded as a frame.
     pub(crate) assignment: Arc<watch::Sender<Option<Bytes>>>,
-    /// The send time of the node's newest granted lease request for strict services.
+    /// The newest granted lease request for strict services, identified by the time at which the
+    /// node sent it.
     pub(crate) may_run: Arc<watch::Sender<Option<u64>>>,
 }
 

@@ -12,10 +12,11 @@ use tokio_util::task::TaskTracker;
 use super::LocalProposeError;
 use crate::store::Store;
 
-/// The longest error text that is replicated.
+/// Maximum length in bytes of a transfer's error text in the replicated state.
 const ERROR_BYTES_MAX: usize = 1 << 10;
 
-/// The newest unproposed report of each moving volume, which bounds the queue.
+/// The reports that wait to be proposed, by volume name. Only the newest of each volume is kept,
+/// which bounds the queue.
 type Pending = BTreeMap<String, (NodeId, TransferReport)>;
 
 #[derive(Debug)]
@@ -30,7 +31,8 @@ impl TransferReporter {
         Self { pending }
     }
 
-    /// Accepts a report only from the target of a move, and only for the current pass.
+    /// Queues a report to be proposed. Ignores it unless it comes from the move's target node and
+    /// is about the current copy pass.
     pub(super) fn report(&self, state: &State, node: NodeId, mut report: TransferReport) {
         if state.move_of_report(node, &report).is_none() {
             return;
@@ -54,7 +56,8 @@ async fn run(store: Store, pending: watch::Sender<Pending>) {
     {
         for (node, report) in pending.send_replace(Pending::new()).into_values() {
             let report = Box::new(report);
-            // The node does not repeat a report within a session.
+            // Retry until the report is committed, because the node does not repeat it within a
+            // session.
             loop {
                 let report = report.clone();
                 match store

@@ -26,7 +26,7 @@ use crate::unresponsive::Missing;
 pub(crate) use self::propose::{LocalProposeError, Proposal};
 
 /// Total time that a request may wait for a leader and its response. Well below the clients' own
-/// timeouts, so that they get an error message instead.
+/// timeouts, so that clients get an error message instead of timing out.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a request waits for a leader to accept it. Elections take a fraction of a second, but
 /// several may fail on a host that is short of CPU. The wait is shorter if no majority is left
@@ -36,10 +36,11 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay between attempts during a leader change.
 const RETRY_AFTER: Duration = Duration::from_millis(20);
 
-/// Raft contact within this time overrides gossip, whose pings are answered late on a busy host.
-/// Raft sends a heartbeat every 50 ms.
+/// How long after its last Raft contact this manager still disregards gossip's reports of missing
+/// managers. Gossip's pings are answered late on a busy host. Raft sends a heartbeat every 50 ms.
 const RECENT_CONTACT: Duration = Duration::from_secs(1);
-/// Interval between checks while Raft and gossip disagree.
+/// Interval between checks while gossip reports that the majority is missing but Raft still has
+/// contact with it.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A handle to the replicated state. Clones share it.
@@ -140,8 +141,8 @@ impl Store {
                 .refuse_at(requested_at, || self.voters());
             tokio::select! {
                 biased;
-                // An error means that this manager is stopping, which the caller detects
-                // separately.
+                // An error from `changed` means that this manager is stopping, which the caller
+                // detects separately.
                 Ok(()) = missing.changed() => {}
                 () = sleep_until(refuse_at.unwrap_or(requested_at)), if refuse_at.is_some() => {
                     if !self.has_majority_contact() {
@@ -180,7 +181,8 @@ impl Store {
         nodes.collect()
     }
 
-    /// Returns whether this manager knows of another leader. A failed manager follows none.
+    /// Returns whether this manager follows another manager as its leader. Returns false after a
+    /// fatal error.
     fn follows(&self) -> bool {
         let status = self.raft.watch();
         let status = status.borrow();

@@ -14,8 +14,8 @@ use tokio::time::{Instant, sleep_until};
 use super::{LEADER_TIMEOUT, Leader, REQUEST_TIMEOUT, Store};
 use crate::peers::{PeerCallError, ask, connect};
 
-/// A proposal that Raft has not refused within this time has been appended. Slightly more than the
-/// longest election timeout.
+/// A proposal that Raft has not refused within this time is assumed to be in the leader's log.
+/// Slightly more than the longest election timeout.
 const ASSUME_APPENDED_AFTER: Duration = Duration::from_millis(700);
 
 /// An operation and the client request that it came from.
@@ -28,7 +28,7 @@ pub(crate) struct Proposal {
 /// An error proposing on the local Raft member.
 #[derive(Debug)]
 pub(crate) enum LocalProposeError {
-    /// Not applied.
+    /// Not applied: this manager is not the leader.
     NotLeader,
     /// Not applied: this leader has no contact with a majority.
     NoQuorum,
@@ -50,8 +50,9 @@ enum Attempt {
 
 impl Store {
     /// Proposes an operation from any manager. If the leader is lost before it responds, the
-    /// operation is retried on the next one. With an origin it is still applied only once. Without
-    /// one, the IDs and versions in the operation detect the duplicate.
+    /// operation is retried on the next leader. With an `origin`, which identifies the client's
+    /// request, it is still applied only once. Without one, the IDs and versions in the operation
+    /// reveal the duplicate.
     pub async fn propose(&self, op: Op, origin: Option<Origin>) -> Result<Reply, ProposeError> {
         let proposal = Proposal {
             op,
@@ -93,8 +94,8 @@ impl Store {
     }
 
     async fn propose_once(&self, proposal: &Proposal, requested_at: Instant) -> Attempt {
-        // Skip the local Raft member on a follower, which would refuse only after a round trip to
-        // its thread.
+        // A follower does not try its local Raft member, which would refuse only after a round trip
+        // to the Raft thread.
         if !self.follows()
             && let Some(outcome) = self.propose_as_leader(proposal, requested_at).await
         {
@@ -209,7 +210,8 @@ impl Store {
                 Attempt::NotTaken("the leader just changed".to_owned())
             }
             Err(error @ PeerCallError::Unreachable { .. }) => Attempt::NotTaken(error.to_string()),
-            // A leader of an older release cannot decode the operation.
+            // A leader of an older release also refuses an operation that it cannot decode. Check
+            // whether that was the reason.
             Ok(ControlResponse::Refused(why)) => match self.state().permits(&proposal.op) {
                 Ok(()) => Attempt::Failed(Unavailable::NoQuorum(why).into()),
                 Err(why) => Attempt::Replied(Reply::Rejected(why)),
@@ -234,7 +236,8 @@ impl Store {
         mut proposal: Proposal,
     ) -> Result<(Reply, u64), LocalProposeError> {
         if self.state().permits(&proposal.op).is_err() {
-            // A new leader may not yet have applied the entry that permits it.
+            // A new leader may not yet have applied the entry that permits this operation, so catch
+            // up and check again.
             let caught_up = self.raft.read_barrier().await;
             caught_up.map_err(|error| match error {
                 ReadError::NotLeader { .. } | ReadError::Stopped => LocalProposeError::NotLeader,
@@ -291,7 +294,8 @@ impl Store {
     }
 }
 
-/// Interprets the reply to a retry without an origin, where the lost attempt may have been applied.
+/// Interprets the reply to a retried operation that has no origin. The earlier attempt, whose
+/// response was lost, may already have been applied.
 fn settle(op: &Op, reply: Reply, lost: String) -> Result<Reply, ProposeError> {
     match (&reply, op) {
         (

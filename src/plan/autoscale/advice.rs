@@ -35,7 +35,7 @@ pub enum Restraint {
     Silence,
     /// An update is in progress.
     Update,
-    /// This many replicas were needed within the scale-down window.
+    /// More replicas were needed at some time within the scale-down window, whose length is given.
     Window(Nanos),
     /// Scaling up is rate-limited; more replicas follow shortly.
     Pace,

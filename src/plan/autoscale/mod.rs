@@ -1,10 +1,11 @@
 //! The autoscaler: computes a service's replica count, and the reason for it, from task metrics.
 //!
-//! Each target calls for the number of replicas at which it would be met exactly, and the highest
-//! number wins. Scaling up is immediate, but is rate-limited and never exceeds what the nodes can
-//! run. Scaling down happens only after the replicas have been unneeded for a whole window. Missing
-//! metrics never cause a scale-down. All history is replicated (`Service::scaling`), so a new
-//! leader continues where the old one stopped.
+//! For each target (such as CPU usage), it computes the number of replicas at which the target
+//! would be met exactly, and it takes the highest number. Scaling up is immediate, but is
+//! rate-limited and never exceeds what the nodes can run. Scaling down happens only after the
+//! replicas have been unneeded for the whole scale-down window. Missing metrics never cause a
+//! scale-down. All history is replicated (`Service::scaling`), so a new leader continues where the
+//! old one stopped.
 
 mod advice;
 mod capacity;
@@ -19,7 +20,8 @@ use swarmr_spec::{Nanos, ServiceId, TaskId, Timestamp};
 use swarmr_state::command::ServiceScaling;
 use swarmr_state::{Service, State};
 
-/// Within one period, the replica count may double or grow by `ADDED`, whichever is more.
+/// The rate limit for scaling up: within this period, the replica count may double or grow by
+/// `ADDED`, whichever is more.
 const PERIOD: Nanos = Nanos::from_secs(15);
 const ADDED: u64 = 4;
 

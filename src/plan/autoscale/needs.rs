@@ -24,7 +24,7 @@ pub struct Need {
     pub target: f64,
     /// The average per task, or `None` if no task reports it.
     pub mean: Option<f64>,
-    /// `None` if no task reports the metric.
+    /// The replica count at which the target would be met, or `None` if no task reports the metric.
     pub replicas: Option<u64>,
     /// Whether this is a custom metric, which can show work that does not come from connections.
     pub(super) is_custom: bool,
@@ -73,9 +73,11 @@ pub(super) fn of(
 #[derive(Default)]
 struct Work {
     all: f64,
-    /// Lower bound, in which tasks that are warming up count as at most the target.
+    /// Lower bound of the total load: a task that is warming up counts with at most the target
+    /// load.
     least: f64,
-    /// Upper bound, in which tasks that are warming up count as at least the target.
+    /// Upper bound of the total load: a task that is warming up counts with at least the target
+    /// load.
     most: f64,
     /// The slots that report the metric. During a replacement, the two tasks of a slot count as
     /// one.

@@ -13,11 +13,12 @@ use swarmr_state::{Change, Command, Op, Rejected, Reply, State, Task};
 use crate::nodes::capacity::CapacityTracker;
 use crate::reconcile;
 
-/// How long a container takes to start or to stop.
+/// The simulated time that a container takes to start or to stop.
 const TICK: Nanos = Nanos::from_secs(1);
 /// Number of steps after which the result is truncated.
 const STEPS_MAX: usize = 5_000;
-/// Number of rounds after which the simulation of a service that does not converge is abandoned.
+/// Maximum number of iterations, each of which runs the planner and advances the containers. It
+/// ends the simulation of a service that does not converge.
 const ROUNDS_MAX: usize = 20_000;
 
 /// The steps of a dry run, in order.
@@ -52,7 +53,7 @@ pub enum Step {
         image: String,
         node: String,
     },
-    /// A task waits for something that does not resolve within the step.
+    /// A task has to wait, for the given reason.
     Wait { slot: Slot, why: Waiting },
     Rollout {
         state: RolloutState,
@@ -128,8 +129,8 @@ impl Simulation {
             if result.changes.is_empty() || self.outcome.steps.len() >= STEPS_MAX {
                 return result.wake_at;
             }
-            // Apply them one by one, so that each is described against the state that it applies
-            // to.
+            // Apply the changes one by one, so that each is described against the state that it
+            // applies to.
             for change in result.changes {
                 self.note(&change);
                 self.apply(Op::Plan(vec![change]));

@@ -1,5 +1,5 @@
-//! Lists every filter that a node fails, with the missing amounts. The scheduler stops at the first
-//! failure, but users need all of them.
+//! Lists every scheduler filter that a node fails, with the requested and free amounts of
+//! resources. The scheduler stops at the first failure, but users need all of them.
 
 use std::fmt;
 
@@ -47,8 +47,8 @@ pub enum FilterFailure {
         limit: u64,
         has: u64,
     },
-    /// An affinity rule in command-line syntax. `AntiAffinity` also names the service that defines
-    /// it.
+    /// An unsatisfied affinity rule, in command-line syntax. `AntiAffinity` also names the service
+    /// that defines its rule.
     Affinity {
         rule: String,
     },

@@ -26,7 +26,7 @@ const SUGGESTIONS_MAX: usize = 3;
 pub struct Explanation {
     /// The waiting tasks, grouped by reason.
     pub waiting: Vec<WaitingTasks>,
-    /// What its rollout waits for.
+    /// The conditions that the service's rollout waits for.
     pub rollout: Vec<Wait>,
 }
 
@@ -152,7 +152,8 @@ fn evaluate_nodes(
     (verdicts, remedies)
 }
 
-/// Returns whether all affinity rules allow a task of the modified spec on the modified node.
+/// Returns whether all affinity rules allow a task of `spec` on `node`, where a suggestion may have
+/// modified both.
 fn satisfies_affinity(
     reconciler: &ServiceReconciler<'_>,
     capacity: &CapacityTracker<'_>,

@@ -26,7 +26,7 @@ pub enum Fix {
     RaiseMaxReplicas {
         limit: u64,
     },
-    /// Reserve `nano` instead, which is `less` below the current request.
+    /// Reserve `nano` nano-CPUs instead. `less` is the reduction from the current reservation.
     ReserveCpus {
         less: i64,
         nano: i64,
@@ -92,8 +92,8 @@ impl Suggestion {
         texts.join(", and ")
     }
 
-    /// Returns whether `other` is the same suggestion. Changes to the service alone are equal
-    /// regardless of the node.
+    /// Returns whether `other` is the same suggestion. Suggestions that change only the service are
+    /// equal regardless of their node.
     pub(crate) fn repeats(&self, other: &Self) -> bool {
         self.fixes == other.fixes
             && (self.node == other.node || self.fixes.iter().all(Fix::is_of_service))
@@ -188,9 +188,9 @@ impl Fix {
         Some(match failure {
             FilterFailure::State(_) => Self::Return,
             FilterFailure::Availability(_) => Self::Activate,
-            // The host will be back soon.
+            // No fix is needed, because the host will be back soon.
             FilterFailure::Shutdown => return None,
-            // A network cannot be changed, only replaced.
+            // No single change helps, because a network cannot be changed, only replaced.
             FilterFailure::Network(_) => return None,
             FilterFailure::Cpus { asked, free } if *free >= MIN_NANO_CPUS => Self::ReserveCpus {
                 less: asked - free,

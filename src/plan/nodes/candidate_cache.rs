@@ -1,9 +1,11 @@
 //! Node rankings that are cached between reconciliations, so that placing a task does not scan all
 //! nodes.
 //!
-//! A `Ranking` orders the eligible nodes for one kind of spec, as if the service had no tasks yet. A
-//! reconciliation borrows it, adds its own service's tasks, and restores it afterwards. Intervening
-//! changes on nodes are read from the journals of the state and of the `CapacityTracker`.
+//! A `Ranking` orders the eligible nodes for all specs with the same `RankingKey`, as if the
+//! service had no tasks yet. A reconciliation takes it from the cache, counts its own service's
+//! tasks in, and undoes that before it returns the ranking. To catch up with nodes that changed
+//! between two uses, the ranking reads the journals of changed nodes that the state and the
+//! `CapacityTracker` keep.
 
 use std::sync::Arc;
 
@@ -49,7 +51,7 @@ pub(crate) fn strategy_of(spec: &ServiceSpec) -> Strategy {
 pub(crate) struct CandidateCache {
     /// Ordered from least to most recently used.
     rankings: Vec<Ranking>,
-    /// Counts the passes.
+    /// The number of the current planner pass.
     pass: u64,
 }
 
@@ -87,8 +89,9 @@ impl CandidateCache {
     }
 }
 
-/// The node ranking for one kind of spec. It contains all nodes of the cluster. Ineligible ones
-/// have no rank, but their tasks still count towards their branch.
+/// The node ranking for all specs with the same `RankingKey`. It contains all nodes of the cluster.
+/// Ineligible nodes have no rank, but their tasks still count towards their branch of the placement
+/// preference tree.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Ranking {
     kind: RankingKey,
@@ -97,8 +100,8 @@ pub(crate) struct Ranking {
     candidates: ById<NodeId, Candidate>,
     /// The log index up to which the ranking reflects the state. `None` before its first use.
     seen: Option<u64>,
-    /// The pass in which it was last used. `journal_seen` is how much of that pass's journal it
-    /// reflects.
+    /// The pass in which the ranking was last used. `journal_seen` is the number of entries of that
+    /// pass's `CapacityTracker` journal that the ranking reflects.
     pass: u64,
     journal_seen: usize,
     /// Nodes whose rank reflects uncommitted placements of this pass.
@@ -111,14 +114,15 @@ pub(crate) struct Ranking {
 
 #[derive(Debug, Clone)]
 struct Entry {
-    /// The node as it was last ranked. `None` if it was removed or has become another candidate.
+    /// The node as it was last ranked. `None` if the node was removed, or got a new entry because
+    /// its `labels` changed.
     node: Option<Arc<Node>>,
     suits: bool,
-    /// Its values at each level of the tree.
+    /// The node's label value for each placement preference, that is, for each level of the tree.
     labels: Vec<String>,
-    /// The rank under which it is in the tree now.
+    /// The rank under which the node is currently stored in the tree.
     rank: Option<Rank>,
-    /// The round in which it was last refreshed.
+    /// The value of `Ranking::round` when this entry was last refreshed.
     round: u64,
 }
 
@@ -167,7 +171,7 @@ impl Ranking {
         }
     }
 
-    /// Marks a node as refreshed in this round, and returns whether it already was.
+    /// Marks a node as ranked in the current refresh, and returns whether it already was.
     fn is_seen(&mut self, node: NodeId) -> bool {
         let Some(candidate) = self.candidates.get(&node) else {
             return false;
@@ -176,7 +180,7 @@ impl Ranking {
         std::mem::replace(round, self.round) == self.round
     }
 
-    /// Returns a node's candidate, creating or updating it as needed.
+    /// Returns a node's candidate index, and creates or updates its entry as needed.
     fn admit(
         &mut self,
         node: &Arc<Node>,
@@ -239,8 +243,9 @@ impl Ranking {
         self.set_rank(candidate, rank);
     }
 
-    /// Restores the ranks of `candidates` as if the service had no tasks on them. This also catches
-    /// up with the `CapacityTracker`'s journal, whose new entries are all among these candidates.
+    /// Restores the ranks of `candidates` as if the service had no tasks on them. This also brings
+    /// the ranking up to date with the `CapacityTracker`'s journal, because every node that was
+    /// added to the journal meanwhile is among `candidates`.
     pub(crate) fn settle(
         &mut self,
         candidates: &mut Vec<Candidate>,
@@ -297,12 +302,13 @@ impl Ranking {
         }
     }
 
-    /// Reinserts a popped candidate with `rank`, until the ranking is returned to the cache.
+    /// Reinserts a popped candidate with a temporary `rank`, which is dropped before the ranking is
+    /// returned to the cache.
     pub(crate) fn put_aside(&mut self, candidate: Candidate, rank: Rank) {
         self.tree.put_aside(candidate, rank);
     }
 
-    /// Removes a leaf's temporary candidates.
+    /// Removes the candidates that `put_aside` inserted into a leaf.
     pub(crate) fn clear_aside(&mut self, leaf: Leaf) {
         self.tree.clear_aside(leaf);
     }

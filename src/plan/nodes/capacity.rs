@@ -21,7 +21,7 @@ pub(crate) struct CapacityTracker<'a> {
     /// Nodes that the pass has added to a network.
     joined: BTreeSet<(NetworkId, NodeId)>,
     rankings: CandidateCache,
-    /// Nodes whose usage the pass has changed, in that order.
+    /// The nodes whose usage the pass has changed, in the order of the changes.
     journal: Vec<NodeId>,
     /// Nodes that have changed since all services were last reconciled, or `None` if that is
     /// unknown.
@@ -63,7 +63,8 @@ impl<'a> CapacityTracker<'a> {
         changed.is_none_or(|changed| changed.contains(&node))
     }
 
-    /// Starts on the next service. `is_new` is set if it has changed or has never been reconciled.
+    /// Begins the reconciliation of the next service. `is_new` is set if that service has changed
+    /// or has never been reconciled.
     pub(crate) const fn begin_service(&mut self, is_new: bool) {
         self.is_new = is_new;
     }

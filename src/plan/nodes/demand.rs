@@ -1,5 +1,5 @@
-//! The node and network requirements of a spec's tasks, computed once for a reconciliation that
-//! places many.
+//! The resources and networks that each task of a spec needs. They are computed once per
+//! reconciliation, which may place many tasks.
 
 use swarmr_spec::{NetworkId, NodeId, ServiceSpec};
 use swarmr_state::State;

@@ -27,7 +27,8 @@ pub(crate) struct Requirements<'a> {
     pub(crate) max_replicas: u64,
     /// The spec's networks. Left empty while every node can install every network.
     networks: Vec<NetworkId>,
-    /// Older agents would leave out the default bridge.
+    /// Whether the spec uses the default bridge together with other networks. Older agents would
+    /// leave out the default bridge, so their nodes are not eligible.
     combines_default_bridge: bool,
 }
 
@@ -109,7 +110,7 @@ impl<'a> Requirements<'a> {
             && !self.combines_default_bridge
     }
 
-    /// A network of the spec that the node cannot connect tasks to.
+    /// Returns a network of the spec that the node cannot connect tasks to, if any.
     pub(crate) fn blocked_network(&self, node: &Node) -> Option<BlockedNetwork> {
         if self.combines_default_bridge && node.description.level() < ClusterVersion::THIRD {
             return Some(BlockedNetwork {

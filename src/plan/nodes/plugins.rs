@@ -51,7 +51,7 @@ impl<'a> Plugins<'a> {
     }
 }
 
-/// A plugin without a tag is the one tagged `latest`.
+/// Compares two plugin names. A name without a tag means the tag `latest`.
 fn is_same(known: &str, wanted: &str) -> bool {
     let plain = |name: &'_ str| name.strip_suffix(":latest").unwrap_or(name).to_owned();
     known == wanted || plain(known) == plain(wanted)

@@ -17,7 +17,8 @@ use swarmr_state::{Node, Usage};
 /// The sort key of a node. The smallest is the best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Rank {
-    /// Recent failures of the same spec on the node, if they reach the threshold.
+    /// The number of recent failures of the same spec on the node, or 0 if that is below
+    /// `FAILURES`.
     failures: u32,
     /// The penalty from preferred affinity rules.
     penalty: i32,
@@ -98,14 +99,14 @@ struct Branch {
     tasks: i64,
     /// The leaf's candidates in order. Empty in an inner branch.
     ranked: BTreeSet<(Rank, NodeId, Candidate)>,
-    /// Temporary further candidates. A heap has cheaper insertion, and these are only ever removed
-    /// in order.
+    /// Further candidates of the leaf, inserted temporarily by `put_aside`. They are kept in a heap
+    /// because insertion is cheaper, and they are only ever removed best first.
     aside: BinaryHeap<Reverse<(Rank, NodeId, Candidate)>>,
     by_label: BTreeMap<Arc<str>, usize>,
     children: Vec<Self>,
     /// The children that have candidates, those with the fewest tasks first.
     open: BTreeSet<(i64, Arc<str>, usize)>,
-    /// Its index, if it is a leaf.
+    /// This branch's index in `Tree::leaves`, if it is a leaf.
     leaf: Option<Leaf>,
 }
 
@@ -208,7 +209,8 @@ impl Tree {
         clear(&mut self.root, &self.leaves[leaf]);
     }
 
-    /// Returns a leaf that is about to get a candidate, and marks the path to it as open.
+    /// Returns a leaf that is about to get a candidate, and adds each branch on the path to it to
+    /// its parent's `open` set.
     fn open(&mut self, leaf: Leaf) -> &mut Branch {
         let mut branch = &mut self.root;
         for child in &self.leaves[leaf] {
@@ -266,7 +268,8 @@ pub(crate) fn value_of<'a>(topology: Topology<'_>, node: &'a Node) -> Option<Cow
 pub(crate) struct Tally {
     /// Desired tasks, except those that a newer task is about to replace.
     pub(crate) own: u64,
-    /// Tasks that the `CapacityTracker` counts as active.
+    /// The service's tasks that the `CapacityTracker` counts as active on the node. Subtracting
+    /// them from the node's total gives the tasks of other services.
     pub(crate) counted: u64,
     /// Recent failures of the spec that is being placed.
     pub(crate) failures: u64,
@@ -300,7 +303,8 @@ pub(crate) fn levels(spec: &ServiceSpec) -> Vec<Topology<'_>> {
         .collect()
 }
 
-/// Number of recent failures of a spec on a node from which that node is ranked lower.
+/// A node is ranked lower for a spec once at least this many tasks of that spec have recently
+/// failed on it.
 pub(crate) const FAILURES: u64 = 5;
 
 /// Returns the sum of a node's unreserved shares of CPU and memory, each in units of 1/10,000.

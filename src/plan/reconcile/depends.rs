@@ -22,7 +22,7 @@ pub(crate) fn unmet(reconciler: &ServiceReconciler<'_>, of_updates: bool) -> Opt
         .find_map(|dependency| lacks(reconciler.state, dependency, of_updates))
 }
 
-/// Returns the progress of a dependency, or `None` once its condition holds.
+/// Returns how far a dependency is from meeting its condition, or `None` once the condition holds.
 fn lacks(state: &State, dependency: &Dependency, of_updates: bool) -> Option<Unmet> {
     let unmet = |standing| {
         Some(Unmet {
@@ -95,7 +95,7 @@ fn job_progress(state: &State, service: &Service, job: &Job) -> (u64, u64) {
     (reached, total.max(reached + 1))
 }
 
-/// Desired, and not kept on a node that is down.
+/// Returns whether a task is desired and is not on a node that is down.
 fn is_live(state: &State, task: &Task) -> bool {
     task.is_wanted() && (task.node.is_none() || state.is_on_live_node(task))
 }

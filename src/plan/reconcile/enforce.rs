@@ -47,7 +47,8 @@ pub(crate) fn reject_misplaced(
             && (!suits(reconciler, &needs, &task, node) || overcommits(&task, node, capacity))
         {
             if reconciler.is_exclusive(&task) {
-                // It counts as finished only when its node reports that.
+                // Its successor must not overlap with it, so the task counts as finished only when
+                // its node reports that it has stopped.
                 reconciler.set_desired(task.id, DesiredState::Shutdown);
             } else {
                 reconciler.end(task.id, TaskState::Rejected, MISPLACED);

@@ -1,5 +1,5 @@
-//! Releases prepared tasks for starting, once the restart delay has elapsed, their predecessor has
-//! stopped and the service's dependencies are met.
+//! Lets a prepared task start once the conditions of its `Gate` are met: the restart delay has
+//! elapsed, its predecessor has stopped, and the service's dependencies are satisfied.
 
 use swarmr_spec::{Nanos, Timestamp, retry_after};
 use swarmr_state::objects::fence::FENCED_AFTER;
@@ -15,7 +15,8 @@ const STOP_TIMEOUT: Nanos = Nanos::from_secs(60);
 /// Maximum number of characters of a task's error that are repeated in its successor's status.
 const REASON_CHARS_MAX: usize = 120;
 
-/// Sets tasks whose gates are open to running, and records what the others wait for.
+/// Sets the desired state to running for tasks whose start conditions are met, and records what the
+/// other tasks wait for.
 pub(crate) fn open(reconciler: &mut ServiceReconciler<'_>) {
     let ready: Vec<_> = reconciler
         .tasks()
@@ -38,8 +39,9 @@ pub(crate) fn open(reconciler: &mut ServiceReconciler<'_>) {
     }
 }
 
-/// Returns whether an unresponsive node may still be running this task's predecessor. An unplaced
-/// task cannot start anyway, and that node may be back by the time that it is placed.
+/// Returns whether an unresponsive node may still be running this task's predecessor. The caller
+/// then keeps an unplaced task gated: it cannot start anyway, and the unresponsive node may be back
+/// by the time that the task is placed.
 fn predecessor_may_return(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
     task.gate.after.is_some()
         && reconciler
@@ -47,7 +49,8 @@ fn predecessor_may_return(reconciler: &ServiceReconciler<'_>, task: &Task) -> bo
             .any(|other| other.id != task.id && other.occupies_node() && reconciler.is_lost(other))
 }
 
-/// Returns what keeps a gate closed, and until when at the latest.
+/// Returns the condition that keeps a task from starting, and the time at which the wait ends at
+/// the latest, if there is one. Returns `None` if the task may start.
 fn closed(reconciler: &ServiceReconciler<'_>, task: &Task) -> Option<(Waiting, Option<Timestamp>)> {
     let delayed_until = task.gate.not_before.filter(|start| *start > reconciler.now);
     if let Some(start) = delayed_until.filter(|_| !has_image_arrived(reconciler, task)) {
@@ -60,7 +63,8 @@ fn closed(reconciler: &ServiceReconciler<'_>, task: &Task) -> Option<(Waiting, O
         if reconciler.is_exclusive(predecessor) {
             return Some((Waiting::Predecessor(predecessor.id), None));
         }
-        // A node that has just returned could not be instructed to stop it any earlier.
+        // The timeout restarts when the predecessor's node returns, because the node could not be
+        // instructed to stop the predecessor any earlier.
         let since = task.meta.created_at.max(reconciler.node_since(predecessor));
         let until = since + STOP_TIMEOUT;
         if until > reconciler.now {
@@ -73,8 +77,9 @@ fn closed(reconciler: &ServiceReconciler<'_>, task: &Task) -> Option<(Waiting, O
     Some((Waiting::Dependency(Box::new(unmet)), None))
 }
 
-/// Whether the agent has found the image that the rejected attempt lacked, which it reports by
-/// preparing the task. Older agents prepare every task at once, so theirs means nothing.
+/// Returns whether the agent has found the image whose absence got the previous task rejected. The
+/// agent signals that by reporting `preparing`. Older agents prepare every task at once, so their
+/// reports are ignored.
 fn has_image_arrived(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
     let node = task.node.and_then(|node| reconciler.state.node(node));
     task.restarts.rejections > 0
@@ -100,7 +105,8 @@ fn restart_delay(reconciler: &ServiceReconciler<'_>, task: &Task, until: Timesta
         .rev()
         .find(|other| other.has_ended() && other.id != task.id)
         .map(|ended| &ended.status);
-    // A registry may request a delay of an hour, and such a long wait must show its cause.
+    // A registry's `Retry-After` may request a delay of an hour. Show the error that caused so long
+    // a wait, even before there is a crash loop.
     let is_requested = last.is_some_and(|status| retry_after::find(&status.err).is_some());
     if task.restarts.streak < 2 && !is_requested {
         return Waiting::RestartDelay(until);
@@ -120,7 +126,8 @@ fn restart_delay(reconciler: &ServiceReconciler<'_>, task: &Task, until: Timesta
     }))
 }
 
-/// At most [`REASON_CHARS_MAX`] characters, cut between words where possible.
+/// Shortens a text to at most [`REASON_CHARS_MAX`] characters, cutting between words where
+/// possible.
 fn abridged(text: &str) -> String {
     let Some((end, _)) = text.char_indices().nth(REASON_CHARS_MAX) else {
         return text.to_owned();

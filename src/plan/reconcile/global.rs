@@ -26,7 +26,8 @@ pub(crate) fn settle(reconciler: &mut ServiceReconciler<'_>) -> Vec<Slot> {
             Some(node) => {
                 let is_outage =
                     node_loss::may_return(node, now) && !node.is_drained() && suits(node);
-                // No other node can take its place, so stopping it would gain nothing.
+                // During a node outage, keep a task that has started. It cannot be replaced on
+                // another node, so stopping it would gain nothing.
                 let mut kept = reconciler.wanted(slot).into_iter().filter(|task| {
                     is_outage
                         && (TaskState::Starting..=TaskState::Running).contains(&task.status.state)
@@ -55,7 +56,8 @@ pub(crate) fn settle(reconciler: &mut ServiceReconciler<'_>) -> Vec<Slot> {
         }
         if node.is_draining(now) {
             if restart::is_vacant(reconciler, slot) {
-                // The service has no task here, so it need not wait for the others to leave.
+                // The service has no task on this draining node, so there is none to keep until the
+                // movable tasks have left.
                 continue;
             }
             stop_last(reconciler, slot, node);

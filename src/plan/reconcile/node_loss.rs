@@ -1,5 +1,6 @@
-//! The reaction to a node that is down: whether its tasks are replaced now, later or never, and which
-//! of them are kept when it returns. The more a second copy of a task would cost, the longer it is kept.
+//! Handles the tasks of a node that is down: decides whether they are replaced now, later or never,
+//! and which of them are kept when the node returns. The more harm a second copy of a task could
+//! do, the longer its replacement is delayed.
 
 use swarmr_spec::extension::ReplaceAfter;
 use swarmr_spec::{Nanos, Timestamp};
@@ -13,12 +14,14 @@ use super::volumes;
 use crate::nodes::filters::Requirements;
 use crate::reconcile::scheduler::place;
 
-/// Whether a node failed, as opposed to having left or being emptied by a deadline.
+/// Returns whether a node is unresponsive but may come back to its tasks: it has not left the
+/// cluster, and no drain deadline has passed.
 pub(crate) fn may_return(node: &Node, now: Timestamp) -> bool {
     !node.responds() && !node.status.has_left() && node.drained_by().is_none_or(|by| by > now)
 }
 
-/// Why a task is kept although its node is down; `None` if it is not.
+/// Returns why a task is not replaced although its node is down, or `None` if there is no reason to
+/// keep it.
 pub(crate) fn reason_to_keep(reconciler: &ServiceReconciler<'_>, task: &Task) -> Option<Waiting> {
     let node = reconciler.state.node(task.node?)?;
     if !may_return(node, reconciler.now) || !reconciler.is_lost(task) {
@@ -46,8 +49,8 @@ pub(crate) fn reason_to_keep(reconciler: &ServiceReconciler<'_>, task: &Task) ->
     Some(Waiting::NodeDown(replacement))
 }
 
-/// Whether `--replace-after never` forbids a second copy of a task whose node has failed. An update then
-/// waits for that node too.
+/// Returns whether `--replace-after never` forbids a second copy of a task whose node has failed.
+/// In that case, an update also waits for the node to return.
 pub(crate) fn forbids_duplicate(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
     reconciler.service.spec.replace_after() == Some(ReplaceAfter::Never)
         && task
@@ -69,8 +72,9 @@ fn default_setting(reconciler: &ServiceReconciler<'_>, task: &Task) -> ReplaceAf
     })
 }
 
-/// Whether a replacement could be placed. Affinity rules are left out, because the task itself still
-/// counts for them. If they leave the replacement without a node, the task is reinstated on return.
+/// Returns whether a replacement could be placed on some node. Affinity rules are ignored, because
+/// they would still count the task that is to be replaced. If those rules leave the replacement
+/// without a node, the task is reinstated when its own node returns.
 fn has_other_node(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
     let needs = Requirements::of(reconciler.state, reconciler.placing_spec_of(task));
     let own = (needs.max_replicas > 0).then(|| place::own_by_node(reconciler));
@@ -81,7 +85,8 @@ fn has_other_node(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
     })
 }
 
-/// Records why a task is kept, and schedules the time at which that ends.
+/// Records why a task on a failed node is kept, and requests a reconciliation for the time at which
+/// that reason expires.
 pub(crate) fn keep(reconciler: &mut ServiceReconciler<'_>, task: &Task, reason: Waiting) {
     if let Waiting::NodeDown(Replacement::At(at)) = reason {
         reconciler.wake(at);
@@ -96,7 +101,8 @@ pub(crate) fn keep(reconciler: &mut ServiceReconciler<'_>, task: &Task, reason: 
     }
 }
 
-/// Marks a task that was just stopped, if the reason is that its node is down.
+/// Marks a task that was just stopped as displaced, if it was stopped because its node is down. The
+/// mark records whether the task may be reinstated when the node returns.
 pub(crate) fn displace(reconciler: &mut ServiceReconciler<'_>, task: &Task) {
     let node = task.node.and_then(|node| reconciler.state.node(node));
     let Some(node) = node.filter(|node| node.is_down() && !node.status.has_left()) else {
@@ -119,8 +125,9 @@ pub(crate) fn displace(reconciler: &mut ServiceReconciler<'_>, task: &Task) {
     });
 }
 
-/// Reinstates displaced tasks whose nodes returned before their replacements ran, and gives up those
-/// that were overtaken. Returns whether any is reinstated; the service is then reconciled again.
+/// Reinstates displaced tasks whose nodes returned before their replacements ran, and makes the
+/// displacement final for tasks that are no longer needed. Returns whether any task is reinstated;
+/// the service is then reconciled again.
 pub(crate) fn settle_displaced(reconciler: &mut ServiceReconciler<'_>) -> bool {
     let displaced = reconciler.tasks().filter(|task| task.may_be_reinstated());
     let mut reinstates = false;

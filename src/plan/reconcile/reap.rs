@@ -9,8 +9,8 @@ use super::reconciler::ServiceReconciler;
 use super::{job, restart, volumes};
 use crate::ReconcileResult;
 
-/// How long a task on a down node is assumed to be possibly running before it is marked as
-/// orphaned.
+/// How long a node must be down before its stopping tasks are marked as orphaned. Until then they
+/// may still be running.
 const ORPHANED_AFTER: Nanos = Nanos::from_secs(24 * 60 * 60);
 const ORPHANED: &str = "its node has been down for a day";
 
@@ -63,7 +63,8 @@ fn give_up(reconciler: &mut ServiceReconciler<'_>) {
         .tasks()
         .filter(|task| !task.is_wanted())
         .filter_map(|task| Some((task, given_up_at(reconciler.state, task)?)))
-        // Its successor would share the volume with it when the node returns.
+        // Never orphan a task that holds a bound volume: when the node returns, the task and its
+        // successor would both use the volume.
         .filter(|(task, _)| volumes::holding(reconciler, task).is_none())
         .map(|(task, at)| (task.id, at))
         .collect();
@@ -81,9 +82,9 @@ fn given_up_at(state: &State, task: &Task) -> Option<Timestamp> {
     (!task.has_ended() && node.is_down()).then(|| node.status.since + ORPHANED_AFTER)
 }
 
-/// Deletes the oldest finished tasks of a slot beyond the limit, which also counts its live tasks.
-/// It keeps as many as the restart policy counts, and keeps the last one if only that shows that
-/// the slot has used up its attempts.
+/// Deletes the oldest finished tasks of a slot until it has at most `limit` tasks, including live
+/// ones. It keeps more if the restart policy's maximum number of attempts requires that. It also
+/// keeps the newest task if that is the only record that the slot has used up its attempts.
 fn trim(reconciler: &mut ServiceReconciler<'_>, slot: Slot, limit: usize) {
     let Some(newest) = reconciler.in_slot(slot).next_back() else {
         return;
@@ -94,7 +95,8 @@ fn trim(reconciler: &mut ServiceReconciler<'_>, slot: Slot, limit: usize) {
             .unwrap_or(usize::MAX)
             .saturating_add(1)
     });
-    // A failed move is not retried immediately, and its task is the only record of it.
+    // Also keep a task that a move created. If it failed, it is the only record of that failure,
+    // which delays the next attempt to move.
     let must_keep = restart::is_finished(reconciler, slot) || newest.in_move;
     let kept = must_keep.then_some(newest.id);
     let surplus = reconciler
@@ -104,7 +106,7 @@ fn trim(reconciler: &mut ServiceReconciler<'_>, slot: Slot, limit: usize) {
     let oldest: Vec<TaskId> = reconciler
         .in_slot(slot)
         .filter(|task| task.has_ended() && task.desired >= DesiredState::Shutdown)
-        // A completed task records that its slot of a job's run is done.
+        // A job's completed task is the only record that its slot is done in that run.
         .filter(|task| !(task.slot.run().is_some() && job::has_completed(task)))
         .map(|task| task.id)
         .filter(|task| Some(*task) != kept)

@@ -40,7 +40,8 @@ pub(crate) fn settle(reconciler: &mut ServiceReconciler<'_>) -> Vec<Slot> {
     held
 }
 
-/// Fills the lowest free slot numbers, after the vacant slots that have a bound volume.
+/// Creates tasks in `missing` free slots and returns those slots. Vacant slots that have a bound
+/// volume are filled first, then the lowest free numbers.
 fn add(reconciler: &mut ServiceReconciler<'_>, held: &[Slot], missing: u64) -> Vec<Slot> {
     let mut bound = if volumes::are_mounted(reconciler) {
         reconciler.slots()
@@ -122,8 +123,8 @@ fn keep_best(reconciler: &ServiceReconciler<'_>, held: &mut Vec<Slot>, count: us
             (nth, slot)
         })
         .collect();
-    // The sort is stable, so among the n-th tasks of the nodes, running ones with low numbers stay
-    // in front.
+    // `nth` is a slot's position among the slots on its node. The sort is stable, so among slots
+    // with the same position, running ones with low numbers stay in front.
     numbered.sort_by_key(|(nth, _)| *nth);
     *held = numbered
         .into_iter()

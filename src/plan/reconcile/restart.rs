@@ -44,8 +44,9 @@ fn repair_slot(reconciler: &mut ServiceReconciler<'_>, slot: Slot) {
     }
 }
 
-/// Chooses which of a slot's ended or lost tasks gets a successor. Among those whose policy allows
-/// one, it is the newest or, while a rollout is paused, the one from before the rollout.
+/// Chooses which of a slot's ended or lost tasks gets a successor. Only tasks whose restart policy
+/// allows a successor are considered. The newest is chosen or, while a rollout is paused, the one
+/// from before the rollout.
 fn task_to_replace(reconciler: &ServiceReconciler<'_>, wanted: &[Arc<Task>]) -> Option<TaskId> {
     let mut due = wanted.iter().filter(|task| {
         let policy = reconciler.restart_policy_of(task);
@@ -67,7 +68,8 @@ fn is_paused(reconciler: &ServiceReconciler<'_>) -> bool {
     rollout.is_some_and(|rollout| rollout.state.is_paused())
 }
 
-/// Returns whether a slot needs a new task: it has no desired task and has not finished for good.
+/// Returns whether a slot needs a new task: it has no desired task, and the restart policy has not
+/// given up on it.
 pub(crate) fn is_vacant(reconciler: &ServiceReconciler<'_>, slot: Slot) -> bool {
     reconciler.in_slot(slot).all(|task| !task.is_wanted()) && !is_finished(reconciler, slot)
 }
@@ -90,8 +92,9 @@ pub(crate) fn is_finished(reconciler: &ServiceReconciler<'_>, slot: Slot) -> boo
     })
 }
 
-/// Creates a task for a vacant slot. It waits for any task that is still stopping there, unless
-/// that task was given up. A slot that never had a task gets `new_slot_version`.
+/// Creates a task for a vacant slot. The new task waits for any task that is still stopping in the
+/// slot, except one that `is_given_up` reports as lost with its node. A slot that never had a task
+/// gets the spec version `new_slot_version`.
 pub(crate) fn fill(reconciler: &mut ServiceReconciler<'_>, slot: Slot, new_slot_version: u64) {
     let newest = reconciler.in_slot(slot).next_back();
     let spec_version = newest.map_or(new_slot_version, |newest| {
@@ -118,8 +121,8 @@ pub(crate) fn has_lost_node(reconciler: &ServiceReconciler<'_>, task: &Task) -> 
         .is_none_or(|node| !node.keeps_tasks(reconciler.now) || reconciler.is_lost(task))
 }
 
-/// Returns whether another task of the slot makes a successor unnecessary: an up-to-date one, or
-/// any task if this one is outdated. While a rollout is paused, any live task is enough.
+/// Returns whether another live task of the slot makes a successor for `task` unnecessary. The
+/// other task must be up to date, unless `task` is outdated itself or a rollout is paused.
 fn has_substitute(reconciler: &ServiceReconciler<'_>, wanted: &[Arc<Task>], task: &Task) -> bool {
     let paused = is_paused(reconciler);
     let clean = reconciler.is_clean(task);
@@ -144,7 +147,7 @@ fn moves(task: &Task, policy: &RestartPolicy) -> bool {
 fn allows_another(task: &Task, policy: &RestartPolicy) -> bool {
     let status = &task.status;
     match policy.condition() {
-        // A task that never had a node was not an attempt.
+        // A task that never had a node does not count as an attempt.
         RestartCondition::None => return task.node.is_none(),
         RestartCondition::OnFailure if status.state == TaskState::Complete => return false,
         RestartCondition::OnFailure | RestartCondition::Any => {}
@@ -209,9 +212,10 @@ fn restarted(reconciler: &ServiceReconciler<'_>, task: &Task) -> Successor {
     }
 }
 
-/// The delay after an ended task, and its successor's [`Restarts::streak`] and
-/// [`Restarts::rejections`]. Rejections and exits back off separately: a registry outage must not
-/// lengthen the delay after a later crash, nor a crash loop the delay after a failed pull.
+/// Returns the restart delay after an ended task, and its successor's [`Restarts::streak`] and
+/// [`Restarts::rejections`]. Rejections and exits have separate backoffs: a registry outage must
+/// not lengthen the delay after a later crash, and a crash loop must not lengthen the delay after a
+/// failed pull.
 fn back_off(
     reconciler: &ServiceReconciler<'_>,
     task: &Task,
@@ -227,7 +231,8 @@ fn back_off(
         };
         return (delay, exits + 1, 0);
     }
-    // Older managers would drop the count.
+    // Managers of older releases would drop the `rejections` count, so below level 3 the streak is
+    // used instead.
     let (in_a_row, counted) = match reconciler.state.level() >= ClusterVersion::THIRD {
         true => (rejections, rejections + 1),
         false => (streak, 0),
@@ -237,8 +242,8 @@ fn back_off(
     (delay, streak + 1, counted)
 }
 
-/// Returns whether the attempt count carries over, which it does only for the same or an equivalent
-/// spec.
+/// Returns whether a task's restart count carries over to its successor. It does only if both have
+/// the same or an equivalent spec.
 fn keeps_count(reconciler: &ServiceReconciler<'_>, task: &Task, spec_version: u64) -> bool {
     spec_version == task.spec_version || reconciler.is_clean(task)
 }
@@ -271,7 +276,8 @@ pub(crate) fn moved(reconciler: &ServiceReconciler<'_>, task: &Task) -> Successo
         spec_version,
         gate: Gate {
             not_before: task.gate.not_before.filter(|start| *start > reconciler.now),
-            // A node that returns in time stops the old task first.
+            // If the old task's node returns before the successor is placed, the successor waits
+            // for the old task to stop.
             after: reconciler.still_stopping(task).or(Some(task.id)),
             dependencies: task.waits_for_dependencies(),
         },

@@ -1,6 +1,7 @@
-//! Reconciles the Raft group with the nodes' roles, one change at a time. A new manager is
-//! prepared, added as a learner, and promoted once it has caught up. A demoted or deleted one is
-//! removed. If that is the leader itself, it transfers leadership first.
+//! Reconciles the Raft group with the nodes' roles, one change at a time. A new manager is asked to
+//! start its Raft member, is added as a learner, and becomes a voter once it has caught up. A
+//! demoted or deleted manager is removed from the group. If that is the leader itself, it transfers
+//! leadership first.
 
 mod next;
 
@@ -58,7 +59,8 @@ async fn execute(store: &Store, state: &Arc<State>, next: &Next) -> Result<(), S
     match next {
         Next::Nothing => Ok(()),
         Next::Add { node, addr } => {
-            // The ID is unused, because log indexes only grow and changes happen one at a time.
+            // No member has ever had this ID, because log indexes only grow and membership changes
+            // happen one at a time.
             let raft_id = next_raft_id(store, state);
             let prepared = ask(
                 store.pool(),
@@ -73,7 +75,8 @@ async fn execute(store: &Store, state: &Arc<State>, next: &Next) -> Result<(), S
             .await;
             let raft_id = match prepared.map_err(|error| error.to_string())? {
                 ControlResponse::Done => raft_id,
-                // An earlier attempt with an unknown outcome already prepared it.
+                // An earlier attempt with an unknown outcome already prepared the node, with this
+                // ID.
                 ControlResponse::Prepared { raft_id } => raft_id,
                 other => return Err(format!("unexpected response: {other:?}")),
             };

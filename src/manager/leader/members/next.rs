@@ -23,7 +23,7 @@ pub(super) enum Next {
         raft_id: u64,
         node: Option<NodeId>,
     },
-    /// The leader itself must leave the group.
+    /// The leader itself must leave the group, so it transfers leadership first.
     HandOver,
     ChangeAddr {
         raft_id: u64,
@@ -90,8 +90,9 @@ pub(super) fn decide(state: &State, voters: &[Member], me: NodeId) -> Next {
             };
         }
         let is_wanted = node.is_manager() && node.member.is_none();
-        // A node with too old a release would soon diverge from the others. A manager that does not
-        // yet know that its group was replaced still votes there, possibly in a healthy cluster.
+        // Two kinds of manager are not added yet. One whose release is too old would soon diverge
+        // from the others. One that has not been notified of a recovery still votes in the old Raft
+        // group, which may be a healthy cluster.
         let mut former = cluster.former_managers.iter();
         let can_follow =
             node.description.level() >= state.level() && !former.any(|it| it.node == node.id);

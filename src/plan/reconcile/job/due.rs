@@ -10,13 +10,14 @@ use swarmr_state::objects::job::{Cause, Why, completed_by_run};
 use crate::reconcile::reconciler::ServiceReconciler;
 use crate::reconcile::wait::Wait;
 
-/// Maximum number of missed times that are counted. Beyond it, the count is a lower bound.
+/// Maximum number of missed scheduled times that are counted. If there are more, the reported count
+/// is a lower bound.
 const MISSED_MAX: usize = 1_000;
 
 /// Starts the run that is due, or records why it was skipped. Returns whether a run was started.
 ///
-/// A time is marked as handled in the same change that starts its run, so no leader starts it
-/// twice.
+/// A scheduled time is marked as handled in the same change that starts its run, so no leader
+/// starts that run twice.
 pub(super) fn start(reconciler: &mut ServiceReconciler<'_>) -> bool {
     let Some(schedule) = reconciler.service.spec.schedule() else {
         return false;
@@ -28,7 +29,8 @@ pub(super) fn start(reconciler: &mut ServiceReconciler<'_>) -> bool {
     let clock = match schedule.clock() {
         Ok(clock) => clock,
         Err(error) => {
-            // The schedule was written by a newer release that accepts more.
+            // The schedule was written by a newer release, which accepts schedules that this one
+            // cannot parse.
             reconciler.wait(Wait::NoTimes(error.to_string()));
             return false;
         }
@@ -55,10 +57,10 @@ pub(super) fn start(reconciler: &mut ServiceReconciler<'_>) -> bool {
     started
 }
 
-/// The times that have become due since the last decision.
+/// The scheduled times that have become due since the last one that was handled.
 #[derive(Debug, PartialEq, Eq)]
 struct Due {
-    /// The first, the last and the number of the times that are too late to run.
+    /// The scheduled times that are too long ago to run: the first, the last, and their count.
     missed: Option<(Timestamp, Timestamp, u64)>,
     /// The time for which a run should start.
     run: Option<Timestamp>,
@@ -67,7 +69,8 @@ struct Due {
 }
 
 impl Due {
-    /// Returns `None` if nothing is due. If several times are due at once, only the last one runs.
+    /// Collects the scheduled times after `since` and up to `now`. Returns `None` if there are
+    /// none. If there are several, only the last one gets a run.
     fn at(now: Timestamp, since: Timestamp, clock: &Clock, schedule: &Schedule) -> Option<Self> {
         let times: Vec<Timestamp> = clock
             .times_after(since)

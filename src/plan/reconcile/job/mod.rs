@@ -31,7 +31,8 @@ fn settle_runs(reconciler: &mut ServiceReconciler<'_>, capacity: &mut CapacityTr
     stop_ended_runs(reconciler);
     let Some(job) = &reconciler.job else { return };
     let mut runs: Vec<Run> = job.live_runs().cloned().collect();
-    // The newest run of a job without a schedule is reopened when there is more work.
+    // A job without a schedule also reconciles its newest run after it has ended, because that run
+    // is reopened when there is more work.
     runs.extend(job.standing_run().filter(|run| run.end.is_some()).cloned());
     for run in runs {
         let may_begin = may_begin(reconciler, &run);

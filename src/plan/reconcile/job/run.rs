@@ -1,5 +1,5 @@
-//! Reconciles one run: which slots are done, which get a task now, and whether the run has
-//! finished.
+//! Reconciles one run of a job: decides which slots are done, which get a task now, and whether the
+//! run has finished.
 
 use std::collections::BTreeSet;
 
@@ -79,7 +79,8 @@ pub(super) fn settle(
             for slot in vacant.iter().filter(|_| may_begin) {
                 fill(reconciler, run, *slot);
             }
-            // Otherwise the run would count as completed on no node.
+            // Keep the run open while it waits for a volume. Otherwise it would count as completed
+            // without having run on any node.
             let wait = volumes::global_wait(reconciler.state, reconciler.service)
                 .filter(|_| counts.done == 0);
             let held = u64::from(wait.is_some());
@@ -143,7 +144,8 @@ fn nodes(reconciler: &mut ServiceReconciler<'_>, run: &Run) -> BTreeSet<NodeId> 
         } else if reconciler.state.node(id).is_none() {
             replicas::remove(reconciler, slot);
         } else if let Some(until) = outage_ends(reconciler, slot, id, &needs) {
-            // The task is kept. The run waits for it only briefly, or one lost node would hold up all runs.
+            // The task on the failed node is kept. The run waits for it only briefly, because
+            // otherwise one lost node would hold up all runs.
             if until > now {
                 reconciler.wake(until);
                 nodes.insert(id);
@@ -157,7 +159,8 @@ fn nodes(reconciler: &mut ServiceReconciler<'_>, run: &Run) -> BTreeSet<NodeId> 
     nodes
 }
 
-/// If the slot's task was running when its node failed: until when that counts as a brief outage.
+/// Returns until when the failure of `node` counts as a brief outage, if the slot's task was
+/// running when the node failed.
 fn outage_ends(
     reconciler: &ServiceReconciler<'_>,
     slot: Slot,
@@ -195,7 +198,8 @@ fn repair_slots(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) -> Count
     for slot in done {
         for task in reconciler.wanted(slot) {
             if !has_completed(&task) {
-                // The slot completed on a node that was wrongly considered lost.
+                // The slot was completed on a node that was wrongly considered lost, so this other
+                // attempt is redundant.
                 reconciler.set_desired(task.id, DesiredState::Shutdown);
             }
         }
@@ -264,7 +268,7 @@ fn fill(reconciler: &mut ServiceReconciler<'_>, run: &Run, slot: Slot) {
     reconciler.create(slot, spec_version, gate);
 }
 
-/// Returns the outcome of a run that has no slots left to do.
+/// Returns the outcome of a run in which every slot has completed or has no attempts left.
 fn end(reconciler: &ServiceReconciler<'_>, slots: &[Slot]) -> End {
     let count = |standing| {
         let slots = slots.iter();

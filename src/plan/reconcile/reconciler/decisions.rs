@@ -22,7 +22,7 @@ impl ServiceReconciler<'_> {
         }
     }
 
-    /// Marks a task as finished on the managers' behalf.
+    /// Sets a task's terminal state without waiting for a report from its node.
     pub(crate) fn end(&mut self, id: TaskId, state: TaskState, err: &str) {
         let now = self.now;
         let Some(task) = self.task_index.change(id) else {
@@ -39,7 +39,7 @@ impl ServiceReconciler<'_> {
         });
     }
 
-    /// Reserves capacity for `more` new tasks.
+    /// Preallocates memory for `more` new tasks.
     pub(crate) fn reserve(&mut self, more: usize) {
         self.task_index.reserve(more);
         self.changes.reserve(more);
@@ -111,8 +111,9 @@ impl ServiceReconciler<'_> {
         task.waiting = None;
         task.claims = claims;
         capacity.take(node, task, &demand.networks);
-        // Tasks with claims get a separate `Assign`, so that `apply` allocates in the order of the
-        // decisions.
+        // A new task normally gets its node in the change that creates it. A task that claims
+        // generic resources or devices gets a separate `Assign`, so that `apply` allocates them in
+        // the order in which the planner did.
         let created_by = self
             .task_index
             .created_by(id)
@@ -200,7 +201,7 @@ impl ServiceReconciler<'_> {
         if new.spec_version != self.service.spec_version || self.task_index.has_slot(slot) {
             self.unsettled.insert(slot);
         }
-        // The next change is the one that creates it.
+        // The caller pushes the change that creates this task next, so it will have this index.
         let created_by = self.changes.len();
         self.task_index
             .add(Task::new(new.clone(), meta), created_by);
@@ -227,7 +228,8 @@ pub(crate) struct Successor {
     pub(crate) gate: Gate,
     pub(crate) in_rollout: bool,
     pub(crate) in_move: bool,
-    /// When the rollout took its slot, if that was before this task is created.
+    /// When a rollout or a move began to replace the slot's task, if that was before this task is
+    /// created.
     pub(crate) taken_at: Option<Timestamp>,
     pub(crate) restarts: DefaultBox<Restarts>,
 }

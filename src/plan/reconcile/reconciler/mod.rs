@@ -29,12 +29,13 @@ pub(crate) struct ServiceReconciler<'a> {
     pub(crate) state: &'a State,
     pub(crate) service: &'a Service,
     pub(crate) now: Timestamp,
-    /// The current spec's node requirements. Set only if an older spec differs in placement alone,
-    /// so that they decide whether a task is up to date.
+    /// The current spec's node requirements. Set only if an older spec differs from the current one
+    /// in placement alone. A task of that older spec is up to date if its node meets these
+    /// requirements.
     needs: Option<Requirements<'a>>,
-    /// The working copy, which is written back if it changes.
+    /// The working copy of the service's rollout, which is written back if it changes.
     pub(crate) rollout: Option<Rollout>,
-    /// The working copy, which is written back if it changes.
+    /// The working copy of the service's job state, which is written back if it changes.
     pub(crate) job: Option<Job>,
     ids: Ids,
     task_index: TaskIndex<'a>,
@@ -98,8 +99,8 @@ impl<'a> ServiceReconciler<'a> {
     }
 
     /// Returns whether a slot's only task needs no decision: it is running or about to, is up to
-    /// date, may stay on its node, and the step that created it is over. `delay` is the delay after
-    /// each step of a rollout.
+    /// date, and may stay on its node. If a rollout or a move created it, `delay`, the update
+    /// delay, must also have elapsed since it started running.
     fn is_settled(&self, task: &Task, delay: Nanos) -> bool {
         let over = match task.running_since {
             Some(since) => !task.came_by_a_step() || since + delay <= self.now,
@@ -134,7 +135,8 @@ impl<'a> ServiceReconciler<'a> {
         self.task_index.tasks()
     }
 
-    /// Returns all tasks, each with its value in the state, if it exists there.
+    /// Returns all tasks with the pending changes applied, each paired with its unchanged version
+    /// from the state, if it exists there.
     pub(crate) fn tasks_before(&self) -> impl Iterator<Item = (&Arc<Task>, Option<&Arc<Task>>)> {
         self.task_index.tasks_before()
     }
@@ -218,7 +220,8 @@ impl<'a> ServiceReconciler<'a> {
     }
 
     /// Returns the spec version for a new slot. While a staged update has steps left, only those
-    /// steps spread the new spec, so the slot gets the most common outdated version.
+    /// steps may increase the number of tasks with the new spec, so the slot gets the most common
+    /// outdated version.
     pub(crate) fn new_slot_version(&self) -> u64 {
         if crate::reconcile::rollout::steps::next(self).is_none() {
             return self.service.spec_version;
@@ -236,8 +239,9 @@ impl<'a> ServiceReconciler<'a> {
         most.map_or(self.service.spec_version, |(version, _)| version)
     }
 
-    /// Whether a task's node was removed or is down. On a live host whose daemon does not respond, only
-    /// the tasks that need the daemon are lost: those that it has not started, and fenced ones.
+    /// Returns whether a task is lost because its node was removed or is down. If the host is
+    /// running but its daemon does not respond, only two kinds of task are lost: those that the
+    /// daemon has not started, and strict ones that were fenced.
     pub(crate) fn is_lost(&self, task: &Task) -> bool {
         let Some(node) = task.node else { return false };
         self.state.node(node).is_none_or(|node| {
@@ -259,8 +263,8 @@ impl<'a> ServiceReconciler<'a> {
             && !node_loss::forbids_duplicate(self, task)
     }
 
-    /// Whether a successor must wait until the task's node reports that it has stopped, however long
-    /// that takes.
+    /// Returns whether a successor must wait until the task's node reports that the task has
+    /// stopped, however long that takes.
     pub(crate) fn is_exclusive(&self, task: &Task) -> bool {
         self.is_strict(task)
             || volumes::holding(self, task).is_some()
@@ -278,7 +282,7 @@ impl<'a> ServiceReconciler<'a> {
         node.map(|node| node.status.since).unwrap_or_default()
     }
 
-    /// Returns whether a task's node is draining, so that the task will move in its turn.
+    /// Returns whether a task's node is draining, so that the task will be moved to another node.
     pub(crate) fn is_leaving(&self, task: &Task) -> bool {
         task.node
             .and_then(|node| self.state.node(node))

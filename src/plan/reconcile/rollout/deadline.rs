@@ -10,8 +10,9 @@ use super::failure_policy::Reason;
 use super::{flight, update};
 use crate::reconcile::reconciler::ServiceReconciler;
 
-/// Counts the slots that have newly missed the deadline as failures, and marks them overdue, which
-/// takes them out of flight. A rollout that is not active has no deadline.
+/// Counts the slots that have newly missed the deadline as failures, and marks them overdue, so
+/// that they no longer count towards the update's parallelism. A rollout that is not active has no
+/// deadline.
 pub(crate) fn count_overdue(
     reconciler: &mut ServiceReconciler<'_>,
     record: &mut Rollout,
@@ -24,7 +25,8 @@ pub(crate) fn count_overdue(
     let waited_for: Vec<_> = reconciler
         .tasks()
         .filter(|task| task.is_wanted() && flight::is_in_flight(task))
-        // A task of an earlier rollout that this one has not reached yet blocks nothing.
+        // Skip tasks of an earlier rollout in slots that the current rollout has not reached yet,
+        // because they do not hold it up.
         .filter(|task| reconciler.is_clean(task) || !update::is_open(reconciler, task.slot))
         .filter(|task| !record.overdue.contains(&task.slot))
         .map(|task| (task.slot, ends_at(task, record, allowed), task.clone()))
@@ -46,7 +48,8 @@ pub(crate) fn count_overdue(
     reason
 }
 
-/// Returns a task's deadline. A task from an earlier rollout gets the full time again.
+/// Returns the time by which a task must be running. For a task from an earlier rollout, the
+/// deadline restarts with the current one.
 fn ends_at(task: &Task, rollout: &Rollout, allowed: Nanos) -> Timestamp {
     let since = flight::taken_at(task)
         .max(rollout.started_at)

@@ -1,8 +1,9 @@
-//! Moves tasks off draining nodes. Like an update, it follows the service's order, parallelism and
-//! delay.
+//! Moves tasks off draining nodes. Like an update, it follows the service's update order,
+//! parallelism and delay.
 //!
-//! A task moves only once a node has been found for it. Until then it keeps running and reports
-//! why. In-flight slots are derived from the tasks, as in a rollout, and both share one limit.
+//! A task moves only once another node has been found for it. Until then it keeps running, and its
+//! status shows why it waits. As in a rollout, the in-flight slots (see `flight`) are derived from
+//! the tasks. Drains and rollouts share one parallelism limit.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +24,7 @@ use crate::reconcile::{restart, volumes};
 /// The tasks of a slot that moves start-first.
 #[derive(Debug)]
 pub(crate) struct Pair {
-    /// Serves until the new one runs.
+    /// The task that keeps serving until the new one is running.
     pub(crate) old: Arc<Task>,
     pub(crate) new: Arc<Task>,
 }
@@ -53,7 +54,8 @@ pub(crate) fn settle(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) {
     }
 }
 
-/// Moves the tasks whose turn it is, and records what the others wait for.
+/// Moves tasks off draining nodes as far as the parallelism and delay allow, and records what the
+/// remaining tasks wait for.
 pub(crate) fn step(
     reconciler: &mut ServiceReconciler<'_>,
     capacity: &mut CapacityTracker<'_>,
@@ -155,7 +157,8 @@ fn leave(
         return Err(DrainBlocker::Delay(until));
     }
     let version = reconciler.successor_version(task);
-    // Find a node first, so that a task without one does not use up the in-flight limit.
+    // Find a node first, so that a task that cannot be placed does not count towards the
+    // parallelism limit.
     let node = best_nodes.best(reconciler, capacity, task, version)?;
     try_take_slot(reconciler, flight)?;
     move_to(reconciler, capacity, task, node, policy.order);
@@ -231,8 +234,8 @@ impl BestNodes {
     }
 }
 
-/// Returns until when a task whose last move failed is left alone. The wait is its restart policy's
-/// delay.
+/// Returns when a task whose last move failed may be moved again, if that is in the future. The
+/// wait is its restart policy's delay.
 fn failed_until(reconciler: &ServiceReconciler<'_>, task: &Task) -> Option<Timestamp> {
     let last = reconciler.in_slot(task.slot).next_back()?;
     let failed = last.in_move && last.ended_by_itself();
@@ -277,7 +280,8 @@ fn flight(
     flight
 }
 
-/// Takes one more slot, or returns what prevents that.
+/// Counts one more slot as in flight if the parallelism limit allows it. Otherwise returns what
+/// blocks the move.
 fn try_take_slot(
     reconciler: &ServiceReconciler<'_>,
     flight: &mut InFlightSlots,
@@ -297,7 +301,7 @@ fn try_take_slot(
 }
 
 /// Returns whether a task is waiting for a node and may do so indefinitely. The service is then
-/// degraded, but nothing is in flight.
+/// degraded, but the task's slot does not count as in flight.
 fn is_unschedulable(task: &Task) -> bool {
     matches!(
         task.waiting.as_deref(),
@@ -310,7 +314,7 @@ fn is_unschedulable(task: &Task) -> bool {
     )
 }
 
-/// Returns the end of the delay that follows the step that created this task.
+/// Returns when the update delay ends for a running task that a rollout or a move created.
 fn free_at(task: &Task, delay: Nanos) -> Option<Timestamp> {
     let since = task.running_since.filter(|_| task.came_by_a_step())?;
     Some(since + delay)

@@ -125,9 +125,9 @@ impl Reason {
     }
 }
 
-/// Returns whether a task is its slot's first attempt with the rollout's spec, and ended on its own
-/// before it had run for the monitor time. Later attempts and overdue slots add no information
-/// about the spec.
+/// Returns whether a task counts as a failure of the rollout: it is its slot's first attempt with
+/// the rollout's spec, and ended on its own before it had run for the monitor time. Later attempts
+/// and overdue slots are not counted, because they reveal nothing new about the spec.
 fn is_failure(
     reconciler: &ServiceReconciler<'_>,
     task: &Task,

@@ -1,8 +1,9 @@
-//! Slots in flight: those whose task was deliberately replaced and whose new task is not running
-//! yet. Limiting their number keeps a service available while its tasks are replaced.
+//! Tracks the slots that are in flight: a rollout or a move has replaced their task, and the new
+//! task is not running yet. Limiting their number keeps a service available while its tasks are
+//! replaced.
 //!
 //! Everything is derived from the tasks themselves, so a new leader sees what the old one saw. Each
-//! task records whether a step created it, and when it started running.
+//! task records whether a rollout or a move created it, and when it started running.
 
 use swarmr_spec::{Nanos, TaskId, Timestamp, UpdateOrder};
 use swarmr_state::Task;
@@ -15,13 +16,13 @@ use crate::reconcile::wait::Wait;
 /// The slots of one service that are in flight, and how many more may be.
 #[derive(Debug)]
 pub(crate) struct InFlightSlots {
-    /// `None` is no limit.
+    /// The maximum number of slots in flight (the update parallelism), or `None` for no limit.
     limit: Option<u64>,
-    /// Tasks that do not run yet.
+    /// The new tasks that are not running yet.
     tasks: Vec<TaskId>,
     /// For slots whose new task is running, the end of the delay before the next step.
     delays: Vec<Timestamp>,
-    /// Slots taken in this reconciliation.
+    /// Number of slots whose replacement began in this reconciliation.
     taken: u64,
 }
 
@@ -58,7 +59,7 @@ impl InFlightSlots {
         }
     }
 
-    /// Takes one more slot if the limit allows it.
+    /// Counts one more slot as in flight if the limit allows it, and returns whether it did.
     pub(crate) const fn try_take_slot(&mut self) -> bool {
         let busy = self.tasks.len() as u64 + self.delays.len() as u64 + self.taken;
         let room = match self.limit {
@@ -76,7 +77,7 @@ impl InFlightSlots {
         self.tasks.is_empty() && self.taken == 0
     }
 
-    /// Why no more slots are taken now.
+    /// Returns the reasons why no further slot can be replaced now.
     pub(crate) fn waits(&self) -> Vec<Wait> {
         let tasks = Some(self.tasks.clone()).filter(|tasks| !tasks.is_empty());
         let delay = self.delays.iter().min().copied();
@@ -88,13 +89,14 @@ impl InFlightSlots {
     }
 }
 
-/// Returns whether a task was created by a step and has not started running.
+/// Returns whether a task was created by a rollout or a move, and has neither started running nor
+/// ended.
 pub(crate) fn is_in_flight(task: &Task) -> bool {
     task.came_by_a_step() && task.running_since.is_none() && !task.has_ended()
 }
 
-/// Returns when the slot of an in-flight task was taken. Losing a node in between does not reset
-/// it.
+/// Returns when the replacement began in an in-flight task's slot. Rescheduling the task after the
+/// loss of its node does not reset that time.
 pub(crate) fn taken_at(task: &Task) -> Timestamp {
     task.taken_at.unwrap_or(task.meta.created_at)
 }
@@ -107,8 +109,8 @@ pub(crate) fn is_overdue(reconciler: &ServiceReconciler<'_>, slot: Slot) -> bool
         .is_some_and(|rollout| rollout.overdue.contains(&slot))
 }
 
-/// Returns the progress of a slot whose task is up to date. Only a slot's first attempt counts,
-/// because later ones add no information.
+/// Returns the progress of a slot whose task is up to date. Only the slot's first attempt can hold
+/// up the rollout, because restarts reveal nothing new about the spec.
 pub(crate) fn progress(reconciler: &ServiceReconciler<'_>, task: &Task, delay: Nanos) -> Progress {
     if is_overdue(reconciler, task.slot) {
         return Progress::Done;
@@ -142,8 +144,8 @@ pub(crate) fn progress(reconciler: &ServiceReconciler<'_>, task: &Task, delay: N
 }
 
 /// Replaces a slot's task with one of the current spec. With stop-first, the new task waits until
-/// the old one has stopped. With start-first, the old one keeps running until the new one runs.
-/// `in_flight` sets whether the slot counts as in flight until then.
+/// the old one has stopped. With start-first, the old one keeps running until the new one runs. If
+/// `in_flight` is set, the slot counts as in flight until the new task runs.
 pub(crate) fn replace(
     reconciler: &mut ServiceReconciler<'_>,
     old: &Task,
@@ -155,7 +157,8 @@ pub(crate) fn replace(
     let (old_desired, after) = if start_first {
         (old.desired, None)
     } else {
-        // A down node that returns before the new task is placed stops the old one first.
+        // If the old task's node is down but returns before the new task is placed, the new task
+        // waits for the old one to stop.
         let unconfirmed = old.occupies_node().then_some(old.id);
         let after = reconciler.still_stopping(old).or(unconfirmed);
         (DesiredState::Shutdown, after)
