@@ -14,8 +14,8 @@ use crate::reconcile;
 /// the size of a command. A single service may exceed it.
 const CHANGES_PER_PASS: usize = 10_000;
 
-/// The services that the next pass must reconcile. There is one per leadership term. It can be
-/// discarded at any time, because a new one only reconciles more.
+/// The services that the next pass must reconcile. There is one queue per leadership term. It can
+/// be discarded at any time, because a new queue merely reconciles more services than necessary.
 ///
 /// A leader first applies everything that was in the log when it was elected. It then calls `pass`
 /// in a loop. If there are changes, it proposes them and waits until they are applied. Otherwise it
@@ -25,22 +25,22 @@ const CHANGES_PER_PASS: usize = 10_000;
 pub struct WorkQueue {
     /// Changes up to this log index have been reconciled.
     seen: u64,
-    /// The cluster version at the last pass. A change of the cluster's settings affects every
-    /// service.
+    /// The version of the cluster object at the last pass. A change of the cluster's settings
+    /// affects every service.
     cluster_version: u64,
     /// Services to reconcile when their timer expires.
     wakes: BTreeMap<ServiceId, Timestamp>,
     /// Services that the next pass must reconcile in any case, because their proposed changes may
-    /// be lost or because the last pass reached its limit before their turn.
+    /// be lost or because the last pass reached `CHANGES_PER_PASS` before it got to them.
     unsettled: BTreeSet<ServiceId>,
-    /// Whether tasks were placed or stopped since the last pass without changes. If so, the reason
-    /// why other tasks wait for a node may have changed.
+    /// Whether tasks were placed or stopped since the last pass that produced no changes. If so,
+    /// the reason why other tasks wait for a node may have changed.
     placed: bool,
     /// Up to this log index, the consequences of node changes have been committed for all services
     /// except those in `unseen`.
     settled: Option<u64>,
     /// Services that this leader has not reconciled yet, or whose last reconciliation evicted tasks
-    /// from ineligible nodes. That decision may have been lost.
+    /// from ineligible nodes, because those evictions may not have been committed.
     unseen: BTreeSet<ServiceId>,
     /// Cached node rankings, which make the cost of placement proportional to the changes on nodes.
     rankings: CandidateCache,
@@ -65,8 +65,9 @@ impl WorkQueue {
     /// Computes the changes to make to `state`.
     ///
     /// `now` is the leader's clock, which must be monotonic while it leads. If the state's clock is
-    /// ahead, the pass uses that instead. After a leader with a fast clock, delays are therefore
-    /// longer by the difference, unless the new leader starts its clock from `State::clock`.
+    /// ahead, the pass uses that instead. If the previous leader's clock was fast, delays are
+    /// therefore longer by the difference between the clocks, unless the new leader starts its
+    /// clock from `State::clock`.
     pub fn pass(&mut self, state: &State, now: Timestamp) -> Plan {
         let Some(cluster) = state.cluster() else {
             return Plan::default();
@@ -74,8 +75,8 @@ impl WorkQueue {
         let now = now.max(state.clock());
         let mut due = self.due(state, now, cluster.meta.version);
         if self.placed {
-            // Most placements only use up capacity, but services with affinity rules may be waiting
-            // for one.
+            // For other services, a placement usually just reduces the free capacity. But a service
+            // with affinity rules may be waiting for exactly that placement.
             due.extend(state.services_waiting_for_neighbours());
         }
         let settled = *self.settled.get_or_insert_with(|| {
@@ -93,8 +94,8 @@ impl WorkQueue {
             changes = self.reconcile_due(&mut due, state, now, &mut capacity);
         }
         self.rankings = capacity.into_rankings();
-        // A plan may be lost, and is only recomputed while the node changes behind it are still
-        // tracked.
+        // Advance `settled` only after a pass without changes. A plan may be lost, and it can be
+        // recomputed only while the node changes that caused it are still newer than `settled`.
         if due.is_empty() && changes.is_empty() {
             self.settled = Some(state.index());
         }

@@ -11,7 +11,7 @@ use swarmr_state::objects::standalone::Reservation;
 /// Why a container cannot be attached to a network.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AttachError {
-    /// The name may still be that of an engine network.
+    /// The cluster has no network of this name. The node's engine may still have one.
     #[error("the cluster has no such network")]
     NoSuchNetwork,
     #[error(transparent)]
@@ -21,8 +21,8 @@ pub enum AttachError {
     Unavailable(String),
 }
 
-/// A network that is ready for one more container. The reservation is released when this value is
-/// dropped, unless a container has the address by then.
+/// A reservation for one container on a network that is ready on this node. The reservation is
+/// released when this value is dropped, unless a container uses the address by then.
 #[derive(Debug)]
 pub struct ReservedAttachment {
     pub engine_name: String,
@@ -51,7 +51,8 @@ impl ReservedAttachment {
         }
     }
 
-    /// `None` if the assignment lacks the reserved network. `pending` is dropped with the result.
+    /// Builds the attachment for a reservation. Returns `None` if the assignment lacks the reserved
+    /// network. `pending` is kept alive until the returned value is dropped.
     pub fn new(
         assignment: &Assignment,
         reservation: Reservation,

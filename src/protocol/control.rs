@@ -19,29 +19,29 @@ pub enum ControlRequest {
     /// From any node to a manager: issue a certificate for the key in this request, with the role
     /// that the state records.
     Renew { csr_pem: String },
-    /// From the leader to a new manager: start Raft with this ID, before being added to a cluster
-    /// of this level.
+    /// From the leader to a new manager: start a Raft member with this ID, so that the leader can
+    /// add it to the group. `level` is the cluster's format level.
     PrepareMember {
         raft_id: u64,
         #[serde(default)]
         level: ClusterVersion,
     },
-    /// From a departing manager: check whether it is still in the Raft group. Only the leader can
-    /// answer.
+    /// From a departing manager: check whether the sender is still in the Raft group. Only the
+    /// leader can answer.
     IsMember { raft_id: u64 },
-    /// From a node that leaves: demote it if it is a manager, which requires `force`, and mark it
-    /// as having left.
+    /// From a node that leaves: demote the sender if it is a manager, which requires `force`, and
+    /// mark it as having left.
     Leave { force: bool },
-    /// From the leader to a manager of a group that a recovery replaced in `term`: abandon that
-    /// group and follow these managers.
+    /// From the leader to a manager of the old Raft group after a recovery: the group was replaced
+    /// in `term`, so abandon it and follow these managers.
     Superseded {
         term: u64,
         managers: Vec<ManagerAddr>,
     },
     /// From any manager to the leader: transfer leadership to `to`.
     HandOver { to: NodeId },
-    /// From a manager to any node: report how its networks differ from the desired state, and
-    /// repair them if `mend` is set.
+    /// From a manager to any node: report how the recipient's networks differ from the desired
+    /// state, and repair them if `mend` is set.
     Examine { mend: bool },
     /// From a manager to any node: list the images of its engine.
     Images,
@@ -49,23 +49,24 @@ pub enum ControlRequest {
     RemoveImage { image: String },
     /// From a manager to any node: report which of these paths do not exist on its host.
     Missing { paths: Vec<String> },
-    /// From the leader to a manager: upgrade its disk to the level that the cluster is about to
-    /// adopt. This is irreversible.
+    /// From the leader to a manager: upgrade the recipient's disk format to the level that the
+    /// cluster is about to adopt. This is irreversible.
     PrepareLevel { level: ClusterVersion },
     /// From a follower to the leader: propose this operation on behalf of a client.
     ProposeFor { op: Box<Op>, origin: Box<Origin> },
-    /// From any node: return the daemon's start ID, which differs between hosts.
+    /// From any node: return the daemon's start ID, which distinguishes a node from a clone of it.
     Start,
-    /// From a newly started manager: check whether this start ID responds at its recorded address.
+    /// From a newly started manager: check whether the daemon that responds at the sender's
+    /// recorded address has this start ID. If another daemon responds, the sender is a clone.
     FindMe { start: u64 },
     /// From the leader: the host described by `twin` runs with a copy of the recipient's disk.
     HasTwin { twin: String },
-    /// From any node to a manager: drain this node because its host is shutting down, and return
-    /// the number of tasks left. Repeated until that is zero.
+    /// From any node to a manager: drain the sender because its host is shutting down, and return
+    /// the number of tasks left on it. The sender repeats the request until that is zero.
     ShutDown,
-    /// From any node to a manager: reserve an address for a standalone container of this node.
+    /// From any node to a manager: reserve an address for a standalone container on the sender.
     ReserveAttachment(AttachRequest),
-    /// From any node to a manager: changes to the standalone containers of this node.
+    /// From any node to a manager: record changes to the sender's standalone containers.
     ChangeAttachments(AttachmentChanges),
     /// From a manager to any node: list the named volumes of its engine.
     Volumes,
@@ -81,7 +82,7 @@ pub enum ControlResponse {
         reply: Reply,
         index: u64,
     },
-    /// The manager is already running with this Raft ID.
+    /// The recipient already runs a Raft member, with this ID.
     Prepared {
         raft_id: u64,
     },

@@ -12,7 +12,7 @@ pub enum EngineRequest<'a> {
     Events,
     /// Returns the current resource usage of the node and its tasks.
     Load,
-    /// Returns their usage history.
+    /// Returns the resource usage history of the node or its tasks.
     LoadHistory,
     /// An action on one container.
     Container {
@@ -33,8 +33,8 @@ const WITH_CONTAINER: [(&str, &str); 16] = [
     ("GET", "archive"),
     ("PUT", "archive"),
     ("POST", "attach"),
-    // Connects to one of its ports. The node serves this itself, because engines have no such
-    // endpoint.
+    // Connects to one of the container's ports. The node serves this itself, because engines have
+    // no such endpoint.
     ("POST", "connect"),
     ("POST", "exec"),
     ("POST", "resize"),

@@ -4,7 +4,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::Timestamp;
 
-/// The drift that a node found in its networking, and what remains of it.
+/// The differences that a node found between its network configuration and the desired state, and
+/// those that remain.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 #[schemars(rename = "Examination")]

@@ -43,7 +43,7 @@ pub struct Grant {
     /// Log index of the latest certificate change that this certificate reflects.
     #[serde(default)]
     pub since: u64,
-    /// The cluster's level.
+    /// The cluster's level (its format version).
     #[serde(default)]
     pub level: ClusterVersion,
     /// The joining node's address as the manager observed it, which the node advertises by default.
@@ -85,8 +85,8 @@ pub enum ReturnReply {
         roots_pem: String,
         since: u64,
     },
-    /// Every manager would refuse.
+    /// The request is refused, and every other manager would refuse it too.
     Refused(String),
-    /// Another manager may succeed.
+    /// This manager cannot serve the request now, but another one may.
     Unavailable(String),
 }

@@ -179,7 +179,7 @@ fn join<T>(sum: &mut Option<T>, more: Option<T>, add: fn(T, T) -> T) {
 }
 
 impl NodeLoad {
-    /// Returns the host's usage without that of its tasks.
+    /// Returns a copy with the host's usage but an empty list of tasks.
     #[must_use]
     pub fn without_tasks(&self) -> Self {
         Self {

@@ -29,17 +29,17 @@ pub enum ToManager {
     /// The node has applied this assignment's load balancing and DNS tables.
     Applied(Stamp),
     Described(NodeDescription),
-    /// Requests a lease for the node's strict tasks, which keep running only while these requests
-    /// are granted. Carries the send time on the node's own clock.
+    /// Requests a lease for the node's strict tasks, which keep running only while the leader
+    /// grants these requests. Carries the send time on the node's own clock.
     MayRun(u64),
-    /// Requests the leader's time, and carries the node's. Sent only if `Assignment::level` shows
-    /// that managers support it.
+    /// Requests the leader's time, and carries the node's own time. Sent only if
+    /// `Assignment::level` shows that managers support this message.
     AskTime(Timestamp),
-    /// Clients on this node are waiting for these services, which have no task. Repeated while they
-    /// wait. Only services that can scale to zero are reported, and if one exists, all managers
-    /// support this message.
+    /// A wake-up request: clients on this node are waiting for these services, which have no task.
+    /// Repeated while the clients wait. Only services that can scale to zero are reported. Such a
+    /// service can exist only if all managers support this message.
     Called(BTreeSet<ServiceId>),
-    /// The progress of a volume that this node receives.
+    /// The progress of a volume that is being moved to this node.
     Transfer(TransferReport),
 }
 

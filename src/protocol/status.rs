@@ -43,8 +43,8 @@ impl LocalNodeState {
 /// How far a manager's own state may be behind that of the cluster.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Lag {
-    /// Time since its last contact with a leader or, on the leader, with a majority. `None` if there was
-    /// none since it started. It may have missed writes in this period.
+    /// Time since the manager's last contact with a leader or, on the leader, with a majority. It
+    /// may have missed writes in this period. `None` if it has had no contact since it started.
     pub silence: Option<Duration>,
     /// Number of log entries that it knows of but has not applied yet.
     pub changes: u64,
@@ -57,7 +57,8 @@ pub struct Consensus {
     pub leader: Option<NodeId>,
     /// Voting managers.
     pub voters: Vec<NodeId>,
-    /// Voters that have not responded recently, according to the leader or, without one, this manager.
+    /// Voters that have not responded recently, according to the leader or, if there is no leader,
+    /// to this manager.
     pub unreachable: Vec<NodeId>,
     /// The time since which each node has been unreachable from this manager.
     #[serde(default)]
@@ -97,7 +98,7 @@ pub enum Unavailable {
 pub enum ProposeError {
     #[error(transparent)]
     Unavailable(#[from] Unavailable),
-    /// It may or may not take effect.
+    /// The proposal may or may not take effect.
     #[error("the outcome is unknown: {0}")]
     Unknown(String),
     #[error("{0}")]

@@ -15,11 +15,12 @@ pub const ARCHIVE_CHUNK_BYTES: usize = 256 << 10;
 pub struct HeldVolume {
     pub name: String,
     pub driver: String,
-    /// Network storage: the data is not on this node.
+    /// Whether the volume is network storage, so that its data is not on this node.
     pub shared: bool,
     pub mountpoint: String,
     pub labels: BTreeMap<String, String>,
-    /// The bytes in its files. `None` if the node cannot read it, or could not add them up in time.
+    /// Total size of the volume's files in bytes. `None` if the node cannot read the volume, or
+    /// could not compute the size in time.
     pub size: Option<u64>,
     /// The containers that mount it, stopped ones included.
     pub containers: Vec<VolumeUser>,
@@ -32,11 +33,12 @@ pub struct VolumeUser {
     pub name: String,
     /// `None` for a standalone container.
     pub task: Option<TaskId>,
-    /// Also while it is paused or restarting.
+    /// Whether the container is running. Also true while it is paused or restarting.
     pub running: bool,
 }
 
-/// From the target of a move to its source. It opens a stream for one round of copying.
+/// The first message of a stream for one copy pass of a volume move. The move's target node sends
+/// it to the source node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransferRequest {
     pub volume: String,
@@ -92,13 +94,13 @@ pub enum ArchiveMessage {
     },
     Restore {
         volume: String,
-        /// The manager will stop the tasks that use the volume.
+        /// Whether the manager will stop the tasks that use the volume.
         stop: bool,
-        /// The volume need not be empty.
+        /// Whether to restore even if the volume is not empty.
         force: bool,
     },
     Ready {
-        /// Names of some running containers that mount the volume of a backup.
+        /// For a backup, the names of some of the running containers that mount the volume.
         running: Vec<String>,
     },
     Proceed,

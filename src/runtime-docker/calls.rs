@@ -192,7 +192,8 @@ impl Runtime for Docker {
     ) -> Result<String, String> {
         let broken = |error: std::io::Error| error.to_string();
         let network = Inside::of_process(container.pid).map_err(broken)?;
-        // Check after opening the namespace, because the PID may have been reused.
+        // Check that the PID still belongs to the container only after opening its network
+        // namespace, because the PID may have been reused.
         if !Kernel::default().runs(container) {
             return Err("the container is not running".to_owned());
         }
@@ -211,8 +212,8 @@ impl Runtime for Docker {
         &self,
         cluster: ClusterId,
     ) -> Result<BoxStream<'static, RuntimeEvent>, RuntimeError> {
-        // Request events since now, on the host clock that the engine shares. The stream only
-        // starts when it is first polled, and no event may be missed until then.
+        // Request events since now, by the host's clock, which the engine also uses. The request is
+        // sent only when the stream is first polled, and no event before that may be missed.
         let since = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default();

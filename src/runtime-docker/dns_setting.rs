@@ -9,7 +9,8 @@ use serde_json::Value;
 
 const DEFAULT_CONFIG: &str = "/etc/docker/daemon.json";
 
-/// The name servers of the `dockerd` in this network namespace; empty if it has none. Blocks.
+/// Returns the name servers that are configured for the `dockerd` in this network namespace, or an
+/// empty list if there are none. Performs blocking I/O.
 pub(crate) fn find() -> Vec<IpAddr> {
     let namespace = |process: &Path| fs::read_link(process.join("ns/net")).ok();
     let own = namespace(Path::new("/proc/self"));
@@ -34,7 +35,8 @@ pub(crate) fn find() -> Vec<IpAddr> {
     name_servers(&arguments, read)
 }
 
-/// `dockerd` refuses to start with the setting in both places.
+/// Collects the name servers from the `--dns` flags and from the configuration file. No precedence
+/// is needed, because `dockerd` refuses to start if both set them.
 fn name_servers(arguments: &[&str], read: impl Fn(&str) -> Option<Vec<u8>>) -> Vec<IpAddr> {
     let flags = values_of("--dns", arguments);
     let flags = flags.iter().flat_map(|value| value.split(','));

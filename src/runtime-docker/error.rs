@@ -49,7 +49,8 @@ fn refusal(call: Call, status: u16, message: String) -> RuntimeError {
         (Call::CreateContainer | Call::Container, 404) if about_network => {
             RuntimeError::NoSuchNetwork(message)
         }
-        // A start fails with the same status if a volume's subpath is missing.
+        // Check the message, because starting a container also fails with 404 if a volume's subpath
+        // is missing.
         (Call::Container, 404) if lower.contains("no such container") => {
             RuntimeError::NoSuchContainer(message)
         }

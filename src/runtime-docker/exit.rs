@@ -1,7 +1,8 @@
-//! The circumstances of a container's exit, from the engine's event history.
+//! Determines from the engine's event history when a container exited, whether it was signalled,
+//! and whether the engine has restarted since.
 //!
-//! The engine keeps its latest events in memory. If they reach back to the exit and do not contain
-//! it, the engine has been restarted since.
+//! The engine keeps its latest events in memory. If they reach back to the time of the exit but
+//! contain no event for it, the engine has been restarted since.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -50,7 +51,8 @@ async fn history(client: &Client) -> Result<Vec<EventMessage>, RuntimeError> {
     events.map_err(|error| runtime_error(Call::Other, error))
 }
 
-/// Whether the engine did not see the exit; `None` if the event may have been overwritten.
+/// Returns whether the engine's event history lacks the container's exit, or `None` if newer events
+/// may have displaced it.
 fn has_missed(events: &[EventMessage], container: &str, finished_at: Timestamp) -> Option<bool> {
     if latest(events, container, "die").is_some() {
         return Some(false);
@@ -68,14 +70,16 @@ fn latest(events: &[EventMessage], container: &str, action: &str) -> Option<Time
     event?.time_nano.map(Timestamp)
 }
 
-/// The API has no start time, but the engine recreates its default network when it starts.
+/// Returns when the engine started. The API does not report that, so this uses the creation time of
+/// the default bridge network, which the engine recreates on every start.
 async fn started_at(client: &Client) -> Option<Timestamp> {
     let options = None::<InspectNetworkOptions>;
     let network = client.bollard.inspect_network(DEFAULT_BRIDGE, options);
     network.await.ok()?.created?.parse().ok()
 }
 
-/// Such an engine leaves its containers running when it shuts down.
+/// Returns whether live restore is enabled, with which the engine leaves its containers running
+/// when it shuts down.
 async fn has_live_restore(client: &Client) -> Result<bool, RuntimeError> {
     let info = client.bollard.info().await;
     let info = info.map_err(|error| runtime_error(Call::Other, error))?;

@@ -104,7 +104,8 @@ impl ImageEngine for Docker {
         let client = self.client().await?;
         let (version, info) = tokio::try_join!(client.bollard.version(), client.bollard.info())
             .map_err(|error| runtime_error(Call::Other, error))?;
-        // The engine's own architecture counts: a 64-bit kernel may run a 32-bit system.
+        // Use the engine's architecture rather than the kernel's, because a 64-bit kernel may run a
+        // 32-bit system. The kernel's gives only the ARM variant.
         let kernel = info.architecture.unwrap_or_default();
         let variant = kernel.strip_prefix("arm").and_then(|rest| rest.get(..2));
         Ok(ImagePlatform {
@@ -116,7 +117,7 @@ impl ImageEngine for Docker {
 
     async fn platforms_of(&self, image: &ImageView) -> Result<Vec<ImagePlatform>, RuntimeError> {
         let mut platforms = Vec::new();
-        // Only the list shows all manifests, and it can be filtered only by name.
+        // Only the image list endpoint shows all manifests, and it can be filtered only by name.
         if let Some(tag) = image.tags.first().filter(|_| image.is_manifest) {
             let filters = HashMap::from([("reference", vec![tag.as_str()])]);
             let options = ListImagesOptionsBuilder::default()
@@ -133,7 +134,8 @@ impl ImageEngine for Docker {
                     .and_then(|summary| summary.manifests)
                     .into_iter()
                     .flatten()
-                    // Not `available`, which is false for an image that runs but is incomplete.
+                    // Check the size instead of `available`, which is false for an image that runs
+                    // but lacks some layers' content.
                     .filter(|manifest| manifest.size.content > 0)
                     .filter_map(|manifest| manifest.image_data)
                     .map(|data| ImagePlatform {
@@ -163,8 +165,9 @@ impl ImageEngine for Docker {
 }
 
 impl Docker {
-    /// A pull into the containerd store skips layers that are unpacked already. Such an image runs, but
-    /// the engine describes it without a platform and with an empty `RootFS`, which bollard rejects.
+    /// Inspects an incomplete image without bollard. A pull into the containerd store skips layers
+    /// that are already unpacked. The resulting image runs, but the engine describes it without a
+    /// platform and with an empty `RootFS`, which bollard cannot parse.
     async fn find_incomplete(&self, reference: &str) -> Result<ImageView, RuntimeError> {
         const BYTES_MAX: usize = 16 << 20;
         let inspect = async {
@@ -202,7 +205,8 @@ fn view(image: ImageInspect) -> Result<ImageView, RuntimeError> {
     let is_manifest =
         image.descriptor.is_some() || references.iter().any(|it| image::digest(it) == Some(id));
     if is_manifest {
-        // This store synthesizes `REPOSITORY@DIGEST` for every tag, even of a local build.
+        // The containerd store synthesizes `REPOSITORY@DIGEST` for every tag, even of a local
+        // build, so those references do not prove a pull.
         let made_up: Vec<String> = tags
             .iter()
             .map(|tag| format!("{}@{id}", image::repository(tag)))

@@ -1,6 +1,7 @@
 //! Converts mounts to the engine's format.
 //!
-//! An engine silently ignores options that it is too old for, so these are rejected here by name.
+//! An engine silently ignores mount options that it is too old to support, so this module rejects
+//! them with an error that names the option.
 
 use bollard::models::Mount as ApiMount;
 use serde_json::Value;

@@ -1,19 +1,21 @@
 //! Builds the request for the engine network that carries an overlay.
 //!
-//! The network is a plain bridge. The engine attaches containers to it, and the data path connects
-//! the bridges of all nodes.
+//! The network is a plain bridge. The engine attaches containers to it, and swarmr's data path
+//! connects the bridges of all nodes.
 //!
 //! Internal overlays are not created with `--internal`, because the engine's isolation would drop
-//! what the data path forwards, and newer engines do not forward DNS queries on such networks. They
-//! get no source NAT instead, and the data path blocks traffic into and out of them.
+//! the packets that the data path forwards, and newer engines do not forward DNS queries on such
+//! networks. Instead, source NAT is disabled for internal overlays, and the data path blocks
+//! traffic into and out of them.
 //!
-//! The managers allocate all addresses. The engine's own range contains only the gateway address,
-//! which is taken. A request for an automatic address therefore fails, instead of taking an address
-//! that a task will need.
+//! The managers allocate all addresses. The engine's own allocation range contains only the gateway
+//! address, which is already in use. A request for an automatic address therefore fails, instead of
+//! taking an address that a task will need.
 //!
-//! An engine with the nftables backend drops traffic at its bridges that it did not publish itself,
-//! and offers no chain for other rules. It is configured to leave filtering to the data path, whose
-//! table only admits load-balanced and published traffic.
+//! An engine with the nftables backend drops traffic to its bridges unless it published the port
+//! itself, and offers no chain for other rules. On such an engine, the network is configured to
+//! leave filtering to the data path, whose nftables table admits only load-balanced and published
+//! traffic.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
@@ -155,8 +157,8 @@ pub(crate) fn compare_network(
     };
     let same_options = options(want, is_fenced).iter().all(|(name, value)| {
         let options = found.options.as_ref();
-        // The path MTU to other nodes may change. The bridge is adjusted in place, so that
-        // containers keep running.
+        // A different MTU does not make the network outdated. The path MTU to other nodes may
+        // change, and the bridge is then adjusted in place, so that containers keep running.
         name == MTU || options.and_then(|options| options.get(name)) == Some(value)
     });
     if same_options && addresses(&found.ipam) == addresses(&request.ipam) {

@@ -28,7 +28,8 @@ pub(crate) async fn list(
     Ok(listed.volumes.into_iter().flatten().map(volume).collect())
 }
 
-/// Uses the list, because the client library cannot parse the status that a plugin adds on inspection.
+/// Looks up a volume by its exact name. Uses the list endpoint, because bollard cannot parse the
+/// status that a volume plugin adds to the inspect response.
 pub(crate) async fn inspect(
     client: &Client,
     name: &str,

@@ -1,6 +1,8 @@
-//! The requirements of user namespaces and SELinux for files that are mounted into containers.
+//! The ownership and labels that files mounted into containers need under user namespaces and
+//! SELinux.
 
-/// The type that container policies let every container read. A container still reaches only what is mounted into it.
+/// The SELinux label that container policies let every container read. A container can still access
+/// only the files that are mounted into it.
 pub const SELINUX_LABEL: &str = "system_u:object_r:container_file_t:s0";
 
 /// How an engine separates containers from their host.
@@ -12,8 +14,10 @@ pub struct Confinement {
 }
 
 impl Confinement {
-    /// Reads the engine's `SecurityOptions` and `DockerRootDir`. The API has no field for the mapping, but
-    /// an engine with `userns-remap` keeps its data in a directory called `UID.GID`.
+    /// Derives the confinement from the engine's `SecurityOptions` and `DockerRootDir`. The API has
+    /// no field for the user ID mapping, but an engine with `userns-remap` keeps its data in a
+    /// directory called `UID.GID`. Fails if the engine remaps users and its directory has no such
+    /// name.
     pub fn of_engine(security_options: &[String], data_dir: &str) -> Result<Self, String> {
         let has = |name: &str| {
             security_options
@@ -43,7 +47,8 @@ impl Confinement {
         })
     }
 
-    /// For a container with that `UsernsMode`.
+    /// Returns the confinement of a container with this `UsernsMode`. The mode `host` turns off
+    /// user remapping.
     pub fn in_mode(self, userns_mode: &str) -> Self {
         match userns_mode {
             "host" => Self {
@@ -62,7 +67,8 @@ impl Confinement {
             .zip(self.root.1.checked_add(gid))
     }
 
-    /// A `ramfs` cannot store labels, so it gets one for all its files.
+    /// Returns the options for mounting a `ramfs`. It cannot store an SELinux label per file, so
+    /// one label for all its files is set as a mount option.
     pub fn mount_options(self) -> String {
         match self.selinux {
             true => format!("mode=0700,context=\"{SELINUX_LABEL}\""),

@@ -1,6 +1,7 @@
 //! Applies a deadline to every engine call.
 //!
-//! The agent wraps whichever runtime it is given, so that no implementation can omit a deadline.
+//! The agent wraps its runtime in [`Bounded`], so that no `Runtime` implementation can omit a
+//! deadline.
 
 use std::future::Future;
 use std::path::PathBuf;

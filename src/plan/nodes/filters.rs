@@ -27,8 +27,8 @@ pub(crate) struct Requirements<'a> {
     pub(crate) max_replicas: u64,
     /// The spec's networks. Left empty while every node can install every network.
     networks: Vec<NetworkId>,
-    /// Whether the spec uses the default bridge together with other networks. Older agents would
-    /// leave out the default bridge, so their nodes are not eligible.
+    /// Whether the spec uses the engine's default bridge together with a cluster network. Older
+    /// agents would leave out the default bridge, so their nodes are not eligible.
     combines_default_bridge: bool,
 }
 

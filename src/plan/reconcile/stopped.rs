@@ -1,4 +1,4 @@
-//! Stopped services, which have no running tasks but keep everything else.
+//! Stopped services, which have no running tasks but keep their spec, slots and rollout.
 
 use swarmr_state::objects::service::Rollout;
 use swarmr_state::objects::task::DesiredState;

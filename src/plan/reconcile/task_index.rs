@@ -94,8 +94,9 @@ impl<'a> TaskIndex<'a> {
         slots
     }
 
-    /// Returns the slots that have tasks in the state. Each comes with its single current task,
-    /// provided that all its other tasks are history and that it has at most `most` tasks.
+    /// Returns the slots that have tasks in the state, each with its only current task. That task
+    /// is `None` unless all of the slot's other tasks are history (ended and shut down) and the
+    /// slot has at most `most` tasks.
     pub(crate) fn only(&self, most: usize) -> impl Iterator<Item = (Slot, Option<&Arc<Task>>)> {
         self.slots.iter().map(move |group| {
             let mut tasks = self.by_slot[group.begin..group.end]
@@ -221,7 +222,7 @@ fn counting_sort(ages: &mut Vec<(Slot, Timestamp, usize)>) -> bool {
         Slot::Replica(number) => usize::try_from(number).ok().filter(|number| *number < most),
         _ => None,
     };
-    // For each slot number, the number of tasks that precede its own.
+    // For each slot number, the position in the sorted order at which that slot's tasks begin.
     let mut begins = vec![0; most + 1];
     for (slot, ..) in ages.iter() {
         let Some(number) = number(*slot) else {

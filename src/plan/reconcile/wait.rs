@@ -9,10 +9,10 @@ use swarmr_state::objects::volume::VolumeWait;
 /// Why the next step is not taken now.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Wait {
-    /// The in-flight limit is reached, and these tasks must start running first. Each one's own
-    /// reason is in `Task::waiting`.
+    /// The update's parallelism limit is reached, and these new tasks must start running first. The
+    /// reason why each of them waits is in `Task::waiting`.
     InFlight(Vec<TaskId>),
-    /// The delay between steps runs until then.
+    /// The update delay lasts until this time.
     Delay(Timestamp),
     /// All slots are replaced, and the last ones are monitored until this time.
     Monitor(Timestamp),
@@ -28,7 +28,7 @@ pub enum Wait {
     Paused(String),
     /// The service is stopped.
     Stopped,
-    /// A job's next run is due then.
+    /// A job's next run is due at this time.
     NextRun(Timestamp),
     /// The user has suspended the schedule.
     Suspended,
@@ -43,7 +43,7 @@ pub enum Wait {
 /// The progress of a staged update.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Stage {
-    /// From 1.
+    /// The step's number, starting at 1.
     pub number: u64,
     pub of: u64,
     /// Number of slots, out of `total`, that may have the new spec.

@@ -1,4 +1,5 @@
-//! The nodes that have an image, and the choice among them when they disagree about a name.
+//! Describes the nodes that have an image (its holders), and selects one when they have different
+//! images under the same name.
 //!
 //! The API and the agents share these rules, so a name means the same image to both.
 
@@ -13,7 +14,8 @@ use super::ImagePlatform;
 pub struct ImageDetails {
     /// The platforms that the node has the image for.
     pub platforms: Vec<ImagePlatform>,
-    /// The id is the digest of a manifest or an index (containerd image store), not of the config.
+    /// Whether the image's ID is the digest of a manifest or an index, as in the containerd image
+    /// store, rather than of the image's configuration.
     pub is_manifest: bool,
     pub bytes: u64,
     pub created_at: Timestamp,
@@ -24,16 +26,19 @@ pub struct ImageDetails {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Provenance {
-    /// Other digests of the image: in registries, and its ids in engines with the other image store.
+    /// Other digests of the image: its digests in registries, and its IDs in engines that use the
+    /// other kind of image store (classic or containerd).
     pub aliases: Vec<Digest>,
     /// Repositories that it was pulled from or pushed to.
     pub repositories: Vec<String>,
-    /// The node that had it first, if it arrived by a transfer.
+    /// The node that had the image first, if this node received it from another node.
     pub copied_from: Option<NodeId>,
-    /// The containerd image store does not report whether an image was pulled. It was, if its
-    /// registry has this manifest.
+    /// The manifest to look up in the registry to find out whether the image was pulled, because
+    /// the containerd image store does not report that. The image was pulled if its registry has
+    /// this manifest.
     pub unverified_manifest: Option<Digest>,
-    /// It was tagged before the node kept records, so it may be a copy of a registry's image.
+    /// Whether the image was tagged before the node began to record provenance. It may then be a
+    /// copy of a registry's image.
     pub is_untracked: bool,
 }
 
@@ -45,7 +50,7 @@ pub enum ImageOrigin {
     Local,
     /// `Registry` if the repository has this manifest, otherwise `Local`.
     Unverified(Digest),
-    /// It cannot be determined.
+    /// The origin cannot be determined.
     Untracked,
 }
 
@@ -72,7 +77,8 @@ pub struct ImageHolder {
     pub image: Digest,
     /// `None` for nodes of older releases.
     pub details: Option<ImageDetails>,
-    /// The claim does not rest on a worker, which could lie about a name to have its code run.
+    /// Whether the image and its name come from a manager, so that no worker has to be believed. A
+    /// worker could claim any name for its own image in order to have its code run.
     pub is_trusted: bool,
 }
 
@@ -99,7 +105,8 @@ impl ImageHolder {
         details.map_or_else(Timestamp::default, |details| details.created_at)
     }
 
-    /// Also true if the platform is unknown. The receiver of a transfer checks it again.
+    /// Returns whether the holder has the image for the platform `engine`. Also true if the image's
+    /// platform is unknown; the receiver of a transfer checks the platform again.
     pub fn runs_on(&self, engine: &ImagePlatform) -> bool {
         let platforms = self.platforms();
         platforms.is_empty() || platforms.iter().any(|platform| platform.runs_on(engine))
@@ -120,13 +127,13 @@ impl ImageHolder {
     }
 }
 
-/// A name that means different images, none of which takes precedence.
+/// The error for a name under which nodes have different images, none of which takes precedence.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("nodes have different images with that name ({0}): choose one with NAME@sha256:…")]
 pub struct AmbiguousImage(String);
 
-/// The holders of a name, without copies whose source node still has that name: after a rebuild
-/// there, the copies are out of date.
+/// Returns the holders of a name, except those with a copy whose source node still has an image of
+/// that name. The source may have rebuilt the image, which makes its copies out of date.
 pub fn without_superseded(holders: &[ImageHolder]) -> Vec<&ImageHolder> {
     let is_original = |node: NodeId| {
         let mut holders = holders.iter();
@@ -136,8 +143,9 @@ pub fn without_superseded(holders: &[ImageHolder]) -> Vec<&ImageHolder> {
     holders.iter().filter(is_current).collect()
 }
 
-/// The holder whose image a name means. Trusted holders take precedence: the `preferred` node unless
-/// it has only a copy, and then the newest image. Other holders must agree.
+/// Selects the holder whose image a name refers to. Trusted holders take precedence: first the
+/// `preferred` node, unless it has only a copy, and then the one with the newest image. Fails if
+/// the remaining holders have different images.
 pub fn select_holder<'a>(
     holders: &[&'a ImageHolder],
     preferred: Option<NodeId>,
@@ -199,7 +207,7 @@ mod tests {
         }
     }
 
-    /// The image that the name means on node 1.
+    /// Returns the image that the name resolves to on node 1.
     fn selected(holders: &[ImageHolder]) -> Result<Option<Digest>, AmbiguousImage> {
         let holder = select_holder(&without_superseded(holders), Some(NodeId::from_bits(1)))?;
         Ok(holder.map(|holder| holder.image))

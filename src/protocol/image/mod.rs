@@ -23,9 +23,9 @@ pub const PIECE_BYTES: u64 = 1 << 20;
 pub enum ImageRequest {
     /// Looks up the image that the node's engine has under this reference.
     Find { reference: String },
-    /// Returns an image's contents. If the node has to export the image from its engine, the
-    /// response takes that long. `with_layers` requires the layers to be available from the node
-    /// afterwards.
+    /// Returns an image's contents. If the node has to export the image from its engine, it
+    /// responds only after the export. If `with_layers` is set, the node must also be able to serve
+    /// the layers afterwards.
     Describe {
         image: Digest,
         with_layers: bool,
@@ -47,7 +47,7 @@ pub enum ImageResponse {
     Piece(Bytes),
     /// Retry later: the chunk has not arrived yet, or the layer is being sent to another node.
     Later,
-    /// The node does not have it.
+    /// The node does not have the requested image or layer.
     Nothing,
     Refused(String),
 }
@@ -70,13 +70,13 @@ pub struct ImageContents {
     pub config: Bytes,
     /// The layers, from bottom to top.
     pub layers: Vec<ImageLayer>,
-    /// From the containerd image store: the indexes that lead to the manifest of one platform, and
-    /// then that manifest.
+    /// The indexes that lead to the manifest of one platform, followed by that manifest. Empty
+    /// unless the image comes from the containerd image store.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub manifests: Vec<Bytes>,
 }
 
-/// A tar file, which may be compressed if a manifest lists it.
+/// One layer of an image: a tar file, which may be compressed if a manifest lists it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImageLayer {
     pub digest: Digest,

@@ -184,7 +184,8 @@ fn endpoint(network: &ContainerNetwork, way_out: bool, minor: usize) -> Endpoint
             ipv6_address: network.address6.map(|address| address.to_string()),
             ..EndpointIpamConfig::default()
         }),
-        // Older engines derive this same address. Newer ones would pick a random one.
+        // Older engines derive this same MAC address from the IP address. Newer ones would pick a
+        // random one.
         mac_address: (minor >= MANY_NETWORKS).then(|| mac_of(network.address).to_string()),
         gw_priority: (way_out && minor >= GATEWAY_PRIORITY).then_some(1),
         ..EndpointSettings::default()

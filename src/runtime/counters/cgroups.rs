@@ -33,7 +33,7 @@ impl<'a> Groups<'a> {
                 _ => separate.extend(controllers.split(',').map(|name| (name, path))),
             }
         }
-        // If both versions are mounted, v2 has no counters.
+        // If both cgroup versions are mounted, prefer v1, because v2 then has no counters.
         match separate.contains_key("cpuacct") {
             true => Some(Self::Separate(separate)),
             false => unified.map(Self::Unified),

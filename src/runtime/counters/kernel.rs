@@ -1,6 +1,6 @@
 //! Reads the resource counters of containers and the host from `/proc` and `/sys`.
 //!
-//! Each container takes about ten small files, none of which is kept open.
+//! Sampling a container reads about ten small files, none of which is kept open.
 
 use std::fs;
 use std::path::{Path, PathBuf};

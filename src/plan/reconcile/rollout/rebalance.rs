@@ -1,10 +1,12 @@
-//! Rebalancing: moves tasks from the fullest nodes to the emptiest, on request or automatically.
+//! Rebalancing: moves tasks from the nodes with the most tasks of a service to those with the
+//! fewest, on request or automatically.
 //!
 //! It moves one task of a service at a time, and only while all slots are serving and nothing else
-//! is changing them. A move requires a difference of at least two tasks, either at the first level
-//! of the placement preferences at which the two nodes differ, or else between the nodes
-//! themselves. Every move therefore reduces the imbalance of that level without affecting the
-//! levels above it, so rebalancing terminates.
+//! is changing them. The placement preferences group the nodes into a tree with one level per
+//! preference. A move requires a difference of at least two tasks: between the two nodes' groups at
+//! the first level at which those differ, or else between the nodes themselves. Every move
+//! therefore reduces the imbalance of that level without affecting the levels above it, so
+//! rebalancing terminates.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -24,8 +26,8 @@ use crate::reconcile::reconciler::ServiceReconciler;
 use crate::reconcile::scheduler::affinity::Affinity;
 use crate::reconcile::volumes;
 
-/// How long a node must have accepted tasks before automatic rebalancing moves any to it. A
-/// flapping node therefore gets none.
+/// How long a node must have been available for tasks before automatic rebalancing moves any to it.
+/// A flapping node therefore gets none.
 const STABLE_FOR: Nanos = Nanos::from_secs(60);
 /// Minimum time between two moves of a service, which allows at most twelve a minute.
 const PACE: Nanos = Nanos::from_secs(5);
@@ -127,7 +129,8 @@ struct Candidate<'a> {
     labels: Vec<Cow<'a, str>>,
     tasks: u64,
     takes: bool,
-    /// When automatic rebalancing may start using it, if that is still in the future.
+    /// When the node will have been stable for long enough to receive tasks from automatic
+    /// rebalancing, if that is still in the future.
     quiet_at: Option<Timestamp>,
 }
 
@@ -186,12 +189,13 @@ impl<'a> Nodes<'a> {
         if quiet_at.is_none() {
             return Some((from, to));
         }
-        // Another new node may become usable before this one does.
+        // The best target has not been stable for long enough. Reconcile again as soon as any
+        // eligible node has, which may be another one.
         let open = self.candidates.iter().filter(|candidate| candidate.takes);
         if let Some(first) = open.filter_map(|candidate| candidate.quiet_at).min() {
             reconciler.wake(first);
         }
-        // Until then, balance the other nodes among themselves.
+        // Until then, move tasks only to nodes that are already stable.
         for candidate in &mut self.candidates {
             candidate.takes &= candidate.quiet_at.is_none();
         }
@@ -236,7 +240,7 @@ fn branches<'p, 'a>(candidates: &[&'p Candidate<'a>], level: usize) -> Vec<Vec<&
     by_label.into_values().chain(alone).collect()
 }
 
-/// The fullest node.
+/// Returns the node with the most tasks of the service.
 fn donor(candidates: &[&Candidate<'_>]) -> Option<NodeId> {
     let fullest = candidates.iter().max_by_key(|candidate| candidate.tasks)?;
     (fullest.tasks > 0).then_some(fullest.node)

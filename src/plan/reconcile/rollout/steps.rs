@@ -1,7 +1,7 @@
-//! Staged updates: a number of slots get the new spec, and the update then waits for promotion or
-//! for a delay.
+//! Staged updates: in each step, a number of slots get the new spec, and the update then waits for
+//! a user to promote it or for a delay.
 //!
-//! A step is measured against the current number of slots, so scaling changes its size. Slots that
+//! A step's size is computed from the current number of slots, so scaling changes it. Slots that
 //! have the new spec are reverted only by a rollback, which has no steps.
 
 use swarmr_spec::Timestamp;
@@ -31,7 +31,8 @@ impl Next {
     }
 }
 
-/// Returns the step that currently limits the service's update, or `None` if it may take all slots.
+/// Returns the step that currently limits the service's update, or `None` if the update may replace
+/// the tasks of all slots.
 pub(crate) fn next(reconciler: &ServiceReconciler<'_>) -> Option<Next> {
     let rollout = reconciler
         .rollout
@@ -77,7 +78,8 @@ pub(crate) fn wait_after_step(
     rollout.settled_at = None;
 }
 
-/// Lifts the wait for promotion because the step has more to do, for example after scaling.
+/// Ends the wait for promotion because the current step has more slots to update, for example after
+/// scaling.
 pub(crate) fn resume(reconciler: &mut ServiceReconciler<'_>) {
     if let Some(rollout) = reconciler.rollout.as_mut()
         && rollout.hold == Some(Hold::Promotion)

@@ -31,8 +31,8 @@ pub(crate) fn policy(reconciler: &ServiceReconciler<'_>) -> UpdatePolicy {
     }
 }
 
-/// Returns whether a rollout is actively replacing outdated tasks. One that waits for promotion is
-/// not, however long it waits.
+/// Returns whether a rollout is actively replacing outdated tasks. Returns false while the rollout
+/// waits for promotion, however long that takes.
 pub(crate) fn advances(reconciler: &ServiceReconciler<'_>) -> bool {
     reconciler
         .rollout
@@ -51,7 +51,8 @@ enum SlotState {
     Moving(TaskId),
 }
 
-/// Performs the steps that are due in `slots`, and updates the rollout's state.
+/// Replaces the outdated tasks in `slots` as far as the policy allows now, and updates the
+/// rollout's state.
 pub(crate) fn step(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) {
     let policy = policy(reconciler);
     let (mut dirty, mut closed, mut moving) = (Vec::new(), 0, 0);
@@ -64,7 +65,8 @@ pub(crate) fn step(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) {
                 flight.note(reconciler, Progress::InFlight(task));
             }
             SlotState::Dirty(task) if is_open(reconciler, slot) => dirty.push(task),
-            // It is updated when its node accepts tasks again.
+            // The slot is tied to a node that accepts no tasks. It is updated when that node
+            // accepts tasks again.
             SlotState::Dirty(task) => {
                 closed += 1;
                 if flight::is_in_flight(&task) && !flight::is_overdue(reconciler, slot) {
@@ -169,8 +171,8 @@ fn classify(
     SlotState::Clean(flight::progress(reconciler, best, policy.delay))
 }
 
-/// Classifies a slot that has no up-to-date task. Of several tasks, the serving one is kept until
-/// its turn.
+/// Classifies a slot that has no up-to-date task. If it has several desired tasks, the serving one
+/// is kept until the rollout replaces it, and the others are stopped.
 fn classify_dirty(
     reconciler: &mut ServiceReconciler<'_>,
     slot: Slot,
@@ -191,10 +193,10 @@ fn classify_dirty(
     SlotState::Dirty(old.clone())
 }
 
-/// Replaces the tasks of as many outdated slots as the in-flight limit and the step's remaining
-/// `remaining` allow. Tasks that are not running go first, because replacing them costs no availability.
-/// In a staged update, the newest of the outdated specs goes next, because that is what the
-/// previous steps were trying out.
+/// Replaces the tasks of as many outdated slots as the in-flight limit allows, and at most
+/// `remaining`, the number of slots left in the current step. Tasks that are not running go first,
+/// because replacing them costs no availability. In a staged update, tasks with the newest outdated
+/// spec go next, because that is the spec that the previous steps were trying out.
 fn take(
     reconciler: &mut ServiceReconciler<'_>,
     mut dirty: Vec<Arc<Task>>,
@@ -208,7 +210,8 @@ fn take(
         let runs = task.status.state == TaskState::Running && !reconciler.is_lost(task);
         (runs, age(task), task.slot)
     });
-    // An earlier rollout took some of these slots, and they stay in flight.
+    // Some of these slots are still in flight from an earlier rollout. They stay in flight and get
+    // the new spec at once.
     let (taken, dirty): (Vec<_>, Vec<_>) = dirty
         .into_iter()
         .partition(|old| flight::is_in_flight(old) && !flight::is_overdue(reconciler, old.slot));
@@ -219,8 +222,8 @@ fn take(
         flight::replace(reconciler, old, order, true);
     }
     for old in dirty {
-        // Replacing a task that has no node and replaced no other costs no availability. A staged
-        // update still counts it.
+        // Replacing a task that has no node and was not created by a rollout costs no availability,
+        // so the in-flight limit does not apply. In a staged update, it still does.
         let free = old.node.is_none() && !old.in_rollout && !stepped;
         if *remaining > 0 && (free || flight.try_take_slot()) {
             spend(remaining);

@@ -2,9 +2,9 @@
 //! placement.
 //!
 //! Another service's task counts for anti-affinity until it has finished, and for affinity as long
-//! as it is desired. Of the service's own tasks, only those that stay count: not those that are
-//! stopping, being replaced or leaving their node. Required rules are evaluated only at placement,
-//! and never evict a task when other tasks change.
+//! as it is desired. The service's own tasks count only if they are not stopping, being replaced or
+//! leaving their node. Required rules are evaluated only at placement, and never evict a task when
+//! other tasks change.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -173,8 +173,9 @@ impl<'a> Rule<'a> {
         let tasks = reconciler.state.tasks_of(other.id);
         let there = tasks.filter(|task| task.occupies_node() && (apart || task.is_wanted()));
         self.count(reconciler, there.filter_map(|task| task.node));
-        // Placements of this pass count only against nodes, never in their favour. A service that
-        // waits for an affinity is reconciled again once the placement has been applied.
+        // Placements of this pass, which are not committed yet, count only for anti-affinity. A
+        // service that waits for an affinity is reconciled again once the placement has been
+        // applied.
         if apart {
             self.count(reconciler, capacity.placed(other.id));
         }
@@ -203,8 +204,8 @@ impl<'a> Rule<'a> {
     fn is_broken_on(&self, node: &Node) -> bool {
         match self.kind {
             RuleKind::Apart(Strength::Required) => self.tasks_near(node) > 0,
-            // The first task of a group with affinity to itself may go to any node that has the
-            // label.
+            // If the rule matches the service's own tasks and no matching task exists yet, the
+            // first one may go to any node that has the topology label.
             RuleKind::Together(Strength::Required) if self.counts_own && self.tasks.is_empty() => {
                 value_of(self.topology, node).is_none()
             }

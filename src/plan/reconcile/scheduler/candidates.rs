@@ -2,8 +2,8 @@
 //! service already has on each node.
 //!
 //! A service's own tasks can only make a node rank worse than in the cache, except in a few cases
-//! that are evaluated up front. All other nodes are therefore evaluated lazily, when they reach the
-//! front.
+//! that are evaluated up front. All other nodes are therefore evaluated lazily, when they come
+//! first in the ranking.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -143,7 +143,8 @@ impl<'a> CandidateSet<'a> {
                 Err(_) => {}
                 Ok(found) if found > rank => self.put_back(candidate, found),
                 Ok(_) => match capacity.exhausted_for(networks, node.id) {
-                    // Free addresses only decrease, so this node is out for all tasks of the group.
+                    // The network has too few addresses for this node. Free addresses only
+                    // decrease, so the node is skipped for all remaining tasks of the group.
                     Some(network) => self.exhausted = Some(network),
                     None => return Ok((candidate, node.id, rank)),
                 },
@@ -176,7 +177,8 @@ impl<'a> CandidateSet<'a> {
         if self.affinity.change() {
             return self.reevaluate_domain(capacity, candidate, id);
         }
-        // If its new rank can be derived, defer the evaluation until it reaches the front.
+        // If the node's new rank can be estimated from the old one, defer its full evaluation until
+        // it comes first in the ranking again.
         let node = || self.ranking.node(candidate);
         let next = rank
             .with_one_more(self.strategy)
@@ -210,10 +212,11 @@ impl<'a> CandidateSet<'a> {
     /// Reinserts a popped candidate, with a rank that is no better than before.
     fn put_back(&mut self, candidate: Candidate, rank: Rank) {
         if self.affinity.change() {
-            // Later placements may improve its rank.
+            // Under affinity rules, later placements may improve the candidate's rank, so it must
+            // be stored where it can be re-ranked.
             return self.ranking.set_rank(candidate, Some(rank));
         }
-        // Record its leaf, so that `close` clears it.
+        // Record the candidate's leaf, so that `close` removes the temporary entry.
         self.counted
             .entry(self.ranking.leaf(candidate))
             .or_default();

@@ -17,10 +17,11 @@ use crate::nodes::spread::Tally;
 use crate::reconcile::reconciler::ServiceReconciler;
 use crate::reconcile::volumes;
 
-/// Period for which a failure counts towards `FAILURES`.
+/// How long a task's failure counts towards the `FAILURES` threshold, at which its node is ranked
+/// lower.
 const FAILURES_WITHIN: Nanos = Nanos::from_secs(5 * 60);
 
-/// Assigns nodes to the service's pending tasks, or records why there is none.
+/// Assigns nodes to the service's pending tasks, or records why a task cannot be placed.
 pub(crate) fn place(reconciler: &mut ServiceReconciler<'_>, capacity: &mut CapacityTracker<'_>) {
     let mut groups: BTreeMap<u64, Vec<Arc<Task>>> = BTreeMap::new();
     let mut fixed = Vec::new();
@@ -130,7 +131,7 @@ pub(crate) fn is_counted(task: &Task, before: Option<&Arc<Task>>) -> bool {
 
 /// Returns whether the slot already has a newer task, as in a start-first replacement.
 pub(crate) fn is_being_replaced(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
-    // One that is alone in its slot has no newer one.
+    // A settled slot has only one task, so only unsettled slots need the search.
     reconciler.is_unsettled(task.slot)
         && reconciler
             .in_slot(task.slot)
@@ -158,8 +159,8 @@ pub(crate) fn tallies(
     (tallies, on)
 }
 
-/// Counts the tasks that apply to the per-node limit on the node of a global slot. Concurrent runs
-/// of a job share that limit.
+/// Counts the service's tasks on `node` for the max-replicas-per-node limit, when a task of a
+/// global service or job is placed there. Concurrent runs of a job share that limit.
 fn own_beside(reconciler: &ServiceReconciler<'_>, placed: &Task, node: NodeId) -> u64 {
     let runs = reconciler.job.iter().flat_map(|job| job.live_runs());
     let of_runs = runs.map(|run| Slot::RunOnNode {
@@ -177,12 +178,13 @@ fn own_beside(reconciler: &ServiceReconciler<'_>, placed: &Task, node: NodeId) -
         .count() as u64
 }
 
-/// Whether a task counts against the limit per node.
+/// Returns whether a task counts towards the max-replicas-per-node limit.
 pub(crate) fn counts_toward_limit(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
     task.is_wanted() && !task.has_ended() && !is_being_replaced(reconciler, task)
 }
 
-/// The service's tasks that count against the limit per node, by node.
+/// Returns, for each node, the number of the service's tasks that count towards the
+/// max-replicas-per-node limit.
 pub(crate) fn own_by_node(reconciler: &ServiceReconciler<'_>) -> BTreeMap<NodeId, u64> {
     let mut own: BTreeMap<NodeId, u64> = BTreeMap::new();
     for task in reconciler.tasks() {
@@ -193,7 +195,8 @@ pub(crate) fn own_by_node(reconciler: &ServiceReconciler<'_>) -> BTreeMap<NodeId
     own
 }
 
-/// The service's tasks on a node that count against the limit per node.
+/// Returns the number of the service's tasks on `node` that count towards the max-replicas-per-node
+/// limit.
 pub(crate) fn own_on(reconciler: &ServiceReconciler<'_>, node: NodeId) -> u64 {
     let there = reconciler.tasks().filter(|task| task.node == Some(node));
     there

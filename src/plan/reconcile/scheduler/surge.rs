@@ -17,8 +17,8 @@ use crate::nodes::capacity::CapacityTracker;
 use crate::nodes::filters::Requirements;
 use crate::reconcile::reconciler::ServiceReconciler;
 
-/// Returns what an unschedulable task waits for. If only stopping the slot's old task frees enough
-/// capacity, this stops that task and waits for it.
+/// Returns what an unschedulable task waits for. If the task fits only once the slot's old task is
+/// gone, stops the old task and makes the new one wait for it.
 pub(crate) fn fall_back(
     reconciler: &mut ServiceReconciler<'_>,
     capacity: &CapacityTracker<'_>,
@@ -53,7 +53,8 @@ pub(crate) fn fall_back(
     let Some(old) = old.iter().filter(|old| old.is_wanted()).find(with_place) else {
         return waiting;
     };
-    // Other tasks of the service are stopping. If their capacity is enough, this slot can stay up.
+    // Other tasks of the service may be stopping. If they free enough capacity, this slot's old
+    // task can keep running.
     let leaving: Vec<Arc<Task>> = reconciler
         .tasks()
         .filter(|other| !other.is_wanted() && other.occupies_node() && !reconciler.is_lost(other))

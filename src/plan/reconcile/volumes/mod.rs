@@ -34,14 +34,15 @@ pub(crate) fn are_mounted(reconciler: &ServiceReconciler<'_>) -> bool {
         .any(|spec| spec.has_named_volumes())
 }
 
-/// Whether a volume of the task is bound, to whichever node.
+/// Returns whether any volume of the task is bound to a node, which need not be the task's node.
 pub(crate) fn is_bound(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
     of(reconciler, task)
         .iter()
         .any(|used| used.bound_node().is_some())
 }
 
-/// The name of a volume that holds a placed task on its node.
+/// Returns the name of a volume that ties a placed task to its node: one that is bound there, or is
+/// about to be.
 pub(crate) fn holding(reconciler: &ServiceReconciler<'_>, task: &Task) -> Option<String> {
     let node = task.node?;
     let mut uses = of(reconciler, task).into_iter();
@@ -50,7 +51,8 @@ pub(crate) fn holding(reconciler: &ServiceReconciler<'_>, task: &Task) -> Option
     held.map(|used| used.name)
 }
 
-/// A released copy is bound again only by a new placement.
+/// Returns whether a running task's volume may be bound to `node` now. A copy that is outdated
+/// because its binding was released is bound again only by a new placement.
 fn is_bindable(reconciler: &ServiceReconciler<'_>, used: &VolumeUse, node: NodeId) -> bool {
     used.affinity == Affinity::Binds && !reconciler.state.is_outdated_copy(&used.name, node)
 }
@@ -66,8 +68,8 @@ fn placed(reconciler: &ServiceReconciler<'_>) -> Vec<(Arc<Task>, NodeId)> {
         .collect()
 }
 
-/// Binds the volumes of tasks that were placed before they needed a binding, for example because the
-/// service was scaled down to one replica. Returns whether there were any.
+/// Binds the volumes of tasks that were placed before they needed a binding, for example because
+/// the service was scaled down to one replica. Returns whether there were any such tasks.
 pub(crate) fn bind(reconciler: &mut ServiceReconciler<'_>) -> bool {
     let mut tasks = placed(reconciler);
     tasks.retain(|(task, node)| {
@@ -83,8 +85,9 @@ pub(crate) fn bind(reconciler: &mut ServiceReconciler<'_>) -> bool {
     !tasks.is_empty()
 }
 
-/// Replaces the tasks that mount a volume which is about to switch nodes, or a copy that was released
-/// or is not the bound one. Tasks of global services are stopped by their own reconciler.
+/// Replaces the tasks that must stop using their node's copy of a volume: the volume is about to
+/// switch to another node, the copy's binding was released, or the volume is bound elsewhere. Tasks
+/// of global services are stopped by `global::settle` instead.
 pub(crate) fn evict(reconciler: &mut ServiceReconciler<'_>) {
     for (task, node) in placed(reconciler) {
         if task.slot.node().is_some() || !must_leave(reconciler, &task, node) {
@@ -110,7 +113,8 @@ fn must_leave(reconciler: &ServiceReconciler<'_>, task: &Task, node: NodeId) -> 
     if uses.iter().any(is_released) {
         return true;
     }
-    // An upgrade restarts nothing. Such a task follows the binding when it is next replaced.
+    // A cluster upgrade must not restart tasks, so ignore bindings to other nodes that the upgrade
+    // created. The task moves to the bound node when it is next replaced.
     uses.retain(|used| {
         let binding = reconciler.state.volume_binding(&used.name);
         binding.is_none_or(|it| it.cause != BindCause::Upgrade || it.node == node)
@@ -124,7 +128,8 @@ pub(crate) fn allow_global(state: &State, service: &Service, node: NodeId) -> bo
     state.volumes_allow(&uses, node)
 }
 
-/// Why a global job cannot run on the node that its volumes are bound to, if there is one.
+/// Returns why a global job cannot run on the node that its volumes are bound to, or `None` if
+/// nothing prevents it.
 pub(crate) fn global_wait(state: &State, service: &Service) -> Option<VolumeWait> {
     let uses = state
         .slot_volumes(service.id, &service.spec)

@@ -24,15 +24,15 @@ struct Required {
     nodes: Vec<NodeId>,
 }
 
-/// The filters of one spec, with what the service has on each node.
+/// The scheduler's filters for one spec, with the number of the service's tasks on each node.
 struct Filters<'a> {
     needs: Requirements<'a>,
     affinity: Affinity<'a>,
     own: BTreeMap<NodeId, u64>,
 }
 
-/// Places those of one spec's tasks whose volumes determine their node, or records what they wait
-/// for. Returns the others, which can go anywhere.
+/// Places the tasks whose volumes determine their node, or records what they wait for. Returns the
+/// remaining tasks, which can go anywhere. All `tasks` have the same spec.
 pub(crate) fn place(
     reconciler: &mut ServiceReconciler<'_>,
     capacity: &mut CapacityTracker<'_>,
@@ -63,7 +63,8 @@ pub(crate) fn place(
     unrestricted
 }
 
-/// The node for the replacement of a task that leaves a drained node; `None` if any will do.
+/// Returns the node that a task's volumes select for its replacement during a drain, or `None` if
+/// any node will do.
 pub(crate) fn preferred_node(
     reconciler: &ServiceReconciler<'_>,
     capacity: &CapacityTracker<'_>,
@@ -128,7 +129,7 @@ fn choose(
     }
 }
 
-/// The nodes to which a task's volumes restrict it, or why it cannot run anywhere now.
+/// Returns the nodes to which a task's volumes restrict it, or why it cannot run anywhere now.
 fn required(state: &State, uses: &[VolumeUse]) -> Result<Option<Required>, Waiting> {
     let wait = |name: &str, node, problem| {
         Waiting::Volume(Box::new(state.volume_wait(name, node, problem)))
@@ -150,7 +151,9 @@ fn required(state: &State, uses: &[VolumeUse]) -> Result<Option<Required>, Waiti
                 return Err(wait(name, node, VolumeProblem::Missing));
             }
             VolumeAffinity::Bound(node) => vec![node],
-            // The copies belong to other services if this one keeps its data separately.
+            // An unbound volume restricts the task to the nodes that have a usable copy. If the
+            // name is already bound, this service keeps its data separately, and the existing
+            // copies belong to other services.
             VolumeAffinity::Binds if state.volume_node(name).is_none() => {
                 state.volume_holders(name)
             }
@@ -179,8 +182,8 @@ fn required(state: &State, uses: &[VolumeUse]) -> Result<Option<Required>, Waiti
     Ok(required)
 }
 
-/// A task of a removed service or slot that still writes to one of the volumes on that node, as happens when a
-/// stack is removed and deployed again at once.
+/// Returns a task of a removed service or slot that still writes to one of the volumes on `node`.
+/// This happens when a stack is removed and immediately deployed again.
 fn departed_writer(state: &State, uses: &[VolumeUse], node: NodeId) -> Option<TaskId> {
     let stopping = state
         .tasks_on(node)
@@ -199,7 +202,7 @@ fn departed_writer(state: &State, uses: &[VolumeUse], node: NodeId) -> Option<Ta
     writer.map(|task| task.id)
 }
 
-/// The node on which the slot last had a container with one of these local volumes.
+/// Returns the node on which the slot last had a container with one of these local volumes.
 fn previous_node(
     reconciler: &ServiceReconciler<'_>,
     task: &Task,
@@ -221,7 +224,8 @@ fn previous_node(
     uses.iter().any(is_kept).then_some(node)
 }
 
-/// Keeps a replica from abandoning its copy while that node has only just gone down.
+/// Makes a task wait if `node`, which has its slot's copy of a volume, has only just gone down. A
+/// brief outage then does not separate the replica from its data.
 fn brief_outage(reconciler: &mut ServiceReconciler<'_>, node: NodeId) -> Option<Waiting> {
     let node = reconciler
         .state
@@ -241,7 +245,8 @@ fn brief_outage(reconciler: &mut ServiceReconciler<'_>, node: NodeId) -> Option<
     Some(Waiting::NodeDown(Replacement::At(until)))
 }
 
-/// Waits for the slot's old task if that is what keeps the new one off a node.
+/// Makes a task wait for its slot's old task, if the old task is the only reason why the new one
+/// does not fit on `node`.
 fn wait_for_predecessor(
     reconciler: &mut ServiceReconciler<'_>,
     capacity: &CapacityTracker<'_>,
@@ -326,7 +331,8 @@ impl<'a> Filters<'a> {
             })
     }
 
-    /// A node with a copy that no other replica uses.
+    /// Returns the best eligible node that has a copy of one of the volumes and runs no other
+    /// replica of the service.
     fn free_holder(
         &self,
         state: &State,
@@ -344,8 +350,10 @@ impl<'a> Filters<'a> {
         )
     }
 
-    /// After a release, a task starts on an empty volume, never on an old or incomplete copy, or on another
-    /// service's. `None` if there is no such copy to avoid, or no eligible node at all.
+    /// Returns the best eligible node that has no copy of the task's unbound volumes. After a
+    /// binding was released, a task must start on an empty volume, never on an old or incomplete
+    /// copy or on another service's. Returns `None` if there is no copy to avoid, or no eligible
+    /// node at all.
     fn without_other_copy(
         &self,
         state: &State,
