@@ -39,8 +39,9 @@ pub struct WorkQueue {
     /// Up to this log index, the consequences of node changes have been committed for all services
     /// except those in `unseen`.
     settled: Option<u64>,
-    /// Services that this leader has not reconciled yet, or whose last reconciliation evicted tasks
-    /// from ineligible nodes, because those evictions may not have been committed.
+    /// Services that this leader has not reconciled yet. A service stays here while its
+    /// reconciliations evict tasks from ineligible nodes, because those evictions may not be
+    /// committed.
     unseen: BTreeSet<ServiceId>,
     /// Cached node rankings, which make the cost of placement proportional to the changes on nodes.
     rankings: CandidateCache,

@@ -80,10 +80,10 @@ fn add(reconciler: &mut ServiceReconciler<'_>, held: &[Slot], missing: u64) -> V
     free
 }
 
-/// Keeps `count` slots. It first drops those that are not running, then those on the nodes with the
-/// most tasks, then the highest numbers, so that the nodes stay balanced. Slots with bound volumes
-/// are dropped by number alone, highest first, so that a redeployed service finds the volumes of
-/// the slots that were kept.
+/// Keeps `count` slots. It drops slots from the nodes with the most tasks, so that the nodes stay
+/// balanced. Among those, it first drops slots that are not running, then the highest numbers.
+/// Slots with bound volumes are dropped by number alone, highest first, so that a redeployed
+/// service finds the volumes of the slots that were kept.
 fn keep_best(reconciler: &ServiceReconciler<'_>, held: &mut Vec<Slot>, count: usize) {
     let is_bound = |slot: &Slot| {
         reconciler
