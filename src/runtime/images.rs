@@ -24,11 +24,11 @@ pub trait ImageEngine: Send + Sync + fmt::Debug {
     /// Finds an image by name or ID. Returns `None` if there is none.
     async fn find(&self, reference: &str) -> Result<Option<ImageView>, RuntimeError>;
 
-    /// Lists all images that are tagged or were built here.
+    /// Lists all images that are tagged or were built on this host.
     async fn images(&self) -> Result<Vec<HeldImage>, RuntimeError>;
 
-    /// Exports an image in the format that [`Self::load`] accepts. The first byte may take a long
-    /// time.
+    /// Exports an image in the format that [`Self::load`] accepts. The engine may take a long time
+    /// to send the first byte.
     fn save(&self, image: Digest) -> Archive;
 
     /// Loads an image. The archive may omit layers that the engine already has.
@@ -41,17 +41,17 @@ pub trait ImageEngine: Send + Sync + fmt::Debug {
     /// image.
     async fn remove(&self, reference: &str) -> Result<(), RuntimeError>;
 
-    /// The platform that the engine pulls images for.
+    /// Returns the platform for which the engine pulls images.
     async fn platform(&self) -> Result<ImagePlatform, RuntimeError> {
         Ok(ImagePlatform::default())
     }
 
-    /// All platforms that the engine has this image for.
+    /// Returns all platforms for which the engine has a variant of this image.
     async fn platforms_of(&self, image: &ImageView) -> Result<Vec<ImagePlatform>, RuntimeError> {
         Ok(vec![image.platform.clone()])
     }
 
-    /// Succeeds if the registry has a manifest of that reference. Nothing is pulled.
+    /// Checks that the registry has a manifest for `reference`, without pulling the image.
     async fn find_in_registry(
         &self,
         reference: &str,
@@ -69,10 +69,11 @@ pub struct ImageView {
     pub id: Digest,
     /// Digests of its uncompressed layers, from bottom to top.
     pub layers: Vec<Digest>,
-    /// For a multi-platform image, the engine's own platform if those layers are present. It may be
-    /// unknown.
+    /// The image's platform, which may be unknown. For a multi-platform image, this is the engine's
+    /// own platform if the engine has the layers for it.
     pub platform: ImagePlatform,
-    /// `id` is the digest of a manifest or an index (containerd image store), not of the config.
+    /// Whether `id` is the digest of a manifest or an index, as in the containerd image store,
+    /// instead of the digest of the image's config.
     pub is_manifest: bool,
     /// `REPOSITORY:TAG`
     pub tags: Vec<String>,
@@ -80,18 +81,19 @@ pub struct ImageView {
     pub registry_references: Vec<String>,
     pub bytes: u64,
     pub created_at: Timestamp,
-    /// When it was last tagged, other than by a pull or a load.
+    /// When the image was last tagged. Tags set by a pull or a load do not count.
     pub tagged_at: Option<Timestamp>,
 }
 
 /// Deadline for inspecting, listing, tagging or removing images.
 const INSPECT: Duration = Duration::from_secs(30);
-/// Deadline for a registry lookup, which delays a task that already has an image.
+/// Deadline for a registry lookup. It is short because the lookup delays the start of a task whose
+/// image is already on the node.
 const REGISTRY: Duration = Duration::from_secs(15);
 /// Deadline for loading an image. Unpacking a large one is slow.
 const LOAD: Duration = Duration::from_secs(30 * 60);
 
-/// An engine whose calls time out.
+/// Wraps an [`ImageEngine`] and adds deadlines to its calls.
 #[derive(Debug)]
 pub struct Bounded(pub Arc<dyn ImageEngine>);
 

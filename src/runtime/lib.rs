@@ -36,14 +36,15 @@ use swarmr_state::objects::task::ContainerStatus;
 use self::container::DesiredContainer;
 use self::counters::Counters;
 
-/// Label with the cluster that owns a container or an engine network. Objects without it are never
-/// touched.
+/// Label that identifies the cluster that owns a container or an engine network. swarmr never
+/// touches objects without it.
 pub const LABEL_CLUSTER: &str = "io.swarmr.cluster";
-/// Label with the overlay that an engine network carries.
+/// Label that identifies the overlay network that an engine network implements.
 pub const LABEL_NETWORK: &str = "io.swarmr.network";
-/// Docker's label with the task that a container runs.
+/// Docker's label that holds the ID of the container's task.
 pub const LABEL_TASK: &str = "com.docker.swarm.task.id";
-/// Marks a volume that the engine named itself. Engines before Docker 23 do not set it.
+/// Label that marks an anonymous volume, whose name the engine generated. Engines before Docker 23
+/// do not set it.
 const LABEL_ANONYMOUS: &str = "com.docker.volume.anonymous";
 
 /// A container engine on this host.
@@ -52,7 +53,7 @@ pub trait Runtime: Send + Sync + fmt::Debug {
     /// Returns the engine's description of itself and the host. `hostname` is left empty.
     async fn describe(&self) -> Result<NodeDescription, RuntimeError>;
 
-    /// Returns whether the engine remaps users and uses SELinux.
+    /// Returns whether the engine uses user namespace remapping and whether it uses SELinux.
     async fn confinement(&self) -> Result<confinement::Confinement, RuntimeError> {
         Ok(confinement::Confinement::default())
     }
@@ -85,14 +86,15 @@ pub trait Runtime: Send + Sync + fmt::Debug {
     /// Inspects a container by ID or name. Returns `None` if it does not exist.
     async fn inspect(&self, container: &str) -> Result<Option<ContainerView>, RuntimeError>;
 
-    /// Returns the engine's record of how a container exited. The default is for engines that keep
-    /// no history.
+    /// Returns the engine's record of how a container exited. The default implementation is for
+    /// engines that keep no history.
     async fn exit_record(&self, _container: &str) -> Result<ExitRecord, RuntimeError> {
         Ok(ExitRecord::default())
     }
 
-    /// Returns which of these ports the container of process `pid` listens on, ignoring loopback,
-    /// or `None` if that cannot be observed. Reads from the kernel, not the engine.
+    /// Returns which of the ports in `among` the container with main process `pid` listens on, or
+    /// `None` if that cannot be observed. Sockets bound to a loopback address are ignored. Reads
+    /// from the kernel, not the engine.
     async fn listened_ports(&self, pid: i64, among: &[u16]) -> Option<ListenedPorts>;
 
     /// Returns the resource counters of these containers in order, with `None` where they are
@@ -116,7 +118,7 @@ pub trait Runtime: Send + Sync + fmt::Debug {
         cluster: ClusterId,
     ) -> Result<BoxStream<'static, RuntimeEvent>, RuntimeError>;
 
-    /// Creates the engine network that carries an overlay, unless it exists.
+    /// Creates the engine network that implements an overlay on this node, unless it exists.
     async fn ensure_network(&self, want: &DesiredEngineNetwork) -> Result<(), RuntimeError>;
 
     /// Removes an engine network. Fails with [`RuntimeError::NetworkInUse`] while a container is
@@ -128,7 +130,8 @@ pub trait Runtime: Send + Sync + fmt::Debug {
         Ok(())
     }
 
-    /// Every engine network with the cluster's label, and every instance of a node-local network.
+    /// Lists every engine network with the cluster's label, and this node's instances of node-local
+    /// networks.
     async fn list_networks(&self, cluster: ClusterId) -> Result<Vec<EngineNetwork>, RuntimeError>;
 
     /// Creates this node's instance of a node-local network, unless it exists.
@@ -139,8 +142,8 @@ pub trait Runtime: Send + Sync + fmt::Debug {
         )))
     }
 
-    /// The containers that are not tasks and are connected to any of these engine networks,
-    /// including stopped ones. The default is for engines that run only tasks.
+    /// Lists the containers that are not tasks and are connected to any of these engine networks,
+    /// including stopped ones. The default implementation is for engines that run only tasks.
     async fn standalone_containers(
         &self,
         _networks: &[String],
@@ -154,15 +157,16 @@ pub trait Runtime: Send + Sync + fmt::Debug {
         Ok(Box::pin(futures::stream::pending()))
     }
 
-    /// Freezes or resumes a container's processes. Returns whether that changed anything, which it does
-    /// not for a container that is gone or does not run.
+    /// Pauses or resumes a container's processes. Returns whether the container's state changed, so
+    /// the result is `false` for a container that was removed or is not running.
     async fn set_paused(&self, container: &str, _paused: bool) -> Result<bool, RuntimeError> {
         Err(RuntimeError::Refused(format!(
             "this engine cannot pause {container}"
         )))
     }
 
-    /// All volumes, anonymous ones included. The defaults are for engines without volumes.
+    /// Lists all volumes, including anonymous ones. The default implementations of the volume
+    /// methods are for engines without volumes.
     async fn list_volumes(&self) -> Result<Vec<EngineVolume>, RuntimeError> {
         Ok(Vec::new())
     }
@@ -184,8 +188,8 @@ pub trait Runtime: Send + Sync + fmt::Debug {
         Ok(())
     }
 
-    /// The containers that mount any volume, or at least the one of that name. Includes stopped and
-    /// standalone containers.
+    /// Lists the containers that mount each volume, including stopped and standalone containers. If
+    /// `name` is given, the result may omit the other volumes.
     async fn volume_users(&self, _name: Option<&str>) -> Result<VolumeUsers, RuntimeError> {
         Ok(VolumeUsers::new())
     }
@@ -212,7 +216,7 @@ pub struct EngineVolume {
 }
 
 impl EngineVolume {
-    /// A volume of the `local` driver, without labels and options.
+    /// Creates the description of a volume with the `local` driver and no labels or options.
     pub fn local(name: &str) -> Self {
         Self {
             name: name.to_owned(),
@@ -228,8 +232,9 @@ impl EngineVolume {
         self.labels.contains_key(LABEL_ANONYMOUS) || (self.name.len() == 64 && is_hex)
     }
 
-    /// Whether its data is in the directory at its mount point. With any option other than a quota,
-    /// the engine mounts something there only while a container runs.
+    /// Returns whether the volume's data is stored directly in the directory at its mount point. If
+    /// the volume has any option other than a size quota, the engine instead mounts a file system
+    /// there, and only while a container that uses the volume runs.
     pub fn is_plain(&self) -> bool {
         self.driver == "local" && self.options.keys().all(|key| key == "size")
     }
@@ -248,7 +253,7 @@ pub enum PullPolicy {
 pub struct ListedContainer {
     pub id: String,
     pub name: String,
-    /// `None` if its label is not a task ID.
+    /// The container's task, or `None` if its task label is missing or is not a valid ID.
     pub task: Option<TaskId>,
     pub running: bool,
 }
@@ -270,9 +275,10 @@ pub struct ContainerView {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExitRecord {
     pub finished_at: Timestamp,
-    /// When the running engine last sent it a signal.
+    /// When the current engine process last sent the container a signal.
     pub signalled_at: Option<Timestamp>,
-    /// It exited before the running engine started, so an earlier one may have stopped it.
+    /// Whether the container exited before the current engine process started. If so, the previous
+    /// engine process may have stopped it.
     pub precedes_engine: bool,
 }
 
@@ -288,7 +294,7 @@ pub struct StandaloneContainer {
     pub name_servers: Vec<String>,
     /// The name servers that its user requested, or `None` if swarmr did not set `name_servers`.
     pub requested_name_servers: Option<Vec<String>>,
-    /// By the name of the engine network.
+    /// The container's network connections, by engine network name.
     pub endpoints: BTreeMap<String, StandaloneEndpoint>,
 }
 
@@ -300,7 +306,7 @@ pub struct StandaloneEndpoint {
     pub aliases: Vec<String>,
 }
 
-/// Ports that a container listens on. All but `udp` are about TCP.
+/// Ports that a container listens on. All fields except `udp` describe TCP sockets.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ListenedPorts {
     pub all: BTreeSet<u16>,
@@ -353,7 +359,7 @@ pub enum EventKind {
     Removed,
 }
 
-/// The engine network that carries one overlay on this node.
+/// The desired configuration of the engine network that implements one overlay on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DesiredEngineNetwork {
     pub name: String,

@@ -24,7 +24,7 @@ pub async fn listened_ports(pid: i64) -> Option<ListenedPorts> {
                 }
                 ports.unaccepted += unaccepted(&text);
             }
-            // A kernel without IPv6.
+            // A kernel without IPv6 support has no `tcp6` table.
             Err(error) if table == "tcp6" && error.kind() == io::ErrorKind::NotFound => {}
             Err(_) => return None,
         }
@@ -65,7 +65,8 @@ fn unaccepted(table: &str) -> usize {
     waiting.sum()
 }
 
-/// Addresses are 32-bit words in host byte order, which is assumed to be little-endian.
+/// Returns whether a hex address from the kernel's table is a loopback address. The kernel prints
+/// 32-bit words in host byte order, which is assumed to be little-endian.
 fn is_loopback(address: &str) -> bool {
     match address.len() {
         8 => address.ends_with("7F"),
@@ -73,7 +74,8 @@ fn is_loopback(address: &str) -> bool {
     }
 }
 
-/// An IPv4-mapped address on an IPv6 socket does not count as IPv6.
+/// Returns whether a hex address from the kernel's table is IPv6. An IPv4-mapped address on an IPv6
+/// socket does not count.
 fn is_ipv6(address: &str) -> bool {
     address.len() > 8 && !address.starts_with("0000000000000000FFFF0000")
 }

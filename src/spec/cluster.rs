@@ -51,7 +51,8 @@ impl Default for ClusterSpec {
 impl ClusterSpec {
     pub const DAEMON_TIMEOUT: Nanos = Nanos::from_secs(60);
 
-    /// How long the daemon of a running host may be unreachable before its node is declared down.
+    /// Returns how long a node's daemon may be unreachable, while its host is still running, before
+    /// the leader declares the node down.
     pub fn daemon_timeout(&self) -> Nanos {
         let timeout = self.swarmr.as_ref().and_then(|it| it.daemon_timeout);
         timeout.unwrap_or(Self::DAEMON_TIMEOUT)
@@ -111,12 +112,13 @@ pub struct Dispatcher {
 }
 
 impl Dispatcher {
-    /// Docker's default. Clients read it and send it back, so it is treated as unset.
+    /// Docker's default heartbeat period. Clients read this value and send it back in updates, so
+    /// it is treated as unset.
     pub const HEARTBEAT_PERIOD: Nanos = Nanos::from_secs(5);
 
-    /// Returns how long a node may be unresponsive regardless of what gossip reports, if the period
-    /// was set above the default. This suits hosts that restart the daemon slowly or are paused
-    /// occasionally.
+    /// Returns the heartbeat period if it was set above the default. A node may then be
+    /// unresponsive for that long before it is declared down, regardless of what gossip reports.
+    /// This suits hosts that restart the daemon slowly or are paused occasionally.
     pub fn tolerated_silence(&self) -> Option<Nanos> {
         self.heartbeat_period
             .filter(|period| period.0 > Self::HEARTBEAT_PERIOD.0)

@@ -29,7 +29,8 @@ pub struct Templating {
 }
 
 impl Templating {
-    /// The only driver that Docker supports. It expands the payload's placeholders for each task.
+    /// The only templating driver that Docker supports. It expands the payload's placeholders for
+    /// each task.
     pub const GOLANG: &str = "golang";
 }
 

@@ -64,7 +64,7 @@ pub struct NodeFacts<'a> {
     pub ip: Option<IpAddr>,
     pub role: Role,
     pub os: &'a str,
-    /// The architecture under the kernel's name for it.
+    /// The CPU architecture as the kernel names it, such as `x86_64`.
     pub architecture: &'a str,
     pub labels: &'a Labels,
     pub engine_labels: &'a Labels,
@@ -95,7 +95,8 @@ impl Constraint {
         self.value.eq_ignore_ascii_case(text)
     }
 
-    /// A value that is neither an address nor a range matches no node, with either operator.
+    /// Evaluates a `node.ip` constraint. A value that is neither an IP address nor a CIDR range
+    /// matches no node, with either operator.
     fn holds_for_ip(&self, ip: Option<IpAddr>) -> bool {
         let within = match parse_range(&self.value) {
             Some(range) => ip.is_some_and(|ip| contains(range, ip)),

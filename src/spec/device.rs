@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::nullable::{is_default, nullable};
 
-/// The device kind of a request that specifies none.
+/// The default device kind, used when a request lists no capabilities.
 const GPU: &str = "gpu";
 
 /// A device on a node.
@@ -22,10 +22,10 @@ pub struct Device {
     /// Identifies the device among those of its kind.
     #[serde(rename = "ID")]
     pub id: String,
-    /// Path of the device node.
+    /// Path of the device file on the host.
     pub path: String,
-    /// The engine driver that exposes the device to a container. Empty if mapping the device node
-    /// is enough.
+    /// The engine driver that exposes the device to a container. Empty if mapping the device file
+    /// into the container is enough.
     #[serde(skip_serializing_if = "is_default")]
     pub driver: String,
     /// Whether any number of tasks may use the device at once.
@@ -33,7 +33,7 @@ pub struct Device {
     pub shared: bool,
 }
 
-/// A rule that selects device nodes on a host and assigns them a kind.
+/// A rule that selects device files on a host and assigns them a kind.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeviceKind {
     pub kind: String,
@@ -54,7 +54,8 @@ impl fmt::Display for DeviceKind {
     }
 }
 
-/// A device node that is mapped into a task, as in Docker's `Devices` for a container.
+/// A device file on the host that is mapped into a task's container, as in Docker's `Devices` for a
+/// container.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct DeviceMapping {
@@ -84,7 +85,7 @@ impl DeviceMapping {
 pub struct DeviceRequest {
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub driver: String,
-    /// Number of devices, or -1 for all of the node's.
+    /// Number of devices, or -1 for all matching devices on the node.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub count: i64,
     /// Specific devices, as an alternative to `Count`.
@@ -102,7 +103,7 @@ pub struct DeviceRequest {
 }
 
 impl DeviceRequest {
-    /// Creates a request for `count` GPUs, or for all of a node's if `count` is -1.
+    /// Creates a request for `count` GPUs, or for all GPUs on the node if `count` is -1.
     pub fn gpus(count: i64) -> Self {
         Self {
             count,

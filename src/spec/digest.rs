@@ -25,8 +25,8 @@ impl Digest {
     /// Returns the 64 hex digits without the prefix.
     pub fn hex(&self) -> String {
         let mut text = String::with_capacity(64);
-        // Using `fmt` here would take longer than the hash itself, and every write extends the
-        // audit log's hash chain.
+        // Formatting with `fmt` would take longer than computing the hash. Speed matters because
+        // every client write extends the audit log's hash chain.
         for digit in self.0.iter().flat_map(|byte| [byte >> 4, byte & 0xf]) {
             text.push(char::from(DIGITS[usize::from(digit)]));
         }

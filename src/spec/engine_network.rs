@@ -5,41 +5,46 @@ use crate::NetworkId;
 /// The label of a standalone container whose name servers swarmr has replaced. Its value is the
 /// list that the user asked for, separated by spaces.
 pub const LABEL_REQUESTED_DNS: &str = "io.swarmr.dns";
-/// The most name servers that an engine's embedded resolver uses.
+/// Maximum number of name servers that an engine's embedded resolver uses.
 pub const NAME_SERVERS_MAX: usize = 3;
 
 const PREFIX: &str = "swarmr";
-/// Characters of a network's id that appear in the names of its bridge and its engine network.
+/// Number of leading characters of a network's ID that appear in the names of its bridge and its
+/// engine network.
 const ID_PREFIX: usize = 10;
 
-// Engines before API 1.48 take a container's default route from the network whose name sorts
-// first. These separators sort in the order in which the networks should provide it.
+// Engines before API 1.48 take a container's default route from the network whose name sorts first.
+// These separators follow the prefix in a network's name, and are chosen so that overlays sort
+// first, then node-local networks, then internal overlays.
 const OVERLAY: char = '-';
 const LOCAL: char = '.';
 const INTERNAL: char = '_';
 
-/// The name of the engine network that carries an overlay.
+/// Returns the name of the engine network that implements an overlay.
 ///
-/// It contains the overlay's name for readability, and part of the id so that it cannot clash with
+/// It contains the overlay's name for readability, and part of the ID so that it cannot clash with
 /// a user's network or with an earlier overlay of the same name.
 pub fn engine_name(name: &str, id: NetworkId, internal: bool) -> String {
     let separator = if internal { INTERNAL } else { OVERLAY };
     format!("{PREFIX}{separator}{name}-{}", id_prefix(id))
 }
 
-/// The name of the engine network that instantiates a node-local network.
+/// Returns the name of the engine network that instantiates a node-local network.
 ///
-/// It contains the whole id, because engines refuse labels on networks that use `ConfigFrom`.
+/// The name contains the whole ID. A label cannot hold the ID, because engines refuse labels on
+/// networks that use `ConfigFrom`.
 pub fn local_engine_name(name: &str, id: NetworkId) -> String {
     format!("{PREFIX}{LOCAL}{name}-{id}")
 }
 
-/// The interface name of an overlay's bridge: 14 of the 15 characters that Linux allows.
+/// Returns the interface name of an overlay's bridge. It uses 14 of the 15 characters that Linux
+/// allows.
 pub fn bridge_name(id: NetworkId) -> String {
     format!("swr-{}", id_prefix(id))
 }
 
-/// The id in a name that [`local_engine_name`] produced.
+/// Extracts the network ID from a name that [`local_engine_name`] produced. Returns `None` for any
+/// other name.
 pub fn local_network_id(engine_name: &str) -> Option<NetworkId> {
     let rest = engine_name.strip_prefix(PREFIX)?.strip_prefix(LOCAL)?;
     let (_, text) = rest.rsplit_once('-')?;

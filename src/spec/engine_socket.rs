@@ -1,4 +1,5 @@
-//! Bind mounts of the engine's socket, and the `bare-engine` option that exempts one from redirection.
+//! Bind mounts of the engine's socket. swarmr redirects them to its own API, unless the mount has
+//! the `bare-engine` option.
 
 use std::path::Path;
 
@@ -6,12 +7,12 @@ use serde_json::json;
 
 use crate::container::Mount;
 
-/// Where stack files expect the engine's socket.
+/// The paths at which stack files expect to find the engine's socket on the host.
 pub const ENGINE_SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
 
-/// The option is stored as this value of `Consistency`. Docker's clients drop unknown fields of a
-/// mount when they update a service, and this is the only free text of a bind mount that they keep.
-/// Engines on Linux ignore it.
+/// The value of a mount's `Consistency` field that encodes the `bare-engine` option. Docker's
+/// clients drop unknown fields of a mount when they update a service, and `Consistency` is the only
+/// free-text field of a bind mount that they keep. Engines on Linux ignore the field.
 const BARE_ENGINE: &str = "bare-engine";
 const FIELD: &str = "Consistency";
 
@@ -20,13 +21,14 @@ impl Mount {
         self.kind.as_deref() == Some("bind")
     }
 
-    /// Whether it binds one of [`ENGINE_SOCKETS`].
+    /// Returns whether this is a bind mount of one of [`ENGINE_SOCKETS`].
     pub fn binds_engine_socket(&self) -> bool {
         let source = Path::new(&self.source);
         self.is_bind() && ENGINE_SOCKETS.iter().any(|it| source == Path::new(it))
     }
 
-    /// Whether it binds the directory that holds one of [`ENGINE_SOCKETS`].
+    /// Returns whether this is a bind mount of the directory that contains one of
+    /// [`ENGINE_SOCKETS`].
     pub fn binds_engine_socket_directory(&self) -> bool {
         let source = Some(Path::new(&self.source));
         let mut directories = ENGINE_SOCKETS.iter().map(|it| Path::new(it).parent());

@@ -181,7 +181,7 @@ impl ContainerSpec {
         }
     }
 
-    /// Points every reference to a file in `from` at `to` instead.
+    /// Rewrites every reference to a secret or config in `from` so that it refers to `to`.
     pub fn redirect_files(&mut self, from: &BTreeSet<FileId>, to: FileId) {
         for (kind, references) in [
             (FileKind::Secret, &mut self.secrets),

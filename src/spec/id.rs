@@ -20,8 +20,9 @@ pub struct ParseIdError {
     got: String,
 }
 
-/// Base-36 digits that fit in a u64, which is much faster to divide than a u128. Managers format
-/// about a dozen IDs for each client write.
+/// Number of base-36 digits that fit in a u64. IDs are formatted in chunks of this size, because
+/// dividing a u64 is much faster than dividing a u128, and managers format about a dozen IDs for
+/// each client write.
 const WORD_DIGITS: usize = 12;
 
 fn write_base36(mut value: u128) -> [u8; ID_LENGTH] {
@@ -155,7 +156,7 @@ id!(
     ClientId
 );
 id!(
-    /// Identifies a join token other than Docker's two standard ones.
+    /// Identifies a join token other than Docker's standard worker and manager tokens.
     TokenId
 );
 id!(
@@ -187,7 +188,7 @@ impl TaskId {
         Self(bits, service.1)
     }
 
-    /// Returns the suffix that this ID shares with its service's.
+    /// Returns the suffix that this ID shares with the ID of the task's service.
     pub const fn family(self) -> Family {
         Family(self.1)
     }

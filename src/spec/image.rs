@@ -61,8 +61,8 @@ pub fn registry(reference: &str) -> &str {
     }
 }
 
-/// Returns a reference as engines list it: with a tag, and without the default prefixes or a
-/// digest.
+/// Returns a reference as engines list it: with a tag, without a digest, and without the default
+/// prefixes `docker.io/` and `library/`.
 pub fn familiar(reference: &str) -> String {
     let name = reference.split('@').next().unwrap_or(reference);
     let name = name.strip_prefix("docker.io/").unwrap_or(name);
@@ -82,7 +82,7 @@ pub fn repository(reference: &str) -> String {
     name
 }
 
-/// Whether a reference states a tag, with or without a digest.
+/// Returns whether a reference has an explicit tag, with or without a digest.
 pub fn has_tag(reference: &str) -> bool {
     let name = reference.split('@').next().unwrap_or(reference);
     name.rsplit('/').next().unwrap_or(name).contains(':')
@@ -121,7 +121,8 @@ fn check_name(name: &str) -> Result<(), ReferenceError> {
     }
 }
 
-/// The first component of a name is a host only if it cannot be a path component.
+/// Returns whether the first component of an image name is a registry host instead of the start of
+/// the repository path.
 fn is_host(first: &str) -> bool {
     first.contains(['.', ':']) || first == "localhost" || first.chars().any(char::is_uppercase)
 }
@@ -152,7 +153,8 @@ fn check_host(host: &str) -> Result<(), ReferenceError> {
     if fits { Ok(()) } else { Err(wrong()) }
 }
 
-/// Runs of lower-case letters and digits, joined by one `.`, one or two `_`, or any number of `-`.
+/// Returns whether `part` is a valid path component: runs of lower-case letters and digits, joined
+/// by one `.`, one or two `_`, or any number of `-`.
 fn is_path_component(part: &str) -> bool {
     let alphanumeric = |byte: &u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     let bytes = part.as_bytes();

@@ -99,7 +99,8 @@ pub struct IpamConfig {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Subnet(Ipv4Net);
 
-/// An error from parsing a subnet. Its text can be hashed into the audit log and must not change.
+/// An error from parsing a subnet. Its text must not change, because it can become part of the
+/// audit log's hash chain, on which all managers must agree.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{got:?} is not an IPv4 subnet: want ADDRESS/LENGTH such as 10.0.1.0/24, length 8 to 29")]
 pub struct ParseSubnetError {
@@ -113,12 +114,12 @@ impl Subnet {
         Some(Self(Ipv4Net::new(address, prefix).ok()?.trunc()))
     }
 
-    /// Returns the prefix length of the subnets allocated from `pools` for the length that a client
-    /// requested.
+    /// Returns the prefix length of the subnets to allocate from `pools`, given the length that the
+    /// client requested.
     ///
-    /// With custom pools it is the requested length, or 24 for 0. In the default pool both 0 and 24
-    /// become 20, enough for 4,000 tasks, because Docker's client sends 24 when the user specified
-    /// nothing.
+    /// With custom pools, this is the requested length, or 24 if the request is 0. With the default
+    /// pool (`pools` is empty), both 0 and 24 become 20, which is enough for 4,000 tasks. 24 counts
+    /// as unset there because Docker's client sends it when the user specified nothing.
     pub const fn prefix_in(pools: &[Self], requested: u8) -> u8 {
         match requested {
             0 | 24 if pools.is_empty() => 20,
@@ -182,7 +183,7 @@ impl fmt::Debug for Subnet {
 impl FromStr for Subnet {
     type Err = ParseSubnetError;
 
-    // `ipnet` has its own parser, which accepts different text, such as leading zeros.
+    // `ipnet`'s own parser is not used, because it accepts different input, such as leading zeros.
     fn from_str(text: &str) -> Result<Self, ParseSubnetError> {
         text.split_once('/')
             .and_then(|(address, prefix)| Some((address.parse().ok()?, prefix.parse::<u8>().ok()?)))

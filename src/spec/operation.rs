@@ -10,7 +10,7 @@ pub const MAX_KEY_BYTES: usize = 128;
 /// Number of random low bits in a generated ID. The bits above them hold the Unix time in
 /// milliseconds.
 const RANDOM_BITS: u32 = 80;
-/// Marks an ID that was derived from a client's key and has no timestamp.
+/// The bit that marks an ID as derived from a client's idempotency key. Such IDs have no timestamp.
 const OF_KEY: u128 = 1 << 127;
 
 impl OperationId {
@@ -30,15 +30,15 @@ impl OperationId {
         })
     }
 
-    /// Returns when the ID was generated, by its generator's clock, or `None` if it has no
-    /// timestamp.
+    /// Returns when the ID was generated, by the clock of the host that generated it, or `None` if
+    /// the ID has no timestamp.
     pub fn made_at(self) -> Option<Timestamp> {
         let bits = self.bits();
         let millis = i64::try_from(bits >> RANDOM_BITS).ok()?;
         (bits & OF_KEY == 0).then(|| Timestamp(millis.saturating_mul(1_000_000)))
     }
 
-    /// Derives the ID of a later operation of a request that performs several.
+    /// Derives the ID of operation `number` in a request that performs several operations.
     #[must_use]
     pub const fn step(self, number: u64) -> Self {
         Self::from_bits(self.bits().wrapping_add(number as u128))

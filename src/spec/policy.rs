@@ -58,7 +58,8 @@ pub enum FailureAction {
     #[default]
     Pause,
     Continue,
-    /// Updates only; a rollback that fails pauses.
+    /// Rolls back to the previous spec. Applies only to updates: a rollback that fails is paused
+    /// instead.
     Rollback,
 }
 
@@ -75,7 +76,7 @@ pub enum UpdateOrder {
 /// in.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct UpdatePolicy {
-    /// Slots in flight at once; `None` is no limit.
+    /// Maximum number of slots that are updated at once. `None` means no limit.
     pub parallelism: Option<u64>,
     pub delay: Nanos,
     pub failure_action: FailureAction,
@@ -88,7 +89,7 @@ pub struct UpdatePolicy {
 }
 
 impl UpdatePolicy {
-    /// Docker's default monitor time.
+    /// Docker's default for how long a new task is monitored for failure.
     pub const MONITOR: Nanos = Nanos::from_secs(5);
 
     pub fn new(config: Option<&UpdateConfig>, extension: Option<&RollingExtension>) -> Self {

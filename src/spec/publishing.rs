@@ -23,8 +23,8 @@ impl ServiceSpec {
         }
     }
 
-    /// If the port is already published on specific addresses, adds the requested ones and returns
-    /// true.
+    /// If the port is already published on specific addresses, adds the requested addresses and
+    /// returns `true`. Otherwise changes nothing and returns `false`.
     pub fn publish_elsewhere(&mut self, request: &PortRequest) -> bool {
         let known = self.swarmr.iter_mut().flat_map(|own| &mut own.ports);
         let mut known = known.filter(|known| {

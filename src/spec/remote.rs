@@ -16,7 +16,7 @@ const MAX_NAME_LENGTH: usize = 63;
 /// Maximum length of a DNS name.
 const MAX_HOST_LENGTH: usize = 253;
 
-/// A client's permissions. Each role includes those before it.
+/// A client's permissions. Each role includes the permissions of the roles before it.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
@@ -102,7 +102,8 @@ pub struct ClusterExtension {
 pub struct RemoteApi {
     /// The TCP port.
     pub port: u16,
-    /// Addresses that clients connect to but that no manager has itself, for example behind NAT.
+    /// Additional DNS names or IP addresses by which clients reach the managers, for example the
+    /// public address of a NAT gateway.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub names: Vec<String>,
 }

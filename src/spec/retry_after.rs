@@ -1,7 +1,8 @@
-//! The delay that a registry asks for, as it is written in a rejected task's error.
+//! The retry delay that a registry requests, encoded in the error message of a rejected task.
 //!
-//! Some registries put `retry-after: DURATION` into their error message. Agents add the same note
-//! for those that send only the HTTP header, so the planner and the user read one form.
+//! Some registries put `retry-after: DURATION` into their error message. For registries that send
+//! only the HTTP header, the agent adds the same note, so the planner and the user always see one
+//! format.
 
 use crate::{Nanos, parse};
 
@@ -9,12 +10,12 @@ const MARKER: &str = "retry-after: ";
 /// A registry cannot postpone a task for longer than this.
 const LONGEST: Nanos = Nanos::from_secs(60 * 60);
 
-/// The note for an error message.
+/// Formats the `retry-after: DURATION` note that the agent adds to an error message.
 pub fn note(delay: Nanos) -> String {
     format!("{MARKER}{}", delay.clamp(Nanos::ZERO, LONGEST))
 }
 
-/// The delay that an error message asks for.
+/// Extracts the retry delay from an error message, if it has one. The result is at most one hour.
 pub fn find(error: &str) -> Option<Nanos> {
     let (_, rest) = error.split_once(MARKER)?;
     let mut words = rest.split(|char: char| !char.is_alphanumeric() && char != '.');

@@ -13,8 +13,8 @@ use crate::network::Subnet;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Subnet6(Ipv6Net);
 
-/// An error from parsing an IPv6 subnet. Its text can be hashed into the audit log and must not
-/// change.
+/// An error from parsing an IPv6 subnet. Its text must not change, because it can become part of
+/// the audit log's hash chain, on which all managers must agree.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{got:?} is not an IPv6 subnet: want ADDRESS/LENGTH such as fd00:1::/64, length 8 to 125")]
 pub struct ParseSubnet6Error {

@@ -27,7 +27,7 @@ pub struct TemplateFields {
 pub enum Lookup<'a> {
     /// A variable of the container's environment.
     Env(&'a str),
-    /// The content of one of the same container's secrets, by its target.
+    /// The content of a secret that is mounted in the same container, identified by its target.
     Secret(&'a str),
     Config(&'a str),
 }
@@ -72,10 +72,12 @@ pub enum FileTemplateError {
 /// a few placeholders with large values could exhaust a node's memory.
 const MAX_ADDED_BYTES: usize = 1_000 << 10;
 
-/// Step limit for files, which are rendered once per container, on its node.
+/// Maximum number of evaluation steps for the template of a secret or config. These are rendered
+/// only once per container, on its node.
 const FILE_STEPS: usize = 2_000_000;
-/// Step limit per byte for other templates. Managers render host names and volume names for every
-/// task, so the limit is proportional to the length.
+/// Maximum number of evaluation steps per byte for templates in a service spec. Managers render
+/// host names and volume names for every task, so the limit is proportional to the template's
+/// length.
 const STEPS_PER_BYTE: usize = 100;
 
 /// Expands every placeholder in `text`. A missing service label expands to the empty string.
@@ -104,7 +106,8 @@ pub fn expand_file(
     render(text, fields, Some(&resolve)).map_err(|error| file_error(text, &error))
 }
 
-/// The first placeholder in `text` that fails for every task, with its braces, and the reason.
+/// Finds the first placeholder in `text` that would fail to expand for every task. Returns the
+/// placeholder, including its braces, and the reason.
 pub(crate) fn invalid_placeholder(text: &str) -> Option<(String, String)> {
     let error = certain_error(text, None)?;
     let placeholder = match error.fault.kind {
@@ -114,7 +117,8 @@ pub(crate) fn invalid_placeholder(text: &str) -> Option<(String, String)> {
     Some((placeholder, error.fault.message))
 }
 
-/// Reports what would fail for every task.
+/// Checks the template of a secret or config, and returns an error only if rendering would fail for
+/// every task.
 pub fn check_file(text: &str) -> Result<(), FileTemplateError> {
     match certain_error(text, Some(&|_| Some(String::new()))) {
         Some(error) => Err(file_error(text, &error)),
@@ -124,7 +128,8 @@ pub fn check_file(text: &str) -> Result<(), FileTemplateError> {
 
 type Resolver<'a> = &'a dyn Fn(Lookup<'_>) -> Option<String>;
 
-/// Renders with empty fields. An index that is out of range for them may be right for a real task.
+/// Returns an error that every task would get, by rendering `text` with empty fields. Out-of-range
+/// errors are ignored, because the index may be valid for a real task's fields.
 fn certain_error(text: &str, resolve: Option<Resolver<'_>>) -> Option<Error> {
     let error = render(text, &TemplateFields::default(), resolve).err();
     error.filter(|error| error.fault.kind != FaultKind::OutOfRange)
@@ -142,7 +147,8 @@ fn file_error(text: &str, error: &Error) -> FileTemplateError {
     FileTemplateError::Invalid { line, reason }
 }
 
-/// `resolve` is set only for secrets and configs.
+/// Renders the template `text`. `resolve` implements `env`, `secret` and `config`, and is set only
+/// for the templates of secrets and configs.
 fn render(
     text: &str,
     fields: &TemplateFields,

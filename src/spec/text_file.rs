@@ -4,7 +4,7 @@
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the file is not UTF-8 text or UTF-16 text: it has {found}; save it as UTF-8")]
 pub struct EncodingError {
-    /// From 1.
+    /// The line number of the error, starting at 1.
     pub line: usize,
     found: String,
 }
@@ -21,7 +21,8 @@ impl EncodingError {
 /// Returns the text without a byte order mark. No byte is replaced or dropped.
 pub fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
     let text = match bytes {
-        // Without a mark, the first character is assumed to be ASCII, as in YAML.
+        // Without a byte order mark, detect UTF-16 by assuming that the first character is ASCII,
+        // as YAML does.
         [0xff, 0xfe, ..] | [1..=0xff, 0, ..] => utf16(bytes, u16::from_le_bytes)?,
         [0xfe, 0xff, ..] | [0, 1..=0xff, ..] => utf16(bytes, u16::from_be_bytes)?,
         _ => utf8(bytes)?,
@@ -35,10 +36,10 @@ pub fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
 /// One line of an env file in the format of Docker's client, in which quotes and dollar signs are plain text.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EnvLine<'a> {
-    /// From 1.
+    /// The line number, starting at 1.
     pub number: usize,
     pub name: &'a str,
-    /// `None` for a name alone.
+    /// `None` if the line has only a name, without `=`.
     pub value: Option<&'a str>,
 }
 
@@ -49,7 +50,8 @@ impl EnvLine<'_> {
             .then(|| format!("{name:?} is not a variable name: expected NAME=VALUE"))
     }
 
-    /// Describes characters that are part of the value, but that an editor does not show.
+    /// Returns a warning if the value contains characters that an editor does not show: a carriage
+    /// return or trailing whitespace.
     pub fn warning(&self) -> Option<&'static str> {
         let value = self.value?;
         if value.contains('\r') {

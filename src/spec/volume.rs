@@ -37,7 +37,8 @@ pub fn is_network_storage(driver: &str, options: &BTreeMap<String, String>) -> b
         || kind.starts_with("fuse.")
 }
 
-/// The scope in which a volume's name is constant, as determined by its placeholders.
+/// The scope within which a volume name expands to the same text, as determined by its
+/// placeholders. For example, a name with `{{.Task.Slot}}` gives one volume per slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NameScope {
     Service,
@@ -55,7 +56,7 @@ impl Mount {
     pub fn name_scope(&self) -> NameScope {
         let has = |placeholder| self.source.contains("{{") && self.source.contains(placeholder);
         let count = |path| self.source.matches(path).count();
-        // As in `{{with .Task}}{{.ID}}{{end}}`.
+        // Whether the template uses `.Task` as a whole, as in `{{with .Task}}{{.ID}}{{end}}`.
         let takes_task = has(".Task") && count(".Task") > count(".Task.");
         let has_own_id = || {
             count(".ID") + count(".Name")
@@ -72,7 +73,8 @@ impl Mount {
         }
     }
 
-    /// Whether the name differs by slot and always contains the slot's number.
+    /// Returns whether the volume name has slot scope and always contains the slot number
+    /// unmodified.
     pub fn name_contains_slot(&self) -> bool {
         let mut actions = self.source.split("{{").skip(1);
         self.name_scope() == NameScope::Slot
@@ -106,7 +108,8 @@ impl Mount {
         labels.get(PIN_LABEL)?.as_str()
     }
 
-    /// Whether tasks are bound to the volume's node. `None` selects the default.
+    /// Returns the `pin` option, which sets whether tasks are bound to the node that has the
+    /// volume. `None` means that the default applies.
     pub fn pin(&self) -> Option<bool> {
         self.pin_text()?.parse().ok()
     }
@@ -137,7 +140,8 @@ impl Mount {
         }
     }
 
-    /// Whether the mount's own driver options say that the node's disk does not hold the data.
+    /// Returns whether the mount's driver options show that the data is not on the node's disk,
+    /// because the volume is a tmpfs or network storage.
     pub fn keeps_no_local_data(&self) -> bool {
         let options = self.options.get("VolumeOptions");
         let Some(config) = options.and_then(|options| options.get("DriverConfig")) else {
@@ -162,7 +166,8 @@ impl ServiceSpec {
 }
 
 impl TaskSpec {
-    /// The template without `pin` options, which affect scheduling but not the container.
+    /// Returns a copy of this task spec without the mounts' `pin` options, which affect scheduling
+    /// but not the container.
     pub fn without_pins(&self) -> Self {
         let mut template = self.clone();
         let mounts = template.container_spec.mounts.iter_mut();

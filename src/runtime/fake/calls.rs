@@ -29,7 +29,7 @@ use crate::{
     VolumeUsers,
 };
 
-/// How often the directory of the volumes is checked for changes.
+/// Interval at which the volumes directory is polled for created or removed volumes.
 const POLL_VOLUMES: Duration = Duration::from_millis(200);
 
 #[async_trait]
@@ -221,7 +221,8 @@ impl Runtime for FakeRuntime {
         if pretended.iter().all(Option::is_some) {
             return pretended;
         }
-        // Fall back to the kernel, which returns `None` for containers that have exited.
+        // Read the remaining containers' counters from the kernel, which returns `None` for
+        // containers that have exited.
         let seen = Kernel::default().containers(containers.to_vec()).await;
         let both = pretended.into_iter().zip(seen);
         both.map(|(pretended, seen)| pretended.or(seen)).collect()

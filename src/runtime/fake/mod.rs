@@ -44,7 +44,8 @@ use volumes::FakeVolumes;
 
 /// How long a `fleeting` container runs.
 const FLEETING: Duration = Duration::from_secs(3);
-/// Number of events that a slow watcher may lag by before it must resync.
+/// Capacity of the event channel. A watcher that falls further behind is disconnected and must
+/// resync.
 const EVENTS: usize = 1024;
 
 /// A handle to a fake engine.
@@ -56,7 +57,7 @@ pub struct FakeRuntime {
 #[derive(Debug)]
 struct Inner {
     state: Mutex<FakeState>,
-    /// `None` while the engine is down.
+    /// Broadcasts events to watchers. `None` while the engine is down.
     events: Mutex<Option<broadcast::Sender<RuntimeEvent>>>,
     file: Option<PathBuf>,
     volumes: FakeVolumes,
@@ -133,7 +134,8 @@ impl FakeRuntime {
         }
     }
 
-    /// Shuts the engine down gracefully. It signals its containers, which exit with 0.
+    /// Shuts the engine down gracefully. The engine signals its running containers, which exit with
+    /// code 0.
     pub fn shut_down(&self) {
         let events = lock(&self.inner.events).take();
         self.change(|state| {
@@ -145,7 +147,7 @@ impl FakeRuntime {
                 container.phase = exited(0);
                 container.exit.finished_at = SystemClock.now();
                 if let Some(events) = &events {
-                    // There may be no subscriber.
+                    // Sending fails only if there is no subscriber, which is harmless.
                     let _ = events.send(RuntimeEvent {
                         container: container.id.clone(),
                         task: container.task(),
@@ -261,7 +263,7 @@ impl FakeRuntime {
 
     fn emit(&self, container: &str, task: Option<TaskId>, kind: EventKind) {
         if let Some(events) = &*lock(&self.inner.events) {
-            // There may be no subscriber.
+            // Sending fails only if there is no subscriber, which is harmless.
             let _ = events.send(RuntimeEvent {
                 container: container.to_owned(),
                 task,

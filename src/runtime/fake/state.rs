@@ -80,12 +80,13 @@ impl FakeContainer {
         digits?.parse().ok()
     }
 
-    /// Returns the PID of the real process that this container represents, if any.
+    /// Returns the PID of the real process whose resource usage this container reports, if its
+    /// image name contains `process-PID`.
     pub(super) fn process(&self) -> Option<u32> {
         self.number_after("process-")
     }
 
-    /// Returns the resource counters after running for `time`.
+    /// Returns the simulated resource counters of a container that has run for `time`.
     pub(super) fn counters(&self, time: Duration) -> Counters {
         let percent = self.number_after("busy-").unwrap_or(0);
         let cpu = time.saturating_mul(percent) / 100;

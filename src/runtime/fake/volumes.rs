@@ -13,13 +13,13 @@ use tempfile::TempDir;
 
 use crate::{EngineVolume, RuntimeError};
 
-/// The driver, labels and options of a volume. It is optional.
+/// Name of the optional file in a volume's directory that stores its driver, labels and options.
 const SETTINGS: &str = "settings.json";
 
 #[derive(Debug)]
 pub(super) enum FakeVolumes {
     Persistent(PathBuf),
-    /// Created with the first volume.
+    /// A temporary directory, which is created together with the first volume.
     Temporary(OnceLock<TempDir>),
 }
 
@@ -91,7 +91,7 @@ impl FakeVolumes {
     }
 }
 
-/// The volume that the engine creates for a mount if it does not exist.
+/// Returns the volume that the engine creates when `mount` names a volume that does not exist.
 pub(super) fn of_mount(mount: &Mount) -> EngineVolume {
     let options = mount.options.get("VolumeOptions").unwrap_or(&Value::Null);
     let config = &options["DriverConfig"];

@@ -38,10 +38,10 @@ pub struct Autoscale {
     /// The endpoint from which custom metrics are scraped.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub metrics_from: Option<MetricsEndpoint>,
-    /// How long tasks must have been unneeded before the service scales down.
+    /// How long the service must have had more replicas than it needs before it scales down.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scale_down_after: Option<Nanos>,
-    /// Bounds that take effect at scheduled times.
+    /// Replica bounds that take effect at scheduled times.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub schedules: Vec<ScheduledBounds>,
     /// Fields that are unknown to this version.
@@ -68,7 +68,7 @@ pub struct MetricsEndpoint {
     pub path: String,
 }
 
-/// Bounds that apply from each scheduled time until another schedule overrides them.
+/// Replica bounds that apply from each scheduled time until another schedule overrides them.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ScheduledBounds {
@@ -94,10 +94,10 @@ pub struct Bounds {
 /// A metric that autoscaling can track.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Measure<'a> {
-    /// Measured in percent, like memory.
+    /// CPU usage. Like `Memory`, it is a percentage of the task's limit or reservation.
     Cpu,
     Memory,
-    /// Measured in connections per second.
+    /// New connections per second.
     Requests,
     Metric(&'a str),
 }

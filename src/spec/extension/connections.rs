@@ -13,11 +13,12 @@ use crate::service::Labels;
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Connections {
-    /// Sends a client to the same task through every node, as long as the set of tasks does not
-    /// change.
+    /// Sends all connections from one client to the same task, whichever node receives them, as
+    /// long as the set of tasks does not change.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub sticky: bool,
-    /// Sends a node's connections only to tasks on that node, as long as one of them is serving.
+    /// Sends the connections that a node receives only to tasks on that node, as long as one of
+    /// those tasks is serving.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub prefer_local: bool,
     /// A node label whose numeric value is the load-balancing weight of the tasks on that node.
@@ -39,7 +40,7 @@ impl Connections {
         value.and_then(|value| parse(value)).unwrap_or(1)
     }
 
-    /// Returns the label's value if it is not a valid weight.
+    /// Returns the value of the node's weight label if it is set but is not a valid weight.
     pub fn no_weight<'a>(&self, labels: &'a Labels) -> Option<&'a str> {
         let value = labels.get(&self.weight_label)?;
         parse(value).is_none().then_some(value)

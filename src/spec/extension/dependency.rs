@@ -16,7 +16,8 @@ pub struct Dependency {
     /// The other service's name. It need not exist yet.
     pub service: String,
     pub condition: Condition,
-    /// Whether updates also wait for the dependency. Otherwise only the first tasks do.
+    /// Whether updates also wait for the dependency. Otherwise only the service's initial tasks
+    /// wait.
     #[serde(skip_serializing_if = "is_default")]
     pub on_update: bool,
 }

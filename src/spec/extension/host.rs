@@ -20,23 +20,23 @@ pub struct HostConfig {
     /// Size of `/dev/shm`, in bytes.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub shm_size: i64,
-    /// `none`, `private`, `shareable` or `host`.
+    /// IPC namespace mode: `none`, `private`, `shareable` or `host`.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub ipc_mode: String,
-    /// `host`.
+    /// Set to `host` to use the host's PID namespace.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub pid_mode: String,
-    /// `host`.
+    /// Set to `host` to use the host's user namespace.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub userns_mode: String,
-    /// `host`.
+    /// Set to `host` to use the host's UTS namespace.
     #[serde(
         rename = "UTSMode",
         deserialize_with = "nullable",
         skip_serializing_if = "is_default"
     )]
     pub uts_mode: String,
-    /// `private` or `host`.
+    /// Cgroup namespace mode: `private` or `host`.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub cgroupns_mode: String,
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
@@ -97,7 +97,8 @@ pub struct HostConfig {
     /// Mount options by target, for tmpfs mounts whose options `Mounts` cannot express.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub tmpfs: Labels,
-    /// Devices that the engine resolves itself, such as CDI names. They are not scheduled.
+    /// Devices that the engine resolves itself, such as CDI names. The scheduler does not take them
+    /// into account.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub device_requests: Vec<DeviceRequest>,
     /// Fields that are unknown to this version, as in [`Extension`](super::Extension).

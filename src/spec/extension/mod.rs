@@ -39,7 +39,7 @@ pub use step::{Step, StepSize};
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Extension {
-    /// Device nodes that are mapped into each task.
+    /// Device files on the host that are mapped into each task's container.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub devices: Vec<DeviceMapping>,
     /// Devices that each task requests by capability.
@@ -78,7 +78,8 @@ pub struct Extension {
     /// Containers that run in sequence before each task's main container.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub init_containers: Vec<InitContainer>,
-    /// Whether tasks move to nodes that join or return. By default they do not.
+    /// Whether existing tasks are moved to nodes that join the cluster or become available again.
+    /// By default they are not.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rebalance: Option<Rebalance>,
     /// Guarantees that two tasks of a slot never run at once, under any failure. Use it if
@@ -104,14 +105,14 @@ pub struct Extension {
     pub other: BTreeMap<String, serde_json::Value>,
 }
 
-/// When tasks are moved purely to balance the nodes.
+/// When tasks are moved only to even out the number of tasks on each node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Rebalance {
     /// Only on request.
     Off,
-    /// Whenever two nodes differ by at least two tasks. A node receives tasks only after it has
-    /// been available for a minute.
+    /// Whenever the task counts of two nodes differ by at least two. A node receives tasks only
+    /// after it has been available for a minute.
     Auto,
 }
 
@@ -123,15 +124,15 @@ impl Extension {
         self.revisions_limit.unwrap_or(Self::REVISIONS)
     }
 
-    /// Returns whether both produce identical tasks. Settings that only affect the planner's
-    /// decisions may differ.
+    /// Returns whether `self` and `other` produce identical tasks. Settings that only affect the
+    /// planner's decisions may differ.
     pub fn makes_same_tasks(&self, other: &Self) -> bool {
         self.devices == other.devices
             && self.device_requests == other.device_requests
             && self.host_config == other.host_config
             && self.init_containers == other.init_containers
             && self.host_ports().eq(other.host_ports())
-            // A node enforces the guarantee only for tasks that were created with it.
+            // A node enforces `strict_single` only for tasks that were created with it set.
             && self.strict_single == other.strict_single
     }
 
@@ -141,8 +142,8 @@ impl Extension {
             .retain(|entry| ports.iter().any(|port| entry.is_about(port)));
     }
 
-    /// Returns the host-mode ports. The engine publishes them, so they are fixed when a container
-    /// is created.
+    /// Returns the settings of host-mode ports. The engine publishes these ports, so their settings
+    /// cannot change after a container is created.
     fn host_ports(&self) -> impl Iterator<Item = &PortExtension> {
         let ports = self.ports.iter();
         ports.filter(|port| port.publish_mode == PublishMode::Host)

@@ -75,7 +75,7 @@ impl PortExtension {
             && (self.published_port == port.published_port || self.published_port == 0)
     }
 
-    /// Returns whether the entry adds nothing to Docker's.
+    /// Returns whether the entry has no settings, and so adds nothing to Docker's `PortConfig`.
     pub fn is_empty(&self) -> bool {
         self.host_ips.is_empty() && self.proxy_protocol.is_none()
     }
@@ -104,7 +104,8 @@ impl fmt::Display for PortBinding {
     }
 }
 
-/// Returns whether one node address could match both addresses.
+/// Returns whether two listen addresses overlap: they are equal, or one is the wildcard address of
+/// the other's family.
 pub fn overlap(one: IpAddr, other: IpAddr) -> bool {
     let any = one.is_unspecified() || other.is_unspecified();
     one == other || any && one.is_ipv4() == other.is_ipv4()

@@ -20,7 +20,8 @@ pub enum ReplaceAfter {
 }
 
 impl ReplaceAfter {
-    /// The default for services for which a second copy of a task is costly.
+    /// The longer default timeout, used for services where running a task twice at the same time is
+    /// costly.
     pub const CAUTIOUS: Nanos = Nanos::from_secs(15);
 }
 

@@ -37,15 +37,18 @@ pub struct Backoff {
 impl Backoff {
     const LONGEST: Nanos = Nanos::from_secs(5 * 60);
     const RESET: Nanos = Nanos::from_secs(10 * 60);
-    /// The base from which a zero delay grows, so that a task that cannot start does not keep a
-    /// node busy.
+    /// The delay from which the backoff grows if the initial delay is zero. Without it, a task that
+    /// cannot start would be restarted in a busy loop.
     const SEED: Nanos = Nanos::from_secs(1);
-    /// Maximum delay after a rejection. A rejection is cheap for the node, and its cause is usually
-    /// fixed externally.
+    /// Maximum delay after a node rejects a task. It is short because a rejected task costs the
+    /// node little, and the cause is usually fixed outside the cluster.
     const LONGEST_AFTER_REJECTION: Nanos = Nanos::from_secs(30);
 
-    /// Docker's delay is constant. It stays constant here if attempts are limited, because users
-    /// choose their restart windows on that basis. Without a limit, it doubles by default.
+    /// Combines a restart policy with its backoff settings.
+    ///
+    /// By default the delay doubles with each restart. If the policy limits the number of attempts
+    /// and no maximum delay is set, the default is a constant delay as in Docker, because users
+    /// choose their restart windows on that basis.
     pub fn new(policy: &RestartPolicy, extension: Option<&RestartExtension>) -> Self {
         let first = policy.delay();
         let longest = extension.and_then(|it| it.max_delay);
@@ -79,8 +82,8 @@ impl Backoff {
         }
     }
 
-    /// The delay after a task that never ran. Unlike [`Self::delay`], no policy can make it zero
-    /// twice in a row.
+    /// Returns the restart delay after a task that never ran. Unlike with [`Self::delay`], only the
+    /// first delay of a streak can be zero, whatever the policy.
     pub fn delay_after_failed_start(&self, streak: u64) -> Nanos {
         match streak {
             0 => self.first,
@@ -88,7 +91,8 @@ impl Backoff {
         }
     }
 
-    /// The delay after a rejection that follows `streak` others.
+    /// Returns the restart delay after a node rejected a task, where `streak` is the number of
+    /// consecutive rejections before this one.
     pub fn delay_after_rejection(&self, streak: u64) -> Nanos {
         let longest = Self::LONGEST_AFTER_REJECTION.max(self.first);
         self.delay_after_failed_start(streak).min(longest)

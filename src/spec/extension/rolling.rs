@@ -15,8 +15,8 @@ pub struct RollingExtension {
     /// How long a new task may take to start running before it counts as failed. 0 means no limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub progress_deadline: Option<Nanos>,
-    /// Steps after which an update waits for promotion. The remaining slots follow the last step.
-    /// Applies only to updates.
+    /// Stages of an update. After each step the update pauses until it is promoted to the next.
+    /// After the last step it updates all remaining slots. Rollbacks do not use steps.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<Step>,
     /// Delay after which a step without a delay of its own is promoted automatically.
@@ -28,7 +28,7 @@ pub struct RollingExtension {
 }
 
 impl RollingExtension {
-    /// The default deadline. It allows for pulling a large image, but does not let a stuck rollout
-    /// hang overnight.
+    /// The default progress deadline. It is long enough to pull a large image, but does not let a
+    /// stuck rollout hang overnight.
     pub const PROGRESS_DEADLINE: Nanos = Nanos::from_secs(10 * 60);
 }

@@ -1,4 +1,5 @@
-//! Steps of a staged update, which continues when it is promoted or after a delay.
+//! Steps of a staged update. The update pauses after each step until a user promotes it or a delay
+//! expires.
 
 use std::fmt;
 use std::str::FromStr;

@@ -77,8 +77,8 @@ pub fn autoscale_schedule(text: &str) -> Result<ScheduledBounds, ParseError> {
 }
 
 impl ServiceSpec {
-    /// Sets the autoscaling settings from the service's labels, if those differ from the labels in
-    /// `previous`.
+    /// Replaces the autoscaling settings with those in the service's autoscale labels, but only if
+    /// these labels differ from the ones in `previous`.
     pub fn heed_autoscale_labels(&mut self, previous: &Labels) -> Result<(), ParseError> {
         let settings_of =
             |labels: &Labels| [LABEL, SCHEDULE_LABEL].map(|key| labels.get(key).cloned());
@@ -252,7 +252,7 @@ mod tests {
         spec.heed_autoscale_labels(&Labels::new()).unwrap();
         let known = spec.autoscale().cloned().unwrap();
         assert_eq!((known.max, known.schedules.len()), (5, 2));
-        // The settings have since been changed without the labels.
+        // The user then changes the settings directly and leaves the labels as they are.
         let own = spec.swarmr.as_mut().unwrap();
         own.autoscale.as_mut().unwrap().max = 9;
         let same = spec.labels.clone();

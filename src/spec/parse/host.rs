@@ -10,8 +10,8 @@ pub fn microseconds(text: &str) -> Result<i64, ParseError> {
     }
 }
 
-/// Returns the path of the seccomp profile that a security option refers to. Engines expect the
-/// profile's content instead of a path.
+/// Returns the path of the seccomp profile that a security option refers to. The caller must inline
+/// that file, because engines expect the profile's content instead of a path.
 pub fn seccomp_file(option: &str) -> Option<&str> {
     let rest = option.strip_prefix("seccomp")?;
     let file = rest.strip_prefix(['=', ':'])?;

@@ -123,8 +123,8 @@ pub fn words(text: &str) -> Result<Vec<String>, ParseError> {
     Ok(all)
 }
 
-/// Parses a boolean as Go does: `1`, `t`, `true`, `0`, `f` or `false`, in the cases that Go
-/// accepts.
+/// Parses a boolean as Go does: `1`, `t`, `true`, `0`, `f` or `false`. The words may also be
+/// capitalized or in upper case.
 pub fn truth(what: &'static str, text: &str) -> Result<bool, ParseError> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),

@@ -50,7 +50,7 @@ pub fn host(text: &str) -> Result<String, ParseError> {
     if name.is_empty() {
         return Err(wrong());
     }
-    // Each node's engine replaces this word with its own address.
+    // Each node's engine replaces `host-gateway` with the address of its host.
     if address == "host-gateway" {
         return Ok(format!("{address} {name}"));
     }
@@ -62,7 +62,7 @@ pub fn host(text: &str) -> Result<String, ParseError> {
     Ok(format!("{address} {name}"))
 }
 
-/// `name`, or `name=N,alias=A,driver-opt=k=v`.
+/// Parses a network attachment: `name`, or `name=N,alias=A,driver-opt=k=v`.
 pub fn network(text: &str) -> Result<NetworkAttachmentConfig, ParseError> {
     let wrong = |allowed: &str| ParseError::new("network", text, allowed);
     if !text.contains('=') {
@@ -95,7 +95,7 @@ pub fn network(text: &str) -> Result<NetworkAttachmentConfig, ParseError> {
     Ok(network)
 }
 
-/// `spread=node.labels.X` or `spread=engine.labels.X`.
+/// Parses a placement preference: `spread=node.labels.X` or `spread=engine.labels.X`.
 pub fn placement_preference(text: &str) -> Result<PlacementPreference, ParseError> {
     text.split_once('=')
         .filter(|(strategy, descriptor)| {
@@ -115,7 +115,7 @@ pub fn placement_preference(text: &str) -> Result<PlacementPreference, ParseErro
         })
 }
 
-/// `name=soft[:hard]`; -1 is no limit.
+/// Parses `name=soft[:hard]`. A limit of -1 means unlimited.
 pub fn ulimit(text: &str) -> Result<Ulimit, ParseError> {
     let wrong = || ParseError::new("ulimit", text, "NAME=SOFT[:HARD], such as nofile=1024:2048");
     let (name, limits) = text.split_once('=').ok_or_else(wrong)?;
@@ -160,7 +160,7 @@ pub fn capability(text: &str) -> Result<String, ParseError> {
     }
 }
 
-/// `SERVICE=REPLICAS`.
+/// Parses `SERVICE=REPLICAS`.
 pub fn scale(text: &str) -> Result<(String, u64), ParseError> {
     text.split_once('=')
         .filter(|(service, _)| !service.is_empty())

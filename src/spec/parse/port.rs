@@ -21,7 +21,7 @@ pub struct PortRequest {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PortsToRemove(pub Vec<PortToRemove>);
 
-/// Matches all published ports with one target port.
+/// Selects all published ports that have this target port and protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PortToRemove {
     pub target_port: u16,
@@ -54,7 +54,7 @@ pub fn ports_to_remove(text: &str) -> Result<PortsToRemove, ParseError> {
     Ok(PortsToRemove(ports.collect()))
 }
 
-/// The result of parsing one value.
+/// The result of parsing one `--publish` value.
 struct ParsedPorts {
     ports: Vec<PortRequest>,
     /// The mode, if it was given explicitly.

@@ -21,8 +21,8 @@ use crate::Timestamp;
 /// The bundled time zone database.
 static ZONES: LazyLock<TimeZoneDatabase> = LazyLock::new(TimeZoneDatabase::bundled);
 
-/// Number of days to search for the next time. The longest gap is between two leap days across the
-/// turn of a century.
+/// Number of days to search for the next firing time. The longest possible gap is eight years,
+/// between two leap days across the turn of a century.
 const HORIZON_DAYS: u32 = 8 * 366 + 1;
 
 /// Computes the times at which a schedule fires.
@@ -54,11 +54,12 @@ impl Clock {
         Ok(Self { cron, zone })
     }
 
-    /// Returns the first time after `at`, or `None` if there is none within eight years.
+    /// Returns the first firing time after `at`, or `None` if there is none within eight years.
     pub fn after(&self, at: Timestamp) -> Option<Timestamp> {
         let at = Moment::from_nanosecond(i128::from(at.0)).ok()?;
         let local = self.zone.to_datetime(at);
-        // If clocks go back across midnight, one of yesterday's times may still be ahead.
+        // Start with yesterday: if clocks go back across midnight, one of yesterday's firing times
+        // may still be in the future.
         let mut day = local.date().yesterday().ok()?;
         for _ in 0..HORIZON_DAYS {
             let suits = u8::try_from(day.month()).is_ok_and(|month| self.cron.has_month(month))
@@ -74,12 +75,12 @@ impl Clock {
         None
     }
 
-    /// Returns the times after `at`, in order.
+    /// Returns the firing times after `at`, in order.
     pub fn times_after(&self, at: Timestamp) -> impl Iterator<Item = Timestamp> {
         std::iter::successors(self.after(at), |last| self.after(*last))
     }
 
-    /// Returns the last time that is after `from` and not after `until`.
+    /// Returns the last firing time that is after `from` and not after `until`.
     pub fn last_between(&self, from: Timestamp, until: Timestamp) -> Option<Timestamp> {
         const HOUR: i64 = 3_600 * 1_000_000_000;
         // Search in growing windows. A frequent schedule matches in a short one, so long windows
@@ -114,8 +115,8 @@ impl Clock {
         )
     }
 
-    /// Returns the first time on `day` that is after `at`. `local` is `at` in the schedule's time
-    /// zone.
+    /// Returns the first firing time on `day` that is after `at`. `local` is `at` in the schedule's
+    /// time zone.
     fn on_day(&self, day: Date, at: Moment, local: DateTime) -> Option<Moment> {
         if self.is_even(day) {
             let (hour, minute) = match day.cmp(&local.date()) {
@@ -171,7 +172,9 @@ impl Clock {
             AmbiguousOffset::Fold { .. } => [time.earlier().ok(), None],
             AmbiguousOffset::Gap { .. } if self.cron.every_hour() => [None, None],
             AmbiguousOffset::Gap { .. } => {
-                // Interpreted with the later offset, the time falls before the transition.
+                // The clocks skipped this local time, so it fires at the transition. Interpreted
+                // with the later offset, the time falls just before that transition, which is
+                // therefore the next one.
                 let before = time.earlier().ok();
                 let leap = before.and_then(|before| self.zone.following(before).next());
                 [leap.map(|leap| leap.timestamp()), None]

@@ -59,7 +59,7 @@ struct Kind {
     name: &'static str,
     low: u8,
     high: u8,
-    /// Names of the numbers from `low` on.
+    /// Names for the field's values, in order, starting with the value `low`.
     names: &'static [&'static str],
 }
 
@@ -224,7 +224,7 @@ fn part_of(part: &str, kind: &Kind) -> Option<u64> {
         None => (part, None),
     };
     let (first, last) = if range == "*" {
-        // Seven would be a second Sunday.
+        // For weekdays, `*` ends at 6, because 7 would include Sunday a second time.
         (
             kind.low,
             kind.high.min(if kind.low == 0 && kind.high == 7 {

@@ -80,7 +80,7 @@ impl Schedule {
         Clock::new(&self.cron, &self.time_zone)
     }
 
-    /// Returns whether the cron expression, the time zone or the suspension differs from `other`'s.
+    /// Returns whether `self` and `other` differ in cron expression, time zone or `suspended`.
     pub fn retimes(&self, other: &Self) -> bool {
         self.cron != other.cron
             || self.time_zone != other.time_zone

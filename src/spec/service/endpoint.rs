@@ -20,10 +20,10 @@ pub struct EndpointSpec {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum EndpointMode {
-    /// To one virtual address per network, balanced over the tasks.
+    /// The name resolves to one virtual IP per network, which is load-balanced across the tasks.
     #[default]
     Vip,
-    /// To the addresses of all serving tasks.
+    /// The name resolves to the addresses of all serving tasks (DNS round robin).
     Dnsrr,
 }
 
@@ -98,9 +98,9 @@ impl fmt::Display for Protocol {
 )]
 #[serde(rename_all = "lowercase")]
 pub enum PublishMode {
-    /// On every node, whether it runs a task or not.
+    /// Publishes the port through the routing mesh on every node, whether it runs a task or not.
     #[default]
     Ingress,
-    /// On the nodes that run a task.
+    /// Publishes the port only on the nodes that run a task.
     Host,
 }

@@ -47,7 +47,8 @@ pub struct ServiceSpec {
     pub update_config: Option<UpdateConfig>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rollback_config: Option<UpdateConfig>,
-    /// Where clients of API 1.24 put networks; read only when the task template names none.
+    /// Network attachments from clients of API 1.24. Used only if the task template lists no
+    /// networks.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub networks: Vec<NetworkAttachmentConfig>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -88,7 +89,7 @@ impl ServiceSpec {
         self.swarmr.as_ref().is_some_and(|it| it.strict_single)
     }
 
-    /// Whether it has at most one task, or a job at most one completion.
+    /// Returns whether the service has at most one replica or, for a job, at most one completion.
     pub fn is_single(&self) -> bool {
         match &self.mode {
             Mode::Replicated(_) => self.replicas().is_some_and(|replicas| replicas <= 1),
@@ -97,7 +98,7 @@ impl ServiceSpec {
         }
     }
 
-    /// Whether it has a task on every eligible node.
+    /// Returns whether the service runs a task on every eligible node.
     pub const fn is_global(&self) -> bool {
         matches!(self.mode, Mode::Global(_) | Mode::GlobalJob(_))
     }
@@ -112,7 +113,8 @@ impl ServiceSpec {
         self.swarmr == other.swarmr || self.extension().makes_same_tasks(&other.extension())
     }
 
-    /// The networks its tasks are on, as named by the user (an id or a name).
+    /// Returns the networks that the service's tasks attach to, each identified by ID or name as
+    /// the user gave it.
     pub fn networks(&self) -> &[NetworkAttachmentConfig] {
         if self.task_template.networks.is_empty() {
             &self.networks
@@ -121,26 +123,28 @@ impl ServiceSpec {
         }
     }
 
-    /// Whether it names `host`, `bridge` or `none`, the networks that every engine has.
+    /// Returns whether the service attaches to `host`, `bridge` or `none`, the predefined networks
+    /// of every engine.
     pub fn uses_nodes_network(&self) -> bool {
         let mut networks = self.networks().iter();
         networks.any(|network| is_nodes_own(&network.target))
     }
 
-    /// Whether its tasks are on the engine's default bridge and also on a network of the cluster.
+    /// Returns whether the service's tasks attach to both the engine's default bridge and a cluster
+    /// network.
     pub fn combines_default_bridge(&self) -> bool {
         let networks = self.networks();
         networks.iter().any(|it| it.target == DEFAULT_BRIDGE)
             && (networks.len() > 1 || self.publishes_in_mesh())
     }
 
-    /// Whether it publishes a port through the routing mesh.
+    /// Returns whether the service publishes a port through the routing mesh.
     pub fn publishes_in_mesh(&self) -> bool {
         let mut ports = self.ports().iter();
         ports.any(|port| port.publish_mode == PublishMode::Ingress)
     }
 
-    /// The stack that it belongs to.
+    /// Returns the name of the stack that the service belongs to, if any.
     pub fn stack(&self) -> Option<&str> {
         self.labels.get(STACK_LABEL).map(String::as_str)
     }
@@ -163,8 +167,8 @@ impl ServiceSpec {
         )
     }
 
-    /// Returns the steps after which an update waits for promotion, each with its effective delay.
-    /// The remaining slots follow the last step.
+    /// Returns the steps of a staged update, each with its effective delay. The update waits for
+    /// promotion after each step, and updates all remaining slots after the last one.
     pub fn update_steps(&self) -> Vec<Step> {
         let update = self.swarmr.as_ref().and_then(|it| it.update.as_ref());
         let Some(update) = update else {
@@ -201,7 +205,8 @@ impl ServiceSpec {
             .map_or(&[], |endpoint| endpoint.ports.as_slice())
     }
 
-    /// Whether it publishes through the routing mesh and has no network attachments.
+    /// Returns whether the service needs the ingress network: it publishes a port through the
+    /// routing mesh and has no network attachments of its own.
     pub fn needs_ingress(&self) -> bool {
         self.networks().is_empty() && self.publishes_in_mesh()
     }

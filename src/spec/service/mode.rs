@@ -42,7 +42,7 @@ impl Default for Mode {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Replicated {
-    /// Absent means 1.
+    /// Desired number of tasks. Defaults to 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replicas: Option<u64>,
 }

@@ -46,13 +46,13 @@ impl TaskSpec {
             .unwrap_or_default()
     }
 
-    /// Constraints on nodes, as written.
+    /// Returns the placement constraints, unparsed.
     pub fn constraints(&self) -> &[String] {
         let placement = self.placement.as_ref();
         placement.map_or(&[], |placement| &placement.constraints)
     }
 
-    /// Placement rules; none when the user gave none.
+    /// Returns the placement settings, which are empty if the user gave none.
     pub fn placement(&self) -> Placement {
         self.placement.clone().unwrap_or_default()
     }
@@ -87,10 +87,11 @@ pub struct Resources {
     pub nano_cpus: i64,
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub memory_bytes: i64,
-    /// Limits only.
+    /// Maximum number of processes. Applies only to limits.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub pids: i64,
-    /// Reservations only; each is one key of Docker's `GenericResources`.
+    /// Generic resources to reserve, in the format of Docker's `GenericResources`. Applies only to
+    /// reservations.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub generic_resources: Vec<GenericResource>,
 }
@@ -140,7 +141,7 @@ pub struct Platform {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NetworkAttachmentConfig {
-    /// A network's id or name as sent; the stored spec holds the id.
+    /// The network's ID or name. The stored spec holds the ID.
     #[serde(deserialize_with = "nullable")]
     pub target: String,
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]

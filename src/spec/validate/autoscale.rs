@@ -9,7 +9,8 @@ use crate::service::{Protocol, PublishMode};
 use crate::{Mode, ServiceSpec};
 
 const FIELD: &str = "Swarmr.Autoscale";
-/// Above 100, because usage may exceed a reservation.
+/// Maximum CPU or memory target, in percent. It is above 100 because a task's usage may exceed its
+/// reservation.
 const MAX_PERCENT: u64 = 1_000;
 
 pub(super) fn check_autoscale(spec: &ServiceSpec, autoscale: &Autoscale, found: &mut Findings) {

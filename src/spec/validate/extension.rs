@@ -82,7 +82,7 @@ pub(super) fn check_known(
     }
 }
 
-/// Clients of a `dnsrr` service choose a task themselves, so no load-balancing policy applies.
+/// Rejects a load-balancing policy on a `dnsrr` service, whose clients choose a task themselves.
 fn check_connections(spec: &ServiceSpec, connections: &Connections, found: &mut Findings) {
     let field = "Swarmr.Connections";
     check_known(field, &connections.other, found);
@@ -149,7 +149,8 @@ fn check_rolling(field: &str, rolling: &RollingExtension, found: &mut Findings) 
     }
 }
 
-/// Steps must increase. A percentage and a count cannot be compared before tasks exist.
+/// Checks that each update step is larger than the previous one. A percentage next to a count is
+/// not checked, because they cannot be compared before tasks exist.
 fn check_steps(spec: &ServiceSpec, update: &RollingExtension, found: &mut Findings) {
     let field = "Swarmr.Update.Steps";
     let is_job = matches!(spec.mode, Mode::ReplicatedJob(_) | Mode::GlobalJob(_));

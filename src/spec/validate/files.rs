@@ -90,7 +90,8 @@ fn check_template(templating: Option<&Templating>, data: &[u8], found: &mut Find
     }
 }
 
-/// The mistakes in the template of a config or secret. Docker finds them only when a task starts.
+/// Returns warnings for mistakes in the template of a config or secret. Docker finds such mistakes
+/// only when a task starts.
 pub fn template_warnings(templating: Option<&Templating>, data: &[u8]) -> Vec<Problem> {
     let mut found = Findings::default();
     check_template(templating, data, &mut found);

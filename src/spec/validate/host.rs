@@ -48,7 +48,8 @@ fn check_tmpfs(spec: &ServiceSpec, host: &HostConfig, found: &mut Findings) {
     }
 }
 
-/// Another container's namespaces cannot be shared, because it may be on another node.
+/// Validates the namespace modes. Sharing another container's namespace is not allowed, because
+/// that container may be on another node.
 fn check_modes(host: &HostConfig, found: &mut Findings) {
     let modes: [(&str, &str, &[&str]); 5] = [
         (

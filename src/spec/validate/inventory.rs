@@ -38,7 +38,8 @@ pub(super) fn check_generic(kind: &str, resources: &[GenericResource], found: &m
                     "use a value such as ssd=1 or gpu=UUID1",
                 );
             };
-            // A negative reservation would add to what its node has.
+            // A negative count is an error, not just a warning, because reserving it would increase
+            // the node's free resources.
             match resource {
                 GenericResource::Discrete(it) if it.value < 0 => incomplete(found),
                 _ => found.leniently(incomplete),

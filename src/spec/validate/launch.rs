@@ -1,4 +1,4 @@
-//! Settings with which no node could ever create or start the container.
+//! Checks for settings that would prevent every node from creating or starting the container.
 
 use serde_json::Value;
 
@@ -30,13 +30,15 @@ pub(super) fn check_launch(spec: &ServiceSpec, found: &mut Findings) {
     }
 }
 
-/// Removes the problems of this module that `stored` has too. Earlier releases accepted such
-/// services, and they must remain scalable and fixable one step at a time.
+/// Removes from `problems` the errors that this module's checks also find in the `stored` spec.
+/// Earlier releases accepted specs with these errors, and users must still be able to scale those
+/// services and to fix the errors one at a time.
 pub fn allow_stored(problems: &mut Vec<Problem>, stored: &ServiceSpec) {
     let mut known = Findings::default();
     check_launch(stored, &mut known);
     for known in known.problems {
-        // Not by field, because an entry's index changes when another one is added or removed.
+        // Do not compare field paths, because a list entry's index changes when another entry is
+        // added or removed.
         let is_same = |it: &Problem| it.got == known.got && it.allowed == known.allowed;
         if let Some(index) = problems.iter().position(is_same) {
             problems.remove(index);
@@ -52,7 +54,8 @@ fn check_environment(at: &str, env: &[String], found: &mut Findings) {
     }
 }
 
-/// Quotes only the placeholder, because the rest of a variable may be a password.
+/// Validates the template in `text`. The error quotes only the invalid placeholder, because the
+/// rest of an environment variable may be a password.
 fn check_template(field: String, text: &str, found: &mut Findings) {
     if let Some((placeholder, reason)) = invalid_placeholder(text) {
         let allowed = format!("invalid Go template: {reason}");

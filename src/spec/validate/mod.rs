@@ -1,7 +1,7 @@
 //! Spec validation. Reports all problems at once, each with the allowed values and a suggested fix.
 //! The API calls it before proposing a change, and the CLI before sending a request.
 //!
-//! A probable mistake that Docker Swarm accepts is a warning, not a problem.
+//! A probable mistake that Docker Swarm accepts produces only a warning, and the spec is accepted.
 
 mod affinity;
 mod autoscale;
@@ -33,14 +33,14 @@ pub(crate) use quote::quoted;
 pub use quote::quoted_with;
 pub use service::{validate, warnings};
 
-/// Docker's minimum. A container with less memory does not start.
+/// Minimum memory limit or reservation, as in Docker. A container with less memory does not start.
 pub const MIN_MEMORY_BYTES: i64 = 4 << 20;
-/// A thousandth of a CPU.
+/// Minimum CPU limit or reservation: a thousandth of a CPU.
 pub const MIN_NANO_CPUS: i64 = 1_000_000;
 /// The maximum number of CPUs that Linux supports on one host.
 pub const MAX_NANO_CPUS: i64 = 8_192_000_000_000;
-/// Maximum number of concurrent tasks per service. Every manager keeps all tasks in memory, and a
-/// typo must not exhaust it.
+/// Maximum number of concurrent tasks per service. Every manager keeps all tasks in memory, so a
+/// mistyped replica count could otherwise exhaust the managers' memory.
 pub const MAX_REPLICAS: u64 = 100_000;
 /// Maximum size of a config.
 pub const MAX_CONFIG_BYTES: usize = 1_000 << 10;
@@ -92,7 +92,7 @@ impl Findings {
         self.leniently(|found| found.add(field, got, allowed, fix));
     }
 
-    /// Runs a check whose problems are only warnings.
+    /// Runs `check` and records its errors as warnings.
     fn leniently(&mut self, check: impl FnOnce(&mut Self)) {
         let mut found = Self::default();
         check(&mut found);

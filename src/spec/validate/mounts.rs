@@ -171,7 +171,8 @@ fn option_of<'a>(mount: &'a Mount, group: &str, name: &str) -> Option<&'a Value>
     mount.options.get(group)?.get(name)
 }
 
-/// A leading placeholder may expand to an absolute path.
+/// Returns whether `path` is absolute or starts with a placeholder, which may expand to an absolute
+/// path.
 fn is_absolute(path: &str) -> bool {
     path.starts_with('/') || path.starts_with("{{")
 }

@@ -9,7 +9,8 @@ use crate::extension::{Extension, PortExtension, overlap};
 use crate::service::{Protocol, PublishMode};
 
 pub(super) fn check_ports(spec: &ServiceSpec, extension: &Extension, found: &mut Findings) {
-    // A range can have thousands of ports, so they are counted once.
+    // Count the matching ports and entries up front instead of searching for each entry, because a
+    // range can have thousands of ports.
     let (mut published, mut entries) = (BTreeMap::new(), BTreeMap::new());
     for port in spec.ports() {
         let exact = PortExtension::about(port);
@@ -47,8 +48,8 @@ fn subject(port: &PortExtension) -> (Protocol, u16, u16, bool) {
     )
 }
 
-/// Each entry must match exactly one published port. `about` counts the ports that it matches, and
-/// `known` the entries for the same port.
+/// Checks that a `Swarmr.Ports` entry matches exactly one published port. `about` is the number of
+/// published ports that it matches, and `known` is the number of entries for the same port.
 fn check_subject(port: &PortExtension, about: usize, known: usize, at: &str, found: &mut Findings) {
     let got = format!(
         "{}:{}/{}",
@@ -71,7 +72,8 @@ fn check_subject(port: &PortExtension, about: usize, known: usize, at: &str, fou
     }
 }
 
-/// Nodes send the PROXY header, so it works only for connections that they proxy.
+/// Validates a port's PROXY protocol setting. The node that proxies a connection sends the PROXY
+/// header, so the setting works only for proxied connections.
 fn check_proxy_protocol(
     extension: &Extension,
     port: &PortExtension,

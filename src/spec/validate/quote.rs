@@ -1,6 +1,6 @@
 //! Quotes rejected names in messages so that every character is visible.
 
-/// Longer names are truncated. No valid name is this long.
+/// Maximum number of characters of a name that a message shows. No valid name is this long.
 const MAX_CHARACTERS: usize = 100;
 
 /// Quotes a name and escapes everything but printable ASCII, which exposes look-alike letters,
@@ -38,7 +38,7 @@ mod tests {
             ("web", r#""web""#),
             ("", r#""""#),
             ("we b", r#""we b" with ' ' at 3"#),
-            // The Cyrillic letter.
+            // A Cyrillic letter that looks like the Latin `e`.
             ("w\u{435}b", r#""w\u{435}b" with '\u{435}' at 2"#),
             ("web\u{1f680}", r#""web\u{1f680}" with '\u{1f680}' at 4"#),
             ("\u{1b}[31mweb", r#""\u{1b}[31mweb" with '\u{1b}' at 1"#),

@@ -26,7 +26,8 @@ pub fn validate(spec: &ServiceSpec) -> Vec<Problem> {
     check(spec).problems
 }
 
-/// The probable mistakes in a service that do not prevent storing it.
+/// Returns warnings for probable mistakes in a service spec. They do not prevent the spec from
+/// being stored.
 pub fn warnings(spec: &ServiceSpec) -> Vec<Problem> {
     check(spec).warnings
 }
@@ -288,7 +289,8 @@ fn check_placement(placement: &Placement, found: &mut Findings) {
     }
 }
 
-/// Whether Docker accepts the key of a constraint, whatever it names.
+/// Returns whether Docker accepts the syntax of a constraint key, even if the key names no node
+/// attribute.
 fn is_well_formed(key: &str) -> bool {
     key.len() > 1
         && key.starts_with(|first: char| first.is_ascii_alphabetic() || first == '_')

@@ -1,7 +1,7 @@
-//! Keeping overlay subnets away from the networks of the hosts.
+//! Prevents and detects overlaps between overlay subnets and the networks that the hosts use.
 //!
-//! Managers below [`ClusterVersion::THIRD`] drop the hosts' networks from node descriptions, so nothing
-//! here has an effect until the cluster has reached that level.
+//! Managers below [`ClusterVersion::THIRD`] drop the hosts' networks from node descriptions, so
+//! this module has no effect until the cluster has reached that format level.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -103,8 +103,8 @@ impl State {
         self.nodes.values().filter(|node| !node.status.has_left())
     }
 
-    /// Recomputes which networks each node cannot install. Returns the nodes for which that
-    /// changed, with their previous values.
+    /// Recomputes which networks each node cannot set up. Returns each node whose list changed,
+    /// with the node object from before the change.
     pub(crate) fn refresh_blocked_networks(&mut self) -> Vec<(NodeId, Option<Arc<Node>>)> {
         if self.level() < ClusterVersion::THIRD {
             return Vec::new();
@@ -159,9 +159,9 @@ impl State {
         overlays.chain(local).collect()
     }
 
-    /// Moves an overlay to another subnet if a host now uses its range, nothing has an address on
-    /// it and the user did not choose it. This is mainly for `ingress`, which is created before
-    /// the other nodes have joined.
+    /// Moves an overlay to a free subnet if its subnet overlaps a range that a host uses. This
+    /// applies only if no address in the overlay is allocated and the user did not choose the
+    /// subnet. It is mainly for `ingress`, which is created before the other nodes have joined.
     fn renumber_unused_networks(&mut self) {
         let is_movable = |network: &&Arc<Network>| {
             network.spec.subnet_asked(false).is_none()

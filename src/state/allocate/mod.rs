@@ -1,5 +1,5 @@
-//! Handing out subnets, VNIs, addresses and published ports. All of it is decided while a command
-//! is applied, so that it cannot be handed out twice.
+//! Allocation of subnets, VNIs, addresses and published ports. All allocation happens while a
+//! command is applied, so no resource can be allocated twice.
 
 mod conflicts;
 mod ports;
@@ -22,10 +22,10 @@ use crate::objects::service::Endpoint;
 use crate::objects::task::Task;
 
 impl Network {
-    /// The next free address, which `holder` has from now on. `None` when there is none.
+    /// Allocates the next free address to `holder`. Returns `None` if the pool is exhausted.
     pub fn hold(&mut self, holder: Holder) -> Option<Ipv4Addr> {
         let pool = self.pool();
-        // Goes round from where the last search ended.
+        // Continue after the last allocated address, and wrap around at the end of the pool.
         let start = self.next_offset.max(pool.start).min(pool.end);
         for offset in (start..pool.end).chain(pool.start..start) {
             if self.held.contains_key(&offset) {
@@ -39,7 +39,7 @@ impl Network {
         None
     }
 
-    /// Gives an address back.
+    /// Returns an address to the pool.
     pub fn release(&mut self, address: Ipv4Addr) {
         if let Some(offset) = self.subnet.offset(address) {
             self.held.remove(offset);
@@ -48,8 +48,8 @@ impl Network {
 }
 
 impl State {
-    /// The overlays that tasks of such a spec are on. A service that publishes ports and names no
-    /// overlay is on the ingress network.
+    /// Returns the overlays that tasks with this spec attach to. A service that publishes ports
+    /// through the routing mesh and lists no overlay attaches to the ingress network.
     pub fn networks_of(&self, spec: &ServiceSpec) -> Vec<NetworkId> {
         let named = named_networks(spec).filter(|id| !self.local_networks.contains_key(id));
         let named: Vec<NetworkId> = named.collect();
@@ -62,7 +62,7 @@ impl State {
             .collect()
     }
 
-    /// The node-local networks that tasks of such a spec are on.
+    /// Returns the node-local networks that tasks with this spec attach to.
     pub fn local_networks_of(
         &self,
         spec: &ServiceSpec,
@@ -70,19 +70,20 @@ impl State {
         named_networks(spec).filter_map(|id| self.local_networks.get(&id))
     }
 
-    /// The overlays and node-local networks that tasks of such a spec are on.
+    /// Returns the overlays and node-local networks that tasks with this spec attach to.
     pub fn all_networks_of(&self, spec: &ServiceSpec) -> Vec<NetworkId> {
         let mut networks = self.networks_of(spec);
         networks.extend(self.local_networks_of(spec).map(|network| network.id));
         networks
     }
 
-    /// The network of the routing mesh.
+    /// Returns the ingress network, which the routing mesh uses.
     pub fn ingress(&self) -> Option<&Arc<Network>> {
         self.networks.values().find(|network| network.spec.ingress)
     }
 
-    /// Ports and virtual addresses of a service, keeping what `former` has already.
+    /// Allocates a service's published ports and virtual IPs. Allocations in `former`, the
+    /// service's previous endpoint, are kept if the spec still needs them.
     pub(crate) fn allocate_endpoint(
         &mut self,
         service: ServiceId,
@@ -95,7 +96,7 @@ impl State {
         } else {
             BTreeSet::new()
         };
-        // Nothing is changed before it is sure that everything fits.
+        // Check that every network has a free address before changing anything.
         for id in &wanted {
             if former.virtual_addresses.contains_key(id) {
                 continue;
@@ -133,8 +134,9 @@ impl State {
         })
     }
 
-    /// Allocates an address for a task on each of its networks, all or none, and leaves one free for
-    /// the node if it has none yet. `Err` names the full network.
+    /// Allocates an address for a task on each of `networks`, and a gateway address for its node on
+    /// each one where the node has none yet. If a network has too few free addresses, allocates
+    /// nothing and returns that network's ID as the error.
     pub(crate) fn allocate_task(
         &mut self,
         task: TaskId,
@@ -166,8 +168,9 @@ impl State {
         Ok(attachments)
     }
 
-    /// Takes back what a task held that has ended, and its node's own address where it was the
-    /// last one there and nothing else is reached through the node.
+    /// Releases the addresses of a task that has ended. Also releases its node's gateway address on
+    /// each network that the node no longer needs for another task, a standalone container or the
+    /// routing mesh.
     pub(crate) fn release_addresses(&mut self, task: &Task) {
         for attachment in &task.attachments {
             let id = attachment.network;
@@ -189,16 +192,17 @@ impl State {
         }
     }
 
-    /// Whether published ports are reached through a network: then every node takes part in it.
+    /// Returns whether the routing mesh reaches some service's tasks through this network. If so,
+    /// every node needs a gateway address on it.
     fn is_meshed(&self, id: NetworkId) -> bool {
         self.services
             .values()
             .any(|service| self.mesh_network(service) == Some(id))
     }
 
-    /// Gives each node that takes part in a network its address there, and takes it from those
-    /// that no longer do. A node takes part when it runs tasks on it, or when services of the
-    /// routing mesh are reached through it: then every node does.
+    /// Reconciles the gateway addresses of these networks: allocates one for each node that needs
+    /// it and releases the others. A node needs one if it has a task or a standalone container on
+    /// the network. Every node needs one if the routing mesh uses the network.
     pub(crate) fn settle_gateways(&mut self, ids: &BTreeSet<NetworkId>) {
         for id in ids {
             let Some(network) = self.networks.get(id) else {
@@ -243,7 +247,8 @@ impl State {
             .collect()
     }
 
-    /// The network through which a service's published ports reach its tasks: the first.
+    /// Returns the network through which the routing mesh reaches a service's tasks, which is the
+    /// service's first overlay. Returns `None` if the service publishes no port in the mesh.
     pub fn mesh_network(&self, service: &crate::objects::service::Service) -> Option<NetworkId> {
         let meshed = service
             .endpoint
@@ -255,7 +260,8 @@ impl State {
             .flatten()
     }
 
-    /// Networks that a change of nodes shows in: those of the routing mesh.
+    /// Returns the networks that the routing mesh uses. Every node has a gateway address on them,
+    /// so they change when a node joins or is removed.
     pub(crate) fn mesh_networks(&self) -> BTreeSet<NetworkId> {
         self.services
             .values()
@@ -296,7 +302,8 @@ impl State {
     }
 }
 
-/// The ids among a spec's networks. The engine's own networks are stored by name.
+/// Returns the IDs of the cluster networks that a spec lists. Skips the engine's predefined
+/// networks, which the spec stores by name.
 fn named_networks(spec: &ServiceSpec) -> impl Iterator<Item = NetworkId> {
     let targets = spec.networks().iter().map(|network| &network.target);
     let targets = targets.filter(|target| !is_nodes_own(target));

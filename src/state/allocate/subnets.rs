@@ -16,8 +16,9 @@ use crate::objects::rejected::Rejected;
 /// VNIs of overlay networks: Docker's range.
 const FIRST_VNI: u32 = 4_096;
 const LAST_VNI: u32 = (1 << 24) - 1;
-/// Where allocation starts in the default pool. Clouds, offices, VPNs and other container
-/// platforms favour the start of 10.0.0.0/8, round numbers, and 10.128.0.0/9.
+/// The address at which subnet allocation starts in the default pool. It avoids the ranges that
+/// clouds, offices, VPNs and other container platforms favour: the start of 10.0.0.0/8, round
+/// numbers, and 10.128.0.0/9.
 const DEFAULT_POOL_START: Ipv4Addr = Ipv4Addr::new(10, 57, 0, 0);
 
 impl State {

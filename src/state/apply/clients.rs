@@ -22,7 +22,7 @@ impl State {
         role: ClientRole,
         expires_at: Timestamp,
     ) -> Applied {
-        // A retry whose first reply was lost.
+        // If the client exists, this is a retry of a request whose reply was lost.
         if let Some(made) = self.clients.get(&id) {
             return Ok(Reply::Written {
                 version: made.meta.version,
