@@ -1,4 +1,4 @@
-//! Creates, relabels, renews and removes secrets and configs.
+//! Creates and removes secrets and configs, updates their labels, and creates new versions of them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::objects::service::Service;
 
 impl<S: FileSpec> Files<S> {
     pub fn create(&mut self, index: u64, at: Timestamp, id: S::Id, spec: S) -> Applied {
-        // A retry whose first reply was lost.
+        // If the secret or config exists, this is a retry of a request whose reply was lost.
         if let Some(made) = self.all.get(&id) {
             return Ok(Reply::Written {
                 version: made.meta.version,
@@ -63,7 +63,8 @@ impl<S: FileSpec> Files<S> {
         Ok(Reply::Written { version: index })
     }
 
-    /// Returns the file if `version` is still its current version.
+    /// Returns the secret or config `id`. Fails if it does not exist, or if it has changed since
+    /// the client read `version`.
     fn known(&self, id: S::Id, version: u64) -> Result<&Arc<File<S>>, Rejected> {
         let file = self.all.get(&id).ok_or_else(|| not_found(S::KIND, &id))?;
         let current = file.meta.version;
@@ -96,7 +97,7 @@ fn immutable<S: FileSpec>(file: &File<S>) -> Rejected {
 /// Selects the table of secrets or of configs.
 pub(super) type FileTable<S> = fn(&mut State) -> &mut Files<S>;
 
-/// A new payload for a secret or config.
+/// A request to replace the secret or config `former` with a new version, which gets the ID `id`.
 pub(super) struct Renewal<S: FileSpec> {
     pub(super) former: S::Id,
     pub(super) version: u64,
@@ -105,7 +106,8 @@ pub(super) struct Renewal<S: FileSpec> {
 }
 
 impl State {
-    /// Creates the next version of a file, and moves services that use any earlier version to it.
+    /// Creates the next version of a secret or config, and updates the services that use an earlier
+    /// version to use the new one.
     pub(super) fn renew_file<S: FileSpec>(
         &mut self,
         index: u64,
@@ -114,7 +116,7 @@ impl State {
         renewal: Renewal<S>,
     ) -> Applied {
         let files = table(self);
-        // A retry whose first reply was lost.
+        // If the new version exists, this is a retry of a request whose reply was lost.
         if let Some(made) = files.all.get(&renewal.id) {
             return Ok(Reply::Written {
                 version: made.meta.version,
@@ -166,7 +168,7 @@ impl State {
         Ok(Reply::Written { version: index })
     }
 
-    /// Removes all versions of a file, unless a service uses one of them.
+    /// Removes all versions of a secret or config. Fails if a service uses any of them.
     pub fn remove_file<S: FileSpec>(&mut self, table: FileTable<S>, id: S::Id) -> Applied {
         let files = table(self);
         let file = files.all.get(&id).ok_or_else(|| not_found(S::KIND, &id))?;
@@ -226,8 +228,9 @@ impl State {
         }
     }
 
-    /// Deletes superseded file versions that no service uses or can roll back to. Called after
-    /// commands that may have dropped the last reference to one.
+    /// Deletes superseded versions of secrets and configs that no service uses or can roll back to.
+    /// Called with the result of each command that may have dropped the last reference to one, and
+    /// returns that result unchanged.
     pub(super) fn forgetting_unused_files(&mut self, applied: Applied) -> Applied {
         let none = self.secrets.superseded.is_empty() && self.configs.superseded.is_empty();
         if none || applied.is_err() {

@@ -30,7 +30,7 @@ impl State {
             return Err(Rejected::NotAJob { name });
         };
         if job.last_request == Some(request) {
-            // A retry whose first reply was lost.
+            // This request already started a run, so it is a retry whose first reply was lost.
             return Ok(Reply::Written {
                 version: service.meta.version,
             });
@@ -65,8 +65,8 @@ impl State {
         Ok(Reply::Written { version: index })
     }
 
-    /// Applies the planner's decision about a job's runs. Skipped if they have changed since
-    /// `revision`.
+    /// Applies the planner's decision about a job's runs. Returns `false` and changes nothing if
+    /// the job has changed since the planner read it at `revision`.
     pub(super) fn set_job(
         &mut self,
         index: u64,
@@ -123,7 +123,8 @@ pub(super) fn respecified(
             let scaled = old.mode != service.spec.mode;
             let standing = job.standing_run().map(|run| run.number);
             if let Some(run) = standing.filter(|_| scaled) {
-                // Reopen the run. The planner determines whether there is more to do.
+                // The job was scaled, so reopen its finished run. The planner determines whether
+                // more tasks are needed.
                 job.set_end(run, None);
             }
         }

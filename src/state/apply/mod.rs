@@ -41,8 +41,8 @@ use files::Renewal;
 pub(crate) type Applied = Result<Reply, Rejected>;
 
 impl State {
-    /// Applies the command of log entry `index`. A client's operation takes effect once, however
-    /// often it is proposed, and leaves an audit record even if it is rejected.
+    /// Applies the command of log entry `index`. A client's operation takes effect only once, even
+    /// if it is proposed several times, and leaves an audit record even if it is rejected.
     pub fn apply(&mut self, index: u64, command: Command) -> Reply {
         self.index = index;
         let at = command.at.max(self.clock + Nanos(1));
@@ -80,7 +80,8 @@ impl State {
                 self.update_cluster(index, at, version, *spec, tokens, unlock_key)
             }
             Op::AddNode(node) => match self.nodes.get(&node.id) {
-                // A retry whose first reply was lost. Each ID is generated for only one node.
+                // If the node exists, this is a retry of a request whose reply was lost, because
+                // two nodes never get the same ID.
                 Some(known) => Ok(Reply::Written {
                     version: known.meta.version,
                 }),
@@ -236,7 +237,8 @@ pub(crate) fn not_found(kind: Kind, id: &impl ToString) -> Rejected {
     }
 }
 
-/// Rejects a write whose `sent` version is not in the `current` range.
+/// Rejects a write as stale if the object version that the client `sent` is not in the `current`
+/// range.
 pub(crate) fn check_version(
     kind: Kind,
     name: &str,

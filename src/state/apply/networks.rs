@@ -22,7 +22,7 @@ impl State {
         id: NetworkId,
         spec: NetworkSpec,
     ) -> Applied {
-        // A retry whose first reply was lost.
+        // If the network exists, this is a retry of a request whose reply was lost.
         if let Some(made) = self.networks.get(&id) {
             return Ok(Reply::Written {
                 version: made.meta.version,
@@ -50,7 +50,7 @@ impl State {
         id: NetworkId,
         spec: LocalNetworkSpec,
     ) -> Applied {
-        // A repeated request whose first reply was lost.
+        // If the network exists, this is a retry of a request whose reply was lost.
         if let Some(created) = self.local_networks.get(&id) {
             return Ok(Reply::Written {
                 version: created.meta.version,
@@ -105,7 +105,7 @@ impl State {
             .or_else(|| self.standalone_user_of(id))
     }
 
-    /// The tasks on a network that have a node and have not ended.
+    /// Returns the tasks on a network that are assigned to a node and have not ended.
     pub fn tasks_on_network(&self, id: NetworkId) -> Vec<&Arc<Task>> {
         if let Some(overlay) = self.networks.get(&id) {
             let tasks = overlay.held.values().filter_map(|holder| match holder {

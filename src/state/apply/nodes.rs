@@ -58,8 +58,9 @@ impl State {
         Ok(Reply::Written { version: index })
     }
 
-    /// Returns a free tunnel address. If all are taken, which needs more nodes than any cluster
-    /// has, the node is unreachable on encrypted networks.
+    /// Returns a free address for a new node's end of the encrypted tunnels. If all are taken,
+    /// which needs more nodes than any cluster has, returns `0.0.0.0`, and the node is unreachable
+    /// on encrypted networks.
     fn free_tunnel_addr(&self) -> Ipv4Addr {
         let taken: Vec<_> = self.nodes.values().map(|node| node.tunnel_addr).collect();
         tunnel::next_address(&taken).unwrap_or(Ipv4Addr::UNSPECIFIED)
@@ -189,7 +190,8 @@ impl State {
                 };
             }
             if let Some(mut description) = observation.description {
-                // A daemon that has not reached its engine yet still has the volumes that it last listed.
+                // A daemon that has not reached its engine yet reports no volume list. Keep the
+                // previous list, because the node still has those volumes.
                 if description.volumes.is_none() && follows_addresses {
                     description.volumes = node.description.volumes.take();
                 }
@@ -204,7 +206,8 @@ impl State {
             }
             node.meta.write(index, at);
         }
-        // A node disconnects its standalone containers when it leaves.
+        // A node that leaves the cluster disconnects its standalone containers, so drop their
+        // attachments.
         for (id, _) in &seen {
             let has_left = self.node(*id).is_some_and(|node| node.status.has_left());
             if has_left && self.attachments.contains_key(id) {
@@ -221,7 +224,8 @@ impl State {
         Ok(Reply::Done)
     }
 
-    /// Reevaluates the conflicts between hosts and networks after either has changed.
+    /// Recomputes which cluster networks conflict with each host's own networks. Called after
+    /// either has changed.
     pub(super) fn host_networks_changed(&mut self, index: u64) {
         let changed = self.refresh_blocked_networks();
         if !changed.is_empty() {
@@ -257,7 +261,8 @@ impl State {
         Reply::Done
     }
 
-    /// Records a host shutdown. A repeated report does not extend the deadline.
+    /// Records that a node's host is shutting down, with a deadline of `limit` from now. A repeated
+    /// report does not extend the deadline.
     pub(super) fn node_shuts_down(
         &mut self,
         index: u64,
@@ -296,14 +301,16 @@ impl State {
         node.member = raft_id.map(|raft_id| RaftMember { raft_id });
         node.meta.write(index, at);
         if raft_id.is_some() {
-            // A member of this group does not need to be notified that the old group is gone.
+            // After a recovery, a manager that has joined the new Raft group no longer needs to be
+            // notified that the old group is gone.
             self.forget_former_manager(id);
         }
         self.touched.everything(index);
         Ok(Reply::Written { version: index })
     }
 
-    /// Scans all nodes only if `node` is a manager, because most changes concern workers.
+    /// Returns whether `node` is the cluster's only manager. The scan of all nodes is skipped for
+    /// workers, which most changes concern.
     fn is_last_manager(&self, node: &Node) -> bool {
         let managers = || self.nodes.values().filter(|node| node.is_manager());
         node.is_manager() && managers().nth(1).is_none()
@@ -343,8 +350,8 @@ impl State {
         self.touched.everything(index);
     }
 
-    /// Returns the affected services among those with tasks on a changed node. If only the labels
-    /// changed, services whose constraints evaluate as before are left out.
+    /// Returns the services with tasks on node `id` that must be reconciled after the node changed.
+    /// If only the node's labels changed, omits the services whose constraints evaluate as before.
     fn concerned_on(&self, id: NodeId, before: Option<&Node>) -> BTreeSet<ServiceId> {
         let here: BTreeSet<ServiceId> = self.tasks_on(id).map(|task| task.service).collect();
         let (Some(before), Some(after)) = (before, self.nodes.get(&id)) else {
@@ -374,7 +381,8 @@ impl State {
         here.into_iter().filter(concerned).collect()
     }
 
-    /// Updates the indexes of drained, down and blocked nodes.
+    /// Updates this node's entries in the indexes of drained nodes, unresponsive nodes and nodes
+    /// that cannot set up some network.
     pub(super) fn index_node(&mut self, id: NodeId) {
         let node = self.nodes.get(&id);
         let drained = node.is_some_and(|node| node.is_drained());
@@ -394,7 +402,8 @@ impl State {
     }
 }
 
-/// Whether a change of a node can affect which networks it or other nodes can install.
+/// Returns whether a change to a node can affect which networks that node or other nodes can set
+/// up.
 fn differ_in_network(before: &Node, after: &Node) -> bool {
     let (old, new) = (&before.description, &after.description);
     old.host_network != new.host_network

@@ -76,7 +76,8 @@ impl State {
         let on = self.nodes.get(&node).filter(|node| node.takes_tasks());
         let on = on.ok_or(PlacementError::NotEligible)?;
         let spec = requirements.service.specs.get(&requirements.spec_version);
-        // Another service of the same plan may have bound one of its volumes.
+        // Check the volumes again, because a task of another service, placed earlier in the same
+        // plan, may have bound one of them to a different node.
         if let Some(spec) = spec.filter(|_| requirements.has_volumes) {
             let service = &requirements.service;
             let uses = self.volume_uses(service.id, &service.spec, spec, slot);

@@ -1,5 +1,6 @@
-//! Applies the planner's changes. Each is validated against the current state and skipped if it is
-//! stale. The planner then reconciles again, because whatever made it stale was marked as touched.
+//! Applies the planner's changes. Each change is validated against the current state and skipped if
+//! it is stale. The write that made it stale has already marked the service for reconciliation, so
+//! the planner will plan that service again.
 
 use std::sync::Arc;
 
@@ -27,7 +28,7 @@ impl State {
         Reply::Planned { taken, skipped }
     }
 
-    /// Returns whether the change was applied.
+    /// Applies one change. Returns `false` if it was skipped.
     fn apply_change(
         &mut self,
         index: u64,
@@ -207,8 +208,8 @@ impl State {
         }
     }
 
-    /// Starts a rollback. If that is impossible (its networks are gone or its ports are taken),
-    /// pauses the update and records the reason.
+    /// Starts an automatic rollback. If that is impossible, for example because the previous spec's
+    /// networks were removed or its ports are taken, pauses the update and records the reason.
     fn roll_back_or_pause(
         &mut self,
         index: u64,

@@ -11,8 +11,9 @@ use crate::objects::cluster::FormerManager;
 use crate::objects::rejected::{Kind, Rejected};
 
 impl State {
-    /// Makes this manager the only Raft member. The other managers keep their role: one that
-    /// returns is notified that its old group is gone, and joins the new one.
+    /// Makes the recovering manager the only member of a new Raft group. The other managers keep
+    /// their role. When one of them comes back, it is notified that the old group is gone, and
+    /// joins the new one.
     pub fn recover(&mut self, index: u64, at: Timestamp, recovery: Recovery) -> Applied {
         let cluster = self.cluster.as_mut().ok_or(Rejected::NoCluster)?;
         let Recovery { node, raft_id } = recovery;
@@ -23,17 +24,19 @@ impl State {
             addr: it.addr.clone(),
         });
         let cluster = Arc::make_mut(cluster);
-        // No other manager has to support the level.
+        // Raise the format level to this node's. It is the only Raft member, so no other manager
+        // has to support that level.
         cluster.level = cluster.level.max(node.description.level());
-        // Change the seed so that the IDs of lost tasks are not generated again. Their containers
-        // may still be running.
+        // Tasks that were created in lost log entries may still have running containers. Change the
+        // seed so that the planner does not generate their IDs again.
         cluster.seed = cluster.seed.wrapping_add(raft_id);
         for former in former.collect::<Vec<_>>() {
             cluster.former_managers.retain(|it| it.node != former.node);
             cluster.former_managers.push(former);
         }
         cluster.former_managers.retain(|it| it.node != me);
-        // The node may be taking over the identity of a removed one.
+        // The recovering node may be using the ID of a removed node, so lift any revocation of that
+        // ID.
         cluster.revoked.retain(|it| it.node != me);
         let others: Vec<NodeId> = cluster.former_managers.iter().map(|it| it.node).collect();
         for other in others {
@@ -55,7 +58,7 @@ impl State {
         self.set_member(index, at, me, Some(raft_id))
     }
 
-    /// Records that a manager of the lost group has been notified of the recovery.
+    /// Records that a manager of the Raft group that lost quorum has been notified of the recovery.
     pub(super) fn former_manager_notified(&mut self, id: NodeId) -> Applied {
         match self.forget_former_manager(id) {
             true => Ok(Reply::Done),

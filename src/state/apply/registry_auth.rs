@@ -1,4 +1,4 @@
-//! Keeps the registry credentials of services in step with their specs.
+//! Stores each service's registry credentials for as long as one of its specs needs them.
 
 use std::collections::BTreeSet;
 

@@ -12,7 +12,7 @@ use crate::objects::rejected::Rejected;
 use crate::store::find::Named as _;
 
 impl State {
-    /// Returns the cluster's level, which all managers support.
+    /// Returns the cluster's format level, which all managers support.
     pub fn level(&self) -> ClusterVersion {
         let cluster = self.cluster.as_ref();
         cluster.map_or(ClusterVersion::FIRST, |cluster| cluster.level)
@@ -102,7 +102,8 @@ pub(crate) fn is_ready(node: &Node) -> bool {
     node.status.state == NodeState::Ready
 }
 
-/// The level at which all managers treat a service with this spec alike.
+/// Returns the lowest format level at which all managers handle a service with this spec
+/// identically.
 pub(crate) fn needs_of(spec: &ServiceSpec) -> ClusterVersion {
     let pins_a_volume = spec.named_volumes().any(|mount| mount.pin() == Some(true));
     match spec.autoscale() {
@@ -163,7 +164,8 @@ impl Op {
             | Self::RemoveClient { .. }
             | Self::Rebalance { .. }
             | Self::Report(_)
-            // Proposed only after all managers have confirmed that they support it.
+            // `RaiseLevel` is proposed only after all managers have confirmed that they support the
+            // new level.
             | Self::RaiseLevel(_) => ClusterVersion::FIRST,
             Self::Recover(_)
             | Self::FormerManagerTold { .. }
@@ -193,7 +195,8 @@ impl Op {
 }
 
 impl Change {
-    /// Like [`Op::needs`]. The planner emits no change that exceeds the state's level.
+    /// Returns the format level that this change needs, like [`Op::needs`]. The planner never emits
+    /// a change that needs more than the cluster's level.
     const fn needs(&self) -> ClusterVersion {
         match self {
             Self::CreateTask(_)

@@ -15,7 +15,7 @@ use crate::objects::service::{Previous, Rollout, RolloutState, Service};
 /// The target and the cause of a rollback.
 struct Rollback<'a> {
     to: Previous,
-    /// The target of the next rollback.
+    /// The service's previous spec after this rollback, which a further rollback would return to.
     previous: Option<Previous>,
     cause: RevisionCause,
     message: &'a str,
@@ -72,7 +72,7 @@ impl State {
     }
 
     /// Rolls back automatically after a failed update. This clears the previous spec, so that the
-    /// service cannot oscillate.
+    /// service cannot alternate between two failing specs.
     pub(crate) fn start_rollback(
         &mut self,
         index: u64,

@@ -15,8 +15,9 @@ use crate::objects::rejected::Rejected;
 use crate::objects::rotation::{FormerRoot, RootChange, Rotation};
 use crate::objects::token::with_digest;
 
-/// How long nodes with certificates only under the old root stay revoked after a rotation, so that
-/// every node has time to stop trusting that root.
+/// How long a node that was removed before a root rotation stays revoked after the rotation ends.
+/// Its certificates are all signed by the old root, and this delay gives the remaining nodes time
+/// to stop trusting that root.
 const LINGER: Nanos = Nanos::from_secs(3_600);
 
 impl State {
@@ -60,8 +61,8 @@ impl State {
         Ok(written)
     }
 
-    /// Retires the old root if no node needs it any more. `digest` is the new root's, as used in
-    /// join tokens.
+    /// Ends a rotation by retiring the old root, if no node needs it any more. `digest` is the
+    /// digest of the new root, which join tokens contain.
     pub(super) fn end_rotation(
         &mut self,
         index: u64,
@@ -100,8 +101,9 @@ impl State {
             token.text = with_digest(&token.text, digest);
         }
         for revocation in &mut cluster.revoked {
-            // A node that was removed later may hold a certificate under the new root, or, if it
-            // was a manager, the root's key.
+            // Shorten only the revocations from before the rotation. A node that was removed after
+            // the rotation began may hold a certificate signed by the new root or, if it was a
+            // manager, the new root's key.
             if revocation.removed_at < rotation.began_at {
                 revocation.until = revocation.until.min(at + LINGER);
             }

@@ -24,8 +24,9 @@ impl State {
         Reply::Planned { taken, skipped }
     }
 
-    /// Returns whether the decision was applied. An update of the history alone is not visible to
-    /// clients and triggers no reconciliation.
+    /// Applies one autoscaling decision, and returns `false` if it was skipped. A decision that
+    /// only updates the recorded peaks, without scaling, is not visible to clients and triggers no
+    /// reconciliation.
     fn scale_service(&mut self, index: u64, at: Timestamp, found: ServiceScaling) -> bool {
         let Some(service) = self.services.get_mut(&found.service) else {
             return false;

@@ -88,8 +88,8 @@ fn pause(service: &mut Service) -> Result<bool, Rejected> {
     Ok(changed)
 }
 
-/// Resumes a paused rollout. Failure counts and progress deadlines are reset, unless a user paused
-/// it before anything failed.
+/// Resumes a paused rollout. Resets its failure count and progress deadlines, unless it was paused
+/// by a user instead of by failures.
 fn resume(service: &mut Service, at: Timestamp) -> Result<bool, Rejected> {
     let refusal = not_now(
         service,
@@ -119,8 +119,8 @@ fn resume(service: &mut Service, at: Timestamp) -> Result<bool, Rejected> {
     Ok(true)
 }
 
-/// Gives the spec a new version, which makes all tasks outdated. The rollback target and the
-/// revision do not change.
+/// Starts a rolling restart by giving the unchanged spec a new version, which makes all tasks
+/// outdated. The rollback target and the revision do not change.
 fn restart(service: &mut Service, index: u64, at: Timestamp, seen: u64) -> Result<bool, Rejected> {
     if service.renewed > seen {
         return Ok(false);

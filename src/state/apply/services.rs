@@ -1,4 +1,4 @@
-//! Services: making, changing and removing them.
+//! Creates, updates and removes services.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,8 +22,10 @@ use crate::objects::service::{Endpoint, Hold, Previous, Rollout, RolloutState, S
 use crate::objects::task::DesiredState;
 
 impl State {
-    /// Returns whether a service has this name, ignoring case. It extends only those spellings that are a prefix of
-    /// an existing name, so the cost does not grow with the number of services.
+    /// Returns whether a service has this name, ignoring case.
+    ///
+    /// Builds the upper- and lower-case spellings of `name` one letter at a time, and keeps only
+    /// those that are a prefix of an existing name. This avoids a scan of all services.
     fn has_name_in_any_case(&self, name: &str) -> bool {
         let begins_a_name = |prefix: &String| {
             let next = self.service_names.get_next(prefix);
@@ -50,14 +52,15 @@ impl State {
         id: ServiceId,
         mut spec: ServiceSpec,
     ) -> Applied {
-        // Proposed again after its first answer was lost; it may have been removed since.
+        // If the ID is known, this is a retry of a request whose reply was lost. The service may
+        // have been removed in the meantime, so check the removed services too.
         let made = self.services.get(&id).or_else(|| self.departed.get(&id));
         if let Some(made) = made {
             return Ok(Reply::Written {
                 version: made.meta.version,
             });
         }
-        // Names that differ only in case are one name to DNS.
+        // DNS is case-insensitive, so names that differ only in case would collide.
         let differs_in_case =
             || self.level() >= ClusterVersion::THIRD && self.has_name_in_any_case(&spec.name);
         if self.service_names.contains_key(&spec.name) || differs_in_case() {
@@ -152,7 +155,8 @@ impl State {
             };
         }
         if !redeploys && self.level() >= ClusterVersion::THIRD {
-            // As in Docker, whose CLI stops waiting as soon as it sees a completed update.
+            // Clear the status of a finished rollout, as Docker does. Docker's CLI stops waiting as
+            // soon as it sees a completed update, even an earlier one.
             service.rollout.take_if(|rollout| !rollout.is_unfinished());
         }
         if redeploys {
@@ -305,12 +309,14 @@ impl State {
             id,
             former.as_ref().map(|it| it.spec.as_ref()),
         );
-        // It may hold addresses or ports now that others wait for, or have given some back.
+        // The service may have acquired or released addresses or ports that other services' tasks
+        // are waiting for.
         self.touch_waiting(index);
         self.touched.service(id, index);
     }
 
-    /// Keeps in mind whether the service is to be evened out whenever there is a chance.
+    /// Updates the index of services whose tasks are rebalanced, either on request or
+    /// automatically.
     pub(crate) fn index_balance(&mut self, id: ServiceId) {
         let wants = self.services.get(&id).is_some_and(|service| {
             let extension = service.spec.swarmr.as_ref();
@@ -323,7 +329,8 @@ impl State {
         }
     }
 
-    /// Forgets specs that no task, no run and no rollback refers to any more.
+    /// Deletes the service's old spec versions that no task or active job run uses any more. The
+    /// rollback target is stored separately and is not affected.
     pub(crate) fn drop_unused_specs(&mut self, id: ServiceId) {
         let mut used: BTreeSet<u64> = self.tasks_of(id).map(|task| task.spec_version).collect();
         let job = self
@@ -350,7 +357,8 @@ impl State {
     }
 }
 
-/// Whether a change of the spec means new tasks. A change of scale, of labels or of policies does not.
+/// Returns whether a spec change requires replacing the tasks. Changes to the replica count, the
+/// service's labels or its update and rollback policies do not.
 fn redeploys(old: &ServiceSpec, new: &ServiceSpec) -> bool {
     old.task_template != new.task_template
         || old.networks != new.networks
@@ -358,7 +366,8 @@ fn redeploys(old: &ServiceSpec, new: &ServiceSpec) -> bool {
         || !old.extends_same_tasks(new)
 }
 
-/// Whether an update of the policies alone resumes a paused rollout.
+/// Returns whether an update resumes a paused rollout, which it does by changing the update or
+/// rollback policy.
 fn resumes(service: &Service, new: &ServiceSpec) -> bool {
     // A rollout that a user paused must be resumed explicitly.
     let paused = service

@@ -24,7 +24,7 @@ impl State {
         request: &AttachRequest,
     ) -> Applied {
         let mut attachments = self.attachments_of(node)?;
-        // A repeated request whose first reply was lost.
+        // If the reservation exists, this is a retry of a request whose reply was lost.
         if attachments
             .reservations
             .iter()
@@ -72,8 +72,9 @@ impl State {
             let network = container.network;
             let containers = &mut attachments.containers;
             containers.retain(|it| (it.network, &it.id) != (network, &container.id));
-            // Normally a reservation holds the address already. After a restore from a backup it
-            // may be free, or belong to another container by now.
+            // Normally a reservation already holds the container's address. After the cluster was
+            // restored from a backup, the address may instead be free or belong to another
+            // container.
             let is_accepted = attachments.len() < ATTACHMENTS_PER_NODE_MAX
                 && match (self.networks.get(&network), container.address) {
                     (Some(overlay), fixed @ Some(_)) => {
@@ -91,7 +92,8 @@ impl State {
         Ok(Reply::Done)
     }
 
-    /// Forgets the containers and reservations that a removed node or network had.
+    /// Deletes the container attachments and reservations for which `is_gone` returns `true`.
+    /// Called when a node or a network is removed.
     pub(super) fn drop_attachments(&mut self, is_gone: impl Fn(NodeId, NetworkId) -> bool) {
         let all: Vec<_> = self.attachments.values().cloned().collect();
         for attachments in all {
@@ -118,7 +120,8 @@ impl State {
         Ok(known.map_or_else(|| NodeAttachments::new(node), |it| (**it).clone()))
     }
 
-    /// The network that `text` names, if containers of `node` may join it.
+    /// Resolves `text` to a network ID. Fails unless standalone containers on `node` may attach to
+    /// that network.
     fn attachable_network(&self, node: NodeId, text: &str) -> Result<NetworkId, Rejected> {
         let network = self.find_any_network(text).map_err(|error| match error {
             FindError::NotFound { .. } => not_found(Kind::Network, &text),
@@ -139,7 +142,8 @@ impl State {
         }
     }
 
-    /// Allocates `fixed` or any free address, and the node's gateway address if it has none.
+    /// Allocates the address `fixed`, or any free address, to a standalone container on `node`.
+    /// Also allocates the node's gateway address on the network if the node has none.
     ///
     /// Containers of one node may share a fixed address: Compose creates the replacement of a
     /// container before it removes the old one, and the engine lets only one of them run.
@@ -193,7 +197,8 @@ impl State {
         address.ok_or(exhausted)
     }
 
-    /// Replaces a node's record, and frees the addresses that the new one does not use.
+    /// Replaces a node's attachment record, and releases the addresses that only the old record
+    /// used.
     fn store_attachments(&mut self, index: u64, attachments: NodeAttachments) {
         let (node, used) = (attachments.node, attachments.addresses());
         let before = match attachments.len() {
@@ -214,7 +219,8 @@ impl State {
     }
 }
 
-/// The IPv4 address that a request fixes, directly or through its IPv6 address.
+/// Returns the static IPv4 address that a request specifies, either directly or through the IPv6
+/// address at the same offset. Fails if the IPv6 address has no matching IPv4 address.
 fn fixed_address(network: &Network, request: &AttachRequest) -> Result<Option<Ipv4Addr>, Rejected> {
     let Some(address6) = request.address6 else {
         return Ok(request.address);

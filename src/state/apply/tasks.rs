@@ -33,7 +33,8 @@ impl State {
         if changed.had != changed.has
             && let Some(share) = changed.has.or(changed.had)
         {
-            // A task never changes its node.
+            // A task never moves to another node, so its old and new reservations are on the same
+            // node.
             self.touched.load(share.node, index);
         }
         let (task, has_just_ended) = (changed.task.clone(), changed.result);
@@ -51,7 +52,8 @@ impl State {
         self.touch_waiting(index);
     }
 
-    /// Marks for reconciliation the services with tasks that have no node or must leave theirs.
+    /// Marks for reconciliation the services that may be waiting for capacity: those with tasks
+    /// that have no node or must leave their node, and those that are being rebalanced.
     pub(crate) fn touch_waiting(&mut self, index: u64) {
         // Once per command is enough. A service that starts waiting later in the same command is
         // marked by that change.

@@ -17,7 +17,7 @@ const TOKENS_MAX: usize = 1_000;
 impl State {
     pub(super) fn create_token(&mut self, index: u64, at: Timestamp, token: JoinToken) -> Applied {
         let cluster = self.cluster.as_mut().ok_or(Rejected::NoCluster)?;
-        // A retry whose first reply was lost.
+        // If the token exists, this is a retry of a request whose reply was lost.
         if cluster.tokens.iter().any(|known| known.id == token.id) {
             return Ok(Reply::Written { version: index });
         }

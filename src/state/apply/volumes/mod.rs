@@ -1,4 +1,5 @@
-//! Volume bindings: created when tasks are placed, and kept in step with the nodes' engines.
+//! Volume bindings, which tie a volume name to the node that has its data. They are created when
+//! tasks are placed, and updated as nodes report their volumes.
 
 mod moves;
 mod specs;
@@ -108,7 +109,8 @@ impl State {
 
     fn release_volume(&mut self, index: u64, at: Timestamp, name: &str) -> Applied {
         let volume = self.volume(name);
-        // A volume that no task has bound yet also keeps new tasks waiting for the nodes that have it.
+        // If the volume is not bound yet, release the copies on all nodes that have one, because
+        // new tasks wait for those nodes too.
         let mut nodes: BTreeSet<NodeId> = match self.volume_node(name) {
             Some(node) => [node].into(),
             None => self.volume_holders(name).into_iter().collect(),
@@ -137,7 +139,8 @@ impl State {
         }
         self.edit_volume(index, at, name, |volume| {
             volume.binding.take_if(|it| lost.contains(&it.node));
-            // Such a service starts again with its own empty copy, not with another service's data.
+            // A service that has its own copy under this name keeps its entry, so that it restarts
+            // with a new empty volume instead of with another service's data.
             for node in volume.separate.values_mut() {
                 node.take_if(|node| lost.contains(node));
             }
@@ -146,7 +149,8 @@ impl State {
         Ok(Reply::Written { version: index })
     }
 
-    /// Binds the volumes that a placed task is the first to need. Returns whether there were any.
+    /// Binds the unbound volumes that a placed task mounts to the task's node. Returns whether the
+    /// task had any such volumes.
     pub(super) fn bind_task_volumes(
         &mut self,
         index: u64,
@@ -182,7 +186,8 @@ impl State {
         true
     }
 
-    /// Binds the volumes of existing services when the cluster reaches the level that has bindings.
+    /// Binds the volumes of existing services when the cluster reaches format level 3, which
+    /// introduces bindings.
     pub(super) fn bind_existing_volumes(&mut self, index: u64, at: Timestamp) {
         let mut tasks: Vec<&Arc<Task>> = self
             .services()
@@ -191,7 +196,8 @@ impl State {
             .filter(|task| task.node.is_some())
             .filter(|task| task.is_wanted() || task.running_since.is_some())
             .collect();
-        // A running task has the current data. For a stopped service, the last one that ran does.
+        // The first task in this order binds the volume. Prefer a running task, which has the
+        // current data, and otherwise the task that ran most recently.
         tasks.sort_by_key(|task| {
             std::cmp::Reverse((task.is_serving(), task.running_since, task.id))
         });
@@ -201,8 +207,9 @@ impl State {
         }
     }
 
-    /// The other services that keep their own data under this name on other nodes. Following the new
-    /// binding would separate them from that data.
+    /// Returns the services other than `binder` that keep their own data in a volume of this name
+    /// on a node other than `node`. They are exempt from the new binding, because following it
+    /// would move their tasks away from that data.
     fn separate_users(
         &self,
         name: &str,
@@ -218,7 +225,9 @@ impl State {
             others.flat_map(|it| self.tasks_mounting(it, name).map(move |found| (it, found)));
         for (service, (task, used)) in tasks {
             let is_upgrade = cause == BindCause::Upgrade;
-            // An upgrade stops no task, and a global service cannot keep tasks on excluded nodes.
+            // During a cluster upgrade, a global service keeps its own copies even if it mounts
+            // them read-only. Binding it would stop its tasks on all other nodes, and an upgrade
+            // must not stop tasks.
             let keeps_copy = used.writable || (is_upgrade && service.spec.is_global());
             let is_current = task.is_wanted() || service.stopped;
             let elsewhere = task
@@ -230,7 +239,8 @@ impl State {
                 && task.running_since.is_some()
                 && elsewhere.is_some()
             {
-                // The service's own tasks bind its copy, if it has only one.
+                // No node is recorded yet. If the service has only one copy, its own task binds
+                // that copy later.
                 separate.insert(service.name().to_owned(), None);
             }
         }
@@ -255,7 +265,8 @@ impl State {
         }
     }
 
-    /// Updates the index of copies and the bindings after a node has changed or was removed.
+    /// Updates the bindings, and the index of which nodes have a copy of each volume, after a node
+    /// has changed or was removed.
     pub(super) fn track_node_volumes(&mut self, index: u64, id: NodeId, before: Option<&Node>) {
         let at = self.clock;
         let after = self.node(id).cloned();
@@ -297,7 +308,8 @@ impl State {
         if self.volume_node(&copy.name) == Some(node) {
             self.set_progress(index, at, &copy.name, BindProgress::Listed);
         }
-        // The node was not known to have it as network storage when a task bound it.
+        // A task may have bound the volume before the node reported that it is network storage.
+        // Such a volume needs no binding, unless a service still follows it.
         if copy.shared
             && self.volume_node(&copy.name) == Some(node)
             && self.followers(&copy.name).is_empty()
@@ -308,8 +320,9 @@ impl State {
     }
 
     fn copy_disappeared(&mut self, index: u64, at: Timestamp, name: &str, node: NodeId) {
-        // While a service has the volume, its disappearance may mean a lost or unmounted disk. The binding
-        // then keeps the service from starting on an empty volume.
+        // If a service still mounts the volume, its disappearance may mean that a disk was lost or
+        // is not mounted. Keep the binding in that case, so that the service does not start on an
+        // empty volume.
         let mut users = self.volume_users(name).into_iter();
         let is_lost = users.any(|(_, used)| used.bound_node() == Some(node));
         self.edit_volume(index, at, name, |volume| {
@@ -391,7 +404,8 @@ impl State {
         self.edit_volume(index, at, name, |volume| volume.outdated.extend(nodes));
     }
 
-    /// Changes a volume's record, which exists only while it holds something.
+    /// Applies `edit` to a volume's record, creating the record if needed. The record is deleted if
+    /// it then has no binding, no outdated copy and no service bound to a separate copy.
     fn edit_volume(
         &mut self,
         index: u64,
@@ -430,7 +444,8 @@ fn listed(node: Option<&Node>) -> &[NodeVolume] {
     volumes.unwrap_or_default()
 }
 
-/// Whether a task can have written to its volumes. An orphaned task may have run unobserved.
+/// Returns `Used` if the task may have written to its volumes, and `Reserved` otherwise. An
+/// orphaned task counts as `Used`, because it may have run without its node reporting it.
 fn progress_of(task: &Task) -> BindProgress {
     let state = task.status.state;
     let has_started = (TaskState::Starting..=TaskState::Complete).contains(&state)

@@ -1,4 +1,5 @@
-//! The state machine of a volume move: live copy, stop, final copy, switch.
+//! The state machine of a volume move: copy while the tasks run, stop the tasks, copy the remaining
+//! changes, and switch the binding to the target node.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,14 +18,15 @@ use crate::objects::volume::{
     Affinity, BindCause, BindProgress, MoveResult, Pass, TransferReport, TransferStatus, VolumeMove,
 };
 
-/// How long tasks stay stopped for a final pass that keeps failing.
+/// How long after the tasks were asked to stop the target may keep retrying a failing final copy.
+/// After that the move is abandoned, so that the tasks can run again.
 const FINAL_RETRIES_FOR: Nanos = Nanos::from_secs(60);
-/// Concurrent moves in a cluster.
+/// Maximum number of concurrent volume moves in a cluster.
 const MOVES_MAX: usize = 64;
 
 impl State {
-    /// The node that a volume would best move to: of those that can take it, the one with the fewest
-    /// volumes and tasks.
+    /// Chooses the target node for a volume move: the eligible node with the fewest volumes, and
+    /// then the fewest tasks.
     pub fn move_target(&self, name: &str) -> Result<NodeId, Rejected> {
         let from = self.move_source(name)?;
         let group = self.move_group(name, from);
@@ -80,7 +82,7 @@ impl State {
             if self.volume_node(member).is_none() {
                 self.bind(index, at, member, from, BindCause::User, BindProgress::Used);
             }
-            // The copy there is incomplete until the switch.
+            // Mark the target's copy as outdated, because it is incomplete until the move finishes.
             self.mark_outdated(index, at, member, [to]);
         }
         let moving = VolumeMove {
@@ -110,7 +112,8 @@ impl State {
         }
     }
 
-    /// The volume, and those on the same node that a slot mounts together with it, transitively.
+    /// Returns the volumes that must move together: `name` and, transitively, every volume on
+    /// `from` that a slot mounts together with a member of the group.
     fn move_group(&self, name: &str, from: NodeId) -> BTreeSet<String> {
         let mut group = BTreeSet::from([name.to_owned()]);
         let mut pending = vec![name.to_owned()];
@@ -268,7 +271,8 @@ impl State {
                             .for_each(|status| *status = None);
                         self.put_move(index, moving);
                     }
-                    // Progress concerns neither the planner nor the nodes.
+                    // A progress report changes nothing for the planner or the agents, so store it
+                    // without triggering reconciliation.
                     (false, _) => drop(self.volume_moves.insert(moving.id, Arc::new(moving))),
                 }
             }
@@ -276,7 +280,8 @@ impl State {
         Reply::Done
     }
 
-    /// The target or the services may have changed during the copy.
+    /// Checks that the target node can still run the services that mount the volumes. The node or
+    /// the services may have changed during the copy.
     fn check_target_still_fits(&self, moving: &VolumeMove) -> Result<(), String> {
         let target = self
             .node(moving.to)
@@ -288,7 +293,8 @@ impl State {
             .map_err(|it| it.to_string())
     }
 
-    /// The move that a report is about, if it comes from the target and concerns the current pass.
+    /// Returns the move that a report belongs to, if the report comes from the move's target node
+    /// and is for the current attempt and pass.
     pub fn move_of_report(
         &self,
         node: NodeId,
@@ -333,8 +339,9 @@ impl State {
         self.touched.everything(index);
     }
 
-    /// Ends the moves of a node that was removed. If a target fails while the tasks are stopped, they
-    /// run on the source again, and the move restarts when the target returns.
+    /// Updates the moves to or from node `id` after that node changed. If it was removed or has
+    /// left the cluster, the moves are abandoned. If it is a target and is not ready, stopped tasks
+    /// run on the source again, and the move restarts when the target recovers.
     pub(super) fn track_move_nodes(&mut self, index: u64, at: Timestamp, id: NodeId) {
         let moves = self
             .volume_moves()

@@ -1,4 +1,4 @@
-//! The effect of volume bindings on new service specs, and of new specs on bindings.
+//! Checks new service specs against volume bindings, and updates the bindings when a spec changes.
 
 use std::collections::BTreeSet;
 
@@ -12,8 +12,9 @@ use crate::objects::rejected::Rejected;
 use crate::objects::volume::{Affinity, BindCause, BindProgress, VolumeUse};
 
 impl State {
-    /// Refuses a spec whose tasks could not run on the node of their data. An update that changes
-    /// neither mounts nor constraints is accepted, so a service that already waits can still be scaled.
+    /// Rejects a spec whose tasks could not run on the node that has their volumes' data. An update
+    /// that changes neither the named volumes nor the constraints is accepted, so that a service
+    /// whose tasks are already pending can still be scaled.
     pub(in crate::apply) fn check_volumes(
         &self,
         id: ServiceId,
@@ -47,7 +48,8 @@ impl State {
         Ok(())
     }
 
-    /// The nodes among which a task must stay because of this volume; empty if there is no data yet.
+    /// Returns the nodes to which this volume restricts a task, because they have its data. Empty
+    /// if the volume has no data yet or does not restrict placement.
     fn nodes_with_data(&self, used: &VolumeUse) -> Vec<NodeId> {
         match used.affinity {
             Affinity::Bound(node) if !self.is_only_reserved(&used.name, node) => vec![node],
@@ -105,7 +107,8 @@ impl State {
         )
     }
 
-    /// Refuses a node for a volume if a service that follows the volume cannot run there.
+    /// Rejects `node` as the location of a volume if a service whose tasks follow that volume
+    /// cannot run there.
     pub(super) fn check_users_fit(&self, name: &str, node: &Node) -> Result<(), Rejected> {
         let hostname = &node.description.hostname;
         for spec in self.followers(name) {
@@ -130,7 +133,8 @@ impl State {
         Ok(())
     }
 
-    /// The specs of the services that go where the volume is bound.
+    /// Returns the specs of the services whose tasks follow the volume, meaning that they must run
+    /// on the node to which it is bound.
     pub(super) fn followers(&self, name: &str) -> Vec<&ServiceSpec> {
         let separate = self.volume(name).map(|volume| &volume.separate);
         let users = self.volume_users(name).into_iter();
@@ -188,8 +192,9 @@ impl State {
         }
     }
 
-    /// The services of a stack arrive one by one. Until a volume has data, its binding moves to a node
-    /// that suits all of them.
+    /// Moves a reserved binding, whose volume has no data yet, to a node that suits all services
+    /// that mount the volume. This is needed because a stack's services are created one by one, so
+    /// a later service's constraints may exclude the node that was reserved for the first.
     fn reserve_elsewhere(&mut self, index: u64, at: Timestamp, name: &str, reserved: NodeId) {
         let suits = |node: &Node| self.check_users_fit(name, node).is_ok();
         if self.node(reserved).is_some_and(|node| suits(node)) {
