@@ -91,8 +91,8 @@ pub struct State {
     volume_moves: Table<u64, VolumeMove>,
     backed_up_at: Option<Timestamp>,
     trail: AuditLog,
-    /// Nodes that are drained. This and the following fields are indexes, which are rebuilt from
-    /// the tables above and never stored.
+    /// Nodes that are drained. This field and the following ones are indexes, which are rebuilt
+    /// from the tables above and never stored.
     drained: OrdSet<NodeId>,
     /// Nodes that are down or unreachable.
     down: OrdSet<NodeId>,
@@ -105,10 +105,12 @@ pub struct State {
     service_names: OrdMap<String, ServiceId>,
     /// Services whose tasks are to be rebalanced across the nodes.
     balanced: OrdSet<ServiceId>,
-    /// Pairs of a service name and a service that depends on it.
+    /// The reverse dependency index: pairs of a service's name and the ID of a service that depends
+    /// on it.
     dependents: OrdSet<(String, ServiceId)>,
     network_names: OrdMap<String, NetworkId>,
-    /// The nodes that list a volume of each name, and whether it is network storage there.
+    /// For each volume name, the nodes that report a volume with that name, and whether that node's
+    /// volume is network storage.
     volume_copies: OrdMap<String, OrdMap<NodeId, bool>>,
     touched: Touched,
 }
@@ -195,7 +197,8 @@ impl State {
         self.tasks.services_waiting()
     }
 
-    /// The services that have tasks on drained nodes, or tasks that were kept on nodes that are down.
+    /// Returns the services that may have to move tasks: those with unfinished tasks on drained
+    /// nodes, or with tasks that have not been replaced although their node is down.
     pub fn services_leaving_nodes(&self) -> BTreeSet<ServiceId> {
         let kept = self.down.iter().flat_map(|node| self.tasks_on(*node));
         let kept = kept.filter(|task| task.is_wanted() && task.slot.node().is_none());
@@ -208,7 +211,7 @@ impl State {
             .collect()
     }
 
-    /// Returns whether a node is neither drained nor down, so that its tasks stay.
+    /// Returns whether a node is neither drained nor down, so that its tasks do not have to move.
     pub fn is_steady(&self, node: NodeId) -> bool {
         !self.drained.contains(&node) && !self.down.contains(&node)
     }
@@ -252,14 +255,14 @@ impl State {
         !self.blocked.is_empty()
     }
 
-    /// The spec that a task runs, also after its service was removed.
+    /// Returns the spec that a task runs, even if its service has been removed.
     pub fn spec_of(&self, task: &Task) -> Option<&Arc<ServiceSpec>> {
         let service = self.services.get(&task.service);
         let service = service.or_else(|| self.departed.get(&task.service))?;
         service.spec_at(task.spec_version)
     }
 
-    /// Any version of a config.
+    /// Returns the config with this ID, even if a newer version has superseded it.
     pub fn config(&self, id: ConfigId) -> Option<&Arc<Config>> {
         self.configs.all.get(&id)
     }
@@ -269,7 +272,7 @@ impl State {
         self.configs.newest()
     }
 
-    /// Any version of a secret.
+    /// Returns the secret with this ID, even if a newer version has superseded it.
     pub fn secret(&self, id: SecretId) -> Option<&Arc<Secret>> {
         self.secrets.all.get(&id)
     }

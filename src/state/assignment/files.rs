@@ -43,8 +43,8 @@ impl State {
         for spec in specs {
             let more = self.files_of(spec, &files);
             let size: usize = more.iter().map(size).sum();
-            // Send all of a container's files or none. Otherwise every container could be waiting
-            // for a missing part.
+            // Send all of a container's files or none. Otherwise partial sets could fill the size
+            // limit, and no container would have all the files that it needs to start.
             let fits = bytes == 0 || bytes + size <= BYTES_MAX;
             bytes += if fits { size } else { 0 };
             for file in more {

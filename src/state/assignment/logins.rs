@@ -22,7 +22,7 @@ pub struct AssignedLogin {
     pub registry: String,
     /// `None` in the copy that an agent saves, because credentials are never written to its disk.
     pub auth: Option<SecretPayload>,
-    /// The credential helper to run on the node instead.
+    /// The credential helper that the node runs to obtain the credentials, instead of using `auth`.
     #[serde(default)]
     pub helper: Option<String>,
 }

@@ -69,7 +69,8 @@ pub struct Assignment {
     /// This node's tunnel endpoint.
     pub data_path_addr: Ipv4Addr,
     pub hostname: String,
-    /// `None` where no network of this node is encrypted.
+    /// The settings of this node's encrypted tunnels. `None` if the node is on no encrypted
+    /// network.
     #[serde(default)]
     pub tunnel: Option<AssignedTunnel>,
     /// All nodes of the cluster, which form the gossip membership.
@@ -83,13 +84,15 @@ pub struct Assignment {
     /// Whether tasks may connect to the node's own addresses.
     #[serde(default, skip_serializing_if = "is_default")]
     pub host_access: bool,
-    /// The known IPv4 addresses of all nodes. Their tunnel ports are closed to containers.
+    /// The known IPv4 addresses of all nodes. Containers are blocked from reaching the tunnel ports
+    /// at these addresses.
     #[serde(default, skip_serializing_if = "is_default")]
     pub node_addresses: Vec<Ipv4Addr>,
     /// The node-local networks of this node's tasks and standalone containers.
     #[serde(default, skip_serializing_if = "is_default")]
     pub local_networks: Vec<Arc<LocalNetwork>>,
-    /// This node's own standalone containers and reservations.
+    /// This node's standalone containers on attachable networks, and the addresses reserved for
+    /// them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub attachments: Option<Arc<NodeAttachments>>,
     /// The volumes that this node sends or receives.
@@ -104,7 +107,7 @@ pub struct ManagerAddr {
 }
 
 impl Assignment {
-    /// Returns the tasks of strict services.
+    /// Returns the tasks of strict services (`--strict-single`).
     pub fn strict_tasks(&self) -> impl Iterator<Item = TaskId> + '_ {
         let strict = self.specs.iter().filter(|it| it.spec.is_strict_single());
         let strict: BTreeSet<_> = strict.map(|it| (it.service, it.spec_version)).collect();
@@ -127,7 +130,7 @@ impl Assignment {
 
 impl State {
     /// Computes the assignment of `node`, or `None` if it is not in the cluster. `drained` lists
-    /// the tasks that every node has confirmed to have removed from load balancing.
+    /// the tasks whose removal from load balancing has been confirmed by every node.
     pub fn assignment(
         &self,
         node: NodeId,
@@ -139,8 +142,8 @@ impl State {
         let tasks: Vec<&Arc<Task>> = self.tasks_on(node).filter(|task| !is_over(task)).collect();
         let is_recent = cluster.level >= ClusterVersion::THIRD;
         Some(Assignment {
-            // Closed while managers can still be downgraded: the setting that closes it needs
-            // this level too.
+            // Host access stays disabled below the third level, where managers can still be
+            // downgraded, because the cluster setting that disables it also requires that level.
             host_access: is_recent && !cluster.spec.denies_task_host_access(),
             node_addresses: match is_recent {
                 true => self.node_addresses(),

@@ -1,4 +1,5 @@
-//! The networks that a node gets: which other nodes are on them, and where services' names lead.
+//! The overlay networks in a node's assignment, with their peer nodes and the names, virtual IPs
+//! and endpoints of their services.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -21,7 +22,7 @@ use crate::objects::service::Service;
 use crate::objects::standalone::{AttachedContainer, NAME_BYTES_MAX};
 use crate::objects::task::{DesiredState, Slot, Task, TaskState};
 
-/// Characters of a container id that Docker shows, and resolves in DNS.
+/// Length of a short container ID, which Docker displays and resolves in DNS.
 pub const SHORT_ID: usize = 12;
 
 /// One network that this node takes part in.
@@ -34,7 +35,7 @@ pub struct AssignedNetwork {
     /// The IPv6 subnet, if any. Each IPv4 address has a derived address in it, at the same offset.
     #[serde(default)]
     pub subnet6: Option<Subnet6>,
-    /// This node's address on it, the gateway of the containers here.
+    /// This node's address on the network, which is the gateway of its local containers.
     pub gateway: Ipv4Addr,
     pub internal: bool,
     pub attachable: bool,
@@ -47,14 +48,14 @@ pub struct AssignedNetwork {
     pub encrypted: bool,
     pub peers: Vec<Peer>,
     pub services: Vec<NetworkService>,
-    /// Of tasks that have not ended and whose node is not down: connections to them stay, also
-    /// when they take no new ones.
+    /// The addresses of tasks that have not ended and whose node is not down. Established
+    /// connections to these tasks are kept, even if the tasks accept no new ones.
     pub held: Vec<Ipv4Addr>,
     /// Running standalone containers on nodes that are not down.
     #[serde(default, skip_serializing_if = "is_default")]
     pub containers: Vec<(NodeId, AttachedContainer)>,
-    /// The interface addresses of peers that are behind a NAT. Their packets arrive with these
-    /// sources when they do not pass the NAT.
+    /// The interface addresses of peers that are behind a NAT. A peer's packets have one of these
+    /// source addresses when their route bypasses the NAT.
     #[serde(default, skip_serializing_if = "is_default")]
     pub peer_sources: Vec<Ipv4Addr>,
     /// The network's definition, so that workers can answer `network inspect`.
@@ -63,7 +64,8 @@ pub struct AssignedNetwork {
 }
 
 impl AssignedNetwork {
-    /// The network as far as this node knows it: without the holders of its addresses.
+    /// Builds a `Network` from the data in the assignment. Its table of allocated addresses is
+    /// empty, because the assignment does not include it.
     pub fn to_network(&self) -> Network {
         let (meta, spec) = self.definition.clone().unwrap_or_else(|| {
             let spec = NetworkSpec {
@@ -88,7 +90,7 @@ impl AssignedNetwork {
         }
     }
 
-    /// The IPv6 address beside an address of this network.
+    /// Returns the IPv6 address that is derived from an IPv4 address of this network.
     pub fn twin(&self, address: Ipv4Addr) -> Option<Ipv6Addr> {
         Some(self.subnet6?.host(self.subnet.offset(address)?))
     }
@@ -103,7 +105,7 @@ pub struct Peer {
     pub gateway: Ipv4Addr,
 }
 
-/// A service as it is seen on one network.
+/// A service's names, virtual IP and endpoints on one network.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkService {
     pub service: ServiceId,
@@ -121,7 +123,8 @@ pub struct NetworkService {
     /// Whether remote endpoints are left out while a local one is serving.
     #[serde(default)]
     pub prefer_local: bool,
-    /// Whether connections are held until a task starts, while it is scaled to zero.
+    /// Whether the service can scale to zero. While it has no tasks, new connections are held until
+    /// one starts.
     #[serde(default, skip_serializing_if = "is_default")]
     pub wakes: bool,
     /// The stack that it belongs to.
@@ -132,7 +135,7 @@ pub struct NetworkService {
 /// A port of a service's tasks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServicePort {
-    /// May be empty.
+    /// The port's name. May be empty.
     pub name: String,
     pub protocol: Protocol,
     pub target: u16,
@@ -150,7 +153,8 @@ pub struct NetworkEndpoint {
     /// Its relative share of new connections.
     #[serde(default = "one")]
     pub weight: u8,
-    /// It should run and its node is up, but it does not serve yet.
+    /// Whether the task is still starting: it should run and its node is up, but it does not serve
+    /// yet.
     #[serde(default, skip_serializing_if = "is_default")]
     pub starting: bool,
     /// The host name from its spec, with placeholders expanded; empty if the spec has none.
@@ -215,8 +219,8 @@ impl State {
         })
     }
 
-    /// Whether a node has a network installed. It keeps a conflicting network only for containers
-    /// that were already on it.
+    /// Returns whether a node has a network installed. If the network conflicts with the host's
+    /// addresses, the node keeps it only while containers that were already attached still use it.
     fn installs(&self, node: &Node, network: NetworkId) -> bool {
         let is_on_it = |task: &Task| task.attachments.iter().any(|it| it.network == network);
         !node.blocked_networks.contains_key(&network)
@@ -242,7 +246,8 @@ impl State {
             .collect()
     }
 
-    /// The host name that a task's spec gives it. An invalid template fails the task on its node.
+    /// Returns the host name from a task's spec, with placeholders expanded. Returns `None` for an
+    /// invalid template, which makes the task fail on its node.
     fn hostname_of(&self, task: &Task, node: NodeId) -> Option<String> {
         let spec = self.spec_of(task)?;
         let template = &spec.task_template.container_spec.hostname;
@@ -277,7 +282,8 @@ impl State {
     pub fn services_on(&self, network: &Network) -> Vec<NetworkService> {
         let mut endpoints: BTreeMap<ServiceId, Vec<NetworkEndpoint>> = BTreeMap::new();
         let mut partly_open = BTreeSet::new();
-        // Names must not come and go with the release of whichever manager leads.
+        // The DNS names that the third level adds depend on the cluster's level. Otherwise they
+        // would appear and disappear whenever a manager of another release became the leader.
         let has_new_names = self.level() >= ClusterVersion::THIRD;
         for (offset, holder) in &network.held {
             let Holder::Task(id) = holder else { continue };
@@ -309,8 +315,9 @@ impl State {
                     container: container.unwrap_or_default(),
                 });
         }
-        // Relayed published ports go through the virtual IP. If no task listens on all of its
-        // ports yet, those that listen on some of them serve it.
+        // Relayed published ports are reached through the virtual IP. If no task of a service
+        // listens on all of its ports yet, use the tasks that listen on some of them as its
+        // backends.
         for endpoints in endpoints.values_mut() {
             if !endpoints.iter().any(|endpoint| endpoint.serving) {
                 for endpoint in endpoints {
@@ -340,7 +347,7 @@ impl State {
             .collect()
     }
 
-    /// Returns the load-balancing weight that a task gets from its node.
+    /// Returns a task's load-balancing weight, which is derived from its node's labels.
     fn weight(&self, task: &Task, node: NodeId) -> u8 {
         let service = self.services.get(&task.service);
         let connections = service.and_then(|service| service.spec.connections());

@@ -32,8 +32,9 @@ pub struct PublishedPort {
     /// If set, nodes proxy the connections and send the client's address in a PROXY header.
     #[serde(default)]
     pub proxy_protocol: Option<ProxyProtocol>,
-    /// The entry node replaces the client's address with its own, because replies to the
-    /// client would leave the tasks through another network.
+    /// Whether the node that receives a connection replaces the client's address with its own
+    /// (SNAT). This is needed if the tasks would otherwise route their replies through another
+    /// network.
     #[serde(default, skip_serializing_if = "is_default")]
     pub masquerade: bool,
 }
@@ -56,7 +57,7 @@ impl State {
                 serving.map(|(task, it)| (task, it.address)).collect();
             let masquerade = service.spec.combines_default_bridge()
                 || self.local_networks_of(&service.spec).next().is_some();
-            // The default route is on the first network that is not internal.
+            // A task's default route is on its first network that is not internal.
             let networks = self.networks_of(&service.spec).into_iter();
             let mut external =
                 networks.filter(|id| self.network(*id).is_some_and(|it| !it.spec.internal));
@@ -79,7 +80,9 @@ impl State {
                             .port_extension(port)
                             .and_then(|options| options.proxy_protocol),
                         network,
-                        // A UDP socket answers from the address of the interface that has the route.
+                        // A UDP socket replies from the address of the interface that has the route
+                        // to the client, which may differ from the address that received the
+                        // request.
                         masquerade: masquerade
                             || (is_routed_elsewhere && port.protocol == Protocol::Udp),
                         backends: serving.clone().map(|(_, address)| *address).collect(),

@@ -38,7 +38,7 @@ pub struct AssignedTask {
     /// The devices allocated to it.
     #[serde(default)]
     pub devices: Vec<AssignedDevice>,
-    /// Set while the task must not be prepared.
+    /// Set while the agent must wait before it prepares the task.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub delay: Option<PreparationDelay>,
 }
@@ -57,8 +57,8 @@ pub struct AssignedDevice {
 pub enum DesiredPhase {
     Ready,
     Running,
-    /// About to stop. The task is no longer among this assignment's backends, but must not be
-    /// signalled until every node has confirmed that it has removed the task from its own.
+    /// About to stop. The task is no longer a backend in this assignment, but the agent must not
+    /// signal it until every node has confirmed that it has removed the task from load balancing.
     Draining,
     Stopped,
     Removed,
@@ -120,7 +120,8 @@ pub(super) fn assigned_task(task: &Task, node: &Node, drained: &BTreeSet<TaskId>
             }
             DesiredState::Ready => DesiredPhase::Ready,
             DesiredState::Running => DesiredPhase::Running,
-            // A node that returns keeps it running until the planner has decided.
+            // The task was replaced while its node was down. If that node returns, it keeps the
+            // task running until the planner has decided whether to reinstate it.
             DesiredState::Shutdown if task.may_be_reinstated() => DesiredPhase::Running,
             DesiredState::Shutdown | DesiredState::Remove
                 if !drained.contains(&task.id) && !task.has_ended() =>

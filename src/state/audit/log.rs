@@ -18,9 +18,9 @@ use crate::objects::rejected::Rejected;
 pub struct AuditLog {
     /// Oldest first.
     entries: Vector<Arc<Entry>>,
-    /// Index: the number of each operation's record.
+    /// Maps each operation's ID to the number of its record.
     numbers: OrdMap<OperationId, u64>,
-    /// The link that precedes the oldest entry.
+    /// The position in the hash chain that precedes the oldest entry.
     base: Link,
     /// The time of the newest record that has been evicted.
     forgotten: Option<Timestamp>,
@@ -66,7 +66,8 @@ impl AuditLog {
         self.entry(*self.numbers.get(&operation)?)
     }
 
-    /// Returns the time up to which records of operations may have been evicted.
+    /// Returns the time of the newest evicted record. Operations up to that time may no longer have
+    /// a record here.
     pub const fn forgotten(&self) -> Option<Timestamp> {
         self.forgotten
     }
@@ -77,7 +78,7 @@ impl AuditLog {
         last.map_or(self.base, |entry| entry.link())
     }
 
-    /// Returns the link of a record, unless it has been evicted.
+    /// Returns a record's position in the hash chain, or `None` if the record has been evicted.
     pub fn link(&self, number: u64) -> Option<Link> {
         match number == self.base.number {
             true => Some(self.base),
@@ -98,8 +99,8 @@ impl AuditLog {
         Some(match &record.refused {
             _ if !entry.is_of(origin.digest) => Reply::Rejected(Rejected::KeyInUse { operation }),
             Some(refused) => Reply::Rejected(refused.clone()),
-            // An internal re-proposal has the same object ID. A client's retry has generated a new
-            // one, which must not be returned to the client.
+            // A manager that proposes the operation again uses the same object ID. A client's retry
+            // has generated a new ID, which names no object and must not be returned to the client.
             None if record.object != subject.id => {
                 Reply::Rejected(Rejected::DoneBefore { operation })
             }
@@ -134,7 +135,7 @@ impl AuditLog {
     }
 
     pub(crate) fn add_refusal(&mut self, at: Timestamp, refusal: Refusal) {
-        // A retry whose first reply was lost.
+        // The refusal is already recorded: this is a retry after a lost reply.
         if self.numbers.contains_key(&refusal.origin.operation) {
             return;
         }
@@ -202,8 +203,8 @@ impl AuditLog {
 }
 
 impl Entry {
-    /// Returns whether the entry matches a request with this digest. Only requests with a client's
-    /// key have a digest; the others always match.
+    /// Returns whether the entry matches a request with this digest. Only requests with a
+    /// client-supplied idempotency key have a digest; entries of other requests always match.
     pub const fn is_of(&self, digest: u64) -> bool {
         self.digest == 0 || self.digest == digest
     }

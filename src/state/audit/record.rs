@@ -12,7 +12,7 @@ use crate::objects::rejected::Rejected;
 ///
 /// The record's JSON is hashed, so a field that is added later must be omitted when it is empty.
 /// The action names and the texts that `apply` puts into rejections are hashed too, so changing
-/// them needs a new level.
+/// them requires a new format level.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Record {
@@ -51,7 +51,7 @@ pub struct Link {
 }
 
 impl Link {
-    /// Before the first record.
+    /// The start of the chain, before the first record.
     pub const START: Self = Self {
         number: 0,
         hash: Digest::from_bytes([0; 32]),
@@ -67,7 +67,7 @@ impl Link {
             .chain_update(json)
             .finalize();
         Self {
-            // A number that was read from disk can have any value.
+            // Saturate, because a number that was read from disk can have any value.
             number: self.number.saturating_add(1),
             hash: Digest::from_bytes(hash.into()),
         }

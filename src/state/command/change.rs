@@ -43,14 +43,14 @@ pub enum Change {
     /// Deletes a task that exceeds the history limit, or that was marked for removal and has
     /// stopped.
     DeleteTask { task: TaskId },
-    /// Progress of an update. Skipped if the service has moved to another spec version.
+    /// Records the progress of a rollout. Skipped if the service has moved to another spec version.
     SetRollout {
         service: ServiceId,
         spec_version: u64,
         rollout: Box<Rollout>,
     },
-    /// Records the runs of a job that were started, finished or skipped. Skipped if they have
-    /// changed since `revision`.
+    /// Records the runs of a job that were started, finished or skipped. The change is skipped if
+    /// the job's state has been written since `revision`.
     SetJob {
         service: ServiceId,
         revision: u64,
@@ -58,7 +58,8 @@ pub enum Change {
     },
     /// Ends a rebalance, because the service's tasks are as balanced as possible.
     EndRebalance { service: ServiceId },
-    /// The automatic rollback. Skipped if the service has moved to another spec version.
+    /// Rolls a failed update back automatically. Skipped if the service has moved to another spec
+    /// version.
     RollBack {
         service: ServiceId,
         spec_version: u64,
@@ -66,10 +67,11 @@ pub enum Change {
     },
     /// Binds the unbound volumes of a placed task to its node.
     BindVolumes { task: TaskId },
-    /// Records that a task was replaced because its node is down. Never moves backwards.
+    /// Records that a task was replaced because its node is down. The task's `Displaced` state only
+    /// advances.
     SetDisplaced { task: TaskId, displaced: Displaced },
-    /// Keeps a displaced task whose node has returned, and removes the newer tasks of its slot. Skipped
-    /// if one of those has run.
+    /// Keeps a task that was replaced while its node was down, after that node has returned, and
+    /// removes the newer tasks of its slot. Skipped if one of those newer tasks has run.
     Reinstate { task: TaskId },
 }
 

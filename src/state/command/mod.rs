@@ -39,8 +39,8 @@ pub use change::{Change, NewTask};
 /// One replicated log entry.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Command {
-    /// The leader's time when it proposed the command. `apply` ensures that it is later than that
-    /// of earlier commands.
+    /// The leader's time when it proposed the command. `apply` advances this time if necessary, so
+    /// that it is later than the times of earlier commands.
     pub at: Timestamp,
     pub op: Op,
     /// The client request behind the command. `None` for the managers' internal commands.
@@ -146,8 +146,8 @@ pub enum Op {
     RemoveConfig {
         id: ConfigId,
     },
-    /// Creates a version with a new payload and its own ID, and moves the services of the previous
-    /// version to it.
+    /// Creates a new version of a config, with a new payload and its own ID. Services that use the
+    /// previous version are updated to the new one.
     RenewConfig {
         former: ConfigId,
         version: u64,
@@ -201,9 +201,11 @@ pub enum Op {
     /// The planner's changes.
     Plan(Vec<Change>),
 
-    /// The first entry after a permanent loss of quorum: one manager continues alone.
+    /// The first entry after recovery from a permanent loss of quorum. One manager continues as the
+    /// only member of the Raft group.
     Recover(Box<Recovery>),
-    /// Records that a manager of the lost group has been notified of the recovery.
+    /// Records that a manager of the Raft group that lost its quorum has been notified of the
+    /// recovery.
     FormerManagerTold {
         node: NodeId,
     },
@@ -215,7 +217,8 @@ pub enum Op {
         change: Box<RootChange>,
     },
     /// Ends a root rotation once every node has a certificate under the new root. `since`
-    /// identifies the rotation, and `digest` is the new root's, as used in join tokens.
+    /// identifies the rotation, and `digest` is the digest of the new root certificate, as used in
+    /// join tokens.
     EndRotation {
         since: u64,
         digest: String,
@@ -241,7 +244,7 @@ pub enum Op {
 
     /// Raises the format level once all managers support a newer one.
     RaiseLevel(Box<RaiseLevel>),
-    /// Records requests that a client's role denied, for the audit log.
+    /// Records requests that were denied because of the client's role, for the audit log.
     NoteRefusals(Vec<Refusal>),
     /// The leader's autoscaling decisions.
     ScaleServices(Vec<ServiceScaling>),
@@ -263,8 +266,8 @@ pub enum Op {
     /// Delivery progress, by webhook name.
     NoteDeliveries(Vec<(String, Delivered)>),
 
-    /// A node's report that its host is shutting down. Its tasks have `limit` to move to other
-    /// nodes in turn, and any that remain then are stopped immediately.
+    /// A node's report that its host is shutting down. Its tasks move to other nodes gradually. Any
+    /// that remain after `limit` are stopped immediately.
     NodeShutsDown {
         node: NodeId,
         limit: Nanos,
@@ -287,7 +290,7 @@ pub enum Op {
         name: String,
         action: VolumeAction,
     },
-    /// The progress of a volume move, from its target.
+    /// The progress of a volume move, as reported by the target node.
     ReportTransfer {
         node: NodeId,
         report: Box<TransferReport>,
@@ -301,12 +304,12 @@ pub enum Op {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum ServiceChange {
     Spec(ServiceSpec),
-    /// Back to the previous spec, by the rollback policy.
+    /// Rolls back to the previous spec, according to the rollback policy.
     RollBack,
 }
 
-/// An action on a service's rollout or tasks. None needs a version, because each is idempotent and
-/// is rejected where it does not apply.
+/// An action on a service's rollout or tasks. Actions carry no object version, because each is
+/// idempotent and is rejected if it does not apply to the service's current state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ServiceAction {
     /// Promotes an update that is waiting at step `from`, to the next step or to the end.
@@ -318,7 +321,7 @@ pub enum ServiceAction {
     Pause,
     /// Resumes a paused rollout and resets its failure count.
     Resume,
-    /// Back to an earlier spec, by the rollback policy.
+    /// Rolls back to an earlier revision, according to the rollback policy.
     RollBackTo {
         revision: u64,
     },
@@ -364,10 +367,10 @@ pub struct InitCluster {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct RaiseLevel {
     pub level: ClusterVersion,
-    /// The log index at which the leader queried them.
+    /// The log index at which the leader queried the managers.
     pub seen: u64,
-    /// The leader's descriptions of all nodes. Managers at the previous level have dropped the
-    /// fields that they did not know.
+    /// The leader's descriptions of all nodes. They are sent again because managers of an older
+    /// release dropped the fields that they did not know.
     pub nodes: Vec<(NodeId, NodeDescription)>,
 }
 

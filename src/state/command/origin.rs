@@ -9,29 +9,29 @@ use crate::objects::level::ClusterVersion;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Origin {
     pub operation: OperationId,
-    /// A digest of the request if the client chose the key, to detect reuse of that key for a
-    /// different request. Otherwise 0.
+    /// A digest of the request if the client supplied an idempotency key, to detect reuse of that
+    /// key for a different request. Otherwise 0.
     pub digest: u64,
     /// The name in the client's certificate, `uid:0` for a client of the manager's Unix socket, or
     /// `token:worker` for a joining node.
     pub by: String,
-    /// An address, or `socket`.
+    /// The client's address, or `socket` for the manager's Unix socket.
     pub from: String,
     /// The manager that received the request.
     pub manager: NodeId,
 }
 
 impl Origin {
-    /// The level from which commands carry an origin. Older managers would neither record it nor
-    /// detect retries.
+    /// The lowest format level at which commands carry an origin. Older managers would neither
+    /// record the origin nor detect retries.
     pub const LEVEL: ClusterVersion = ClusterVersion::SECOND;
 }
 
-/// A request that the client's role denied, and that therefore changed nothing.
+/// A request that was denied because of the client's role, and that therefore changed nothing.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Refusal {
     pub origin: Origin,
-    /// `POST /services/create`
+    /// The request's method and path, such as `POST /services/create`.
     pub request: String,
     pub why: String,
 }

@@ -5,8 +5,8 @@ use std::ops::Deref;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// The status messages of healthy tasks. They are interned, so that a million tasks need no copy
-/// each.
+/// The status messages of healthy tasks. They are interned, so that tasks, of which there may be a
+/// million, do not each allocate a copy.
 const USUAL: &[&str] = &[
     "",
     "pending task scheduling",

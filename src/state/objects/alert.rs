@@ -1,8 +1,8 @@
 //! Alerts: problems that have lasted long enough to need an operator's attention.
 //!
 //! The leader detects them and stores them in the replicated state, so all managers report the same
-//! alerts and start times, also after a change of leader. `api/alerts` defines the kinds and their
-//! conditions; this module does not depend on them.
+//! alerts and start times, even after a change of leader. `src/api-types` defines the kinds of
+//! alerts and `src/control` their conditions; this module depends on neither.
 
 use std::sync::Arc;
 

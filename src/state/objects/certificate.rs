@@ -7,7 +7,7 @@ use super::cluster::Cluster;
 use super::node::Node;
 use crate::State;
 
-/// Docker's default: 90 days.
+/// The default validity period of node certificates: 90 days, as in Docker.
 pub const USUAL_LIFE: Nanos = Nanos::from_secs(2_160 * 3_600);
 /// How long after its certificate has expired a node can still renew it with the same key.
 pub const RETURN_WITHIN: Nanos = Nanos::from_secs(30 * 24 * 3_600);
@@ -22,7 +22,7 @@ pub struct NodeCertificate {
     pub expires_at: Timestamp,
     /// SHA-256 of the node's public key, in hexadecimal digits.
     pub key: String,
-    /// Why an overdue renewal fails. Empty if there is no problem.
+    /// The error that prevents an overdue renewal. Empty if there is no problem.
     pub trouble: String,
 }
 
@@ -34,8 +34,8 @@ pub struct AssignedTrust {
     pub since: u64,
     /// Nodes that were removed and may still have a valid certificate.
     pub revoked: Vec<NodeId>,
-    /// The previous root's key may be compromised, so connections that were authenticated under
-    /// that root are closed.
+    /// Whether the previous root's key may be compromised. If so, the node closes connections that
+    /// were authenticated under that root.
     #[serde(default)]
     pub former_is_lost: bool,
     /// The current managers, regardless of the roles in certificates. Empty if the leader runs an
@@ -75,9 +75,10 @@ impl Cluster {
             .unwrap_or(USUAL_LIFE)
     }
 
-    /// Returns the removed nodes, newest first, which are rejected whatever certificate they
-    /// present. Managers of a lost group are exempt until they have been notified, because two of
-    /// them could otherwise continue on their own.
+    /// Returns the removed nodes, newest first. They are rejected whatever certificate they
+    /// present. Managers of a Raft group that lost its quorum are exempt until they have been
+    /// notified of the recovery, because two of them could otherwise form a quorum and continue as
+    /// a separate cluster.
     pub fn turned_away(&self) -> impl Iterator<Item = NodeId> {
         let is_to_be_told = |id| self.former_managers.iter().any(|it| it.node == id);
         let removed = self.revoked.iter().rev().map(|it| it.node);

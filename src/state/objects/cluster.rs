@@ -29,10 +29,10 @@ pub struct Cluster {
     pub subnet_prefix: u8,
     /// UDP port of the overlay's VXLAN.
     pub data_path_port: u16,
-    /// The cluster's entropy, from which the planner derives IDs.
+    /// The cluster's random seed, from which the planner derives IDs.
     pub seed: u64,
-    /// Managers of a group that permanently lost its quorum, which have not been notified of the
-    /// recovery yet.
+    /// Managers of a Raft group that permanently lost its quorum. Each is listed until it has been
+    /// notified of the recovery.
     #[serde(default)]
     pub former_managers: Vec<FormerManager>,
     /// The log index of the last change to the requirements for node certificates. Older
@@ -59,7 +59,8 @@ pub struct Cluster {
     pub level: ClusterVersion,
 }
 
-/// A manager of a lost group, which may return without knowing the current managers.
+/// A manager of a Raft group that permanently lost its quorum. It may come back online without
+/// knowing the managers of the recovered cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FormerManager {
     pub node: NodeId,
@@ -79,7 +80,7 @@ impl std::fmt::Debug for Authority {
     }
 }
 
-/// The secrets that let a node join, in Docker's written form.
+/// The tokens with which nodes join, in Docker's text format.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinTokens {
     pub worker: String,

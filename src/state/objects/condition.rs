@@ -9,13 +9,13 @@ use swarmr_spec::Nanos;
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Condition {
-    /// How far its clock is ahead of the leader's; negative where it is behind.
+    /// How far the host's clock is ahead of the leader's. Negative if it is behind.
     pub clock_ahead: Option<Nanos>,
     /// Set if a manager is running out of disk space for its log.
     pub shortage: Option<Shortage>,
     /// Key files that are stored next to the data that they protect.
     pub exposed_keys: Vec<String>,
-    /// Lasting faults of its data path, including failed probes of other nodes.
+    /// Persistent faults of the node's data path, including failed probes of other nodes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub network_faults: Vec<String>,
 }
@@ -64,12 +64,13 @@ impl Shortage {
         segment_bytes: u64,
         before: Option<&Self>,
     ) -> Option<Self> {
-        // The next snapshot is written beside this one, and may be twice as large.
+        // The next snapshot is written before the current one is deleted, and may be twice as
+        // large.
         let bytes = BYTES_MIN.max(2 * segment_bytes + snapshot_bytes.saturating_mul(2));
         let judge = |of: Scarce, free: u64, wanted: u64| {
             let before = before.filter(|it| it.of == of);
             let enough = wanted + before.map_or(0, |_| wanted / 8);
-            // Every reported change is written by all managers, so ignore small differences.
+            // Every reported change causes a write on all managers, so ignore small differences.
             let known =
                 before.filter(|it| it.wanted == wanted && it.free.abs_diff(free) < wanted / 8);
             let found = || Self {

@@ -47,7 +47,8 @@ impl ContainerId {
     }
 }
 
-/// Rejects upper-case digits, because the ID would not round-trip.
+/// Returns the value of a hex digit. Rejects upper-case digits, because the ID would not
+/// round-trip.
 const fn value(digit: u8) -> Option<u8> {
     match digit {
         b'0'..=b'9' => Some(digit - b'0'),

@@ -56,7 +56,7 @@ fn named(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
 }
 
 impl State {
-    /// The service of exactly that name.
+    /// Returns the service with exactly this name.
     pub fn find_service_named(&self, name: &str) -> Option<&Service> {
         let id = self.service_names.get(name)?;
         self.services.get(id).map(AsRef::as_ref)
@@ -96,7 +96,8 @@ impl State {
         None
     }
 
-    /// Replaces the dependencies of `former` in the index with the service's current ones.
+    /// Updates the reverse dependency index for a service: removes the dependencies of its previous
+    /// spec, `former`, and adds those of its current spec.
     pub(crate) fn index_dependencies(&mut self, id: ServiceId, former: Option<&ServiceSpec>) {
         for name in former.into_iter().flat_map(named) {
             self.dependents.remove(&(name.to_owned(), id));

@@ -13,15 +13,19 @@ pub enum DrainBlocker {
     /// No other node can run it, for the given reason. It keeps running until one can, or until the
     /// drain's deadline.
     NowhereElse(Box<Waiting>),
-    /// Its service has reached the limit of slots in flight, or a rollout will replace it.
+    /// Its service is already replacing as many slots at once as it may, or a rollout will replace
+    /// the task.
     Turn,
-    /// This slot of its service is not serving, and no more slots may be down at once.
+    /// The given slot of its service is not serving, and the service allows no more slots to be
+    /// down at once.
     Down(Slot),
-    /// The service's delay between steps, or after a failed move, lasts until this time.
+    /// The service is waiting until this time, because of its delay between steps or after a failed
+    /// move.
     Delay(Timestamp),
     /// Its replacement is not running yet.
     Successor(TaskId),
-    /// It is tied to its node, and stops after the tasks that can move.
+    /// It cannot move to another node, so it is stopped last, after the tasks that can move have
+    /// left.
     Last,
 }
 

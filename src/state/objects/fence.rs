@@ -1,11 +1,11 @@
 //! Fencing for strict services (`--strict-single`), which never run two tasks of a slot at once,
 //! under any failure.
 //!
-//! A node that has had no response from a leader for [`PATIENCE`] stops such tasks itself, and
-//! kills any that remain [`STOPPING`] later. It counts from the time at which it sent the last
-//! acknowledged message, and a leader does not respond to a node that it has declared down. Once a
-//! leader has seen a node down for [`FENCED_AFTER`], none of these tasks can be running there, and
-//! they can be replaced.
+//! A node that has had no response from a leader for [`PATIENCE`] stops its strict tasks itself,
+//! and kills any that remain [`STOPPING`] later. The node measures this from the time at which it
+//! sent its last acknowledged message, and a leader does not respond to a node that it has declared
+//! down. Once a leader has seen a node down for [`FENCED_AFTER`], no strict task can be running on
+//! that node, so the leader can replace them.
 
 use swarmr_spec::Nanos;
 
@@ -33,7 +33,8 @@ impl State {
         spec.is_some_and(|spec| spec.is_strict_single())
     }
 
-    /// Returns whether a task must be assumed to be running even if its node is down.
+    /// Returns whether a task must be assumed to be running even if its node is down. This holds
+    /// for an unfinished strict task whose node has not been fenced.
     pub fn may_run_unseen(&self, task: &Task) -> bool {
         let node = task.node.and_then(|node| self.node(node));
         !task.has_ended() && node.is_some_and(|node| !node.status.fenced) && self.is_strict(task)

@@ -57,8 +57,9 @@ const fn first() -> u64 {
 #[derive(Debug, Clone)]
 pub struct Files<S: FileSpec> {
     pub all: Table<S::Id, File<S>>,
-    /// Indexes: the newest version by name, and all other versions. Names are reference-counted,
-    /// because every change clones some of them.
+    /// Maps each name to its newest version. Together with `superseded`, which lists all other
+    /// versions, this is an index of `all`. Names are reference-counted, because every change to
+    /// the map clones some of them.
     pub names: OrdMap<Arc<str>, S::Id>,
     pub(crate) superseded: OrdSet<S::Id>,
 }
@@ -89,12 +90,12 @@ impl<S: FileSpec> FromIterator<Arc<File<S>>> for Files<S> {
 }
 
 impl<S: FileSpec> Files<S> {
-    /// The newest version of each, by id.
+    /// Returns the newest version of each secret or config, ordered by ID.
     pub fn newest(&self) -> impl Iterator<Item = &Arc<File<S>>> {
         self.all.values().filter(|file| !file.superseded)
     }
 
-    /// Every version that has that name.
+    /// Returns the IDs of all versions with this name.
     pub fn versions(&self, name: &str) -> BTreeSet<S::Id> {
         let older = self.superseded.iter().filter(|id| {
             let file = self.all.get(*id);

@@ -44,7 +44,8 @@ pub struct Prefix {
     pub address: IpAddr,
 }
 
-/// An address that a node would lose if it installed an overlay.
+/// An address that a node could no longer reach if it installed an overlay network, because the
+/// overlay's subnet contains it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddressConflict {
     pub subnet: Prefix,
@@ -66,7 +67,8 @@ pub enum AddressRole {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BlockedNetwork {
     pub name: String,
-    /// `None` for a node-local network on a node whose release does not support them.
+    /// The conflicting address. `None` if the network is node-local and the node's release does not
+    /// support node-local networks.
     pub conflict: Option<AddressConflict>,
 }
 
@@ -81,12 +83,13 @@ impl Prefix {
         self.to_net().contains(&address)
     }
 
-    /// A length that is too large for the address family selects a single address.
+    /// Converts to an `IpNet`. A length that is too large for the address family selects a single
+    /// address.
     fn to_net(self) -> IpNet {
         IpNet::new(self.address, self.length).unwrap_or_else(|_| self.address.into())
     }
 
-    /// The ranges of a network.
+    /// Returns a network's IPv4 subnet and, if it has one, its IPv6 subnet.
     pub fn of_network(subnet: Subnet, subnet6: Option<Subnet6>) -> impl Iterator<Item = Self> {
         std::iter::once(subnet.into()).chain(subnet6.map(Self::from))
     }
@@ -145,7 +148,8 @@ impl HostNetwork {
         })
     }
 
-    /// Whether `address` is known not to be on any interface, as behind a 1:1 NAT.
+    /// Returns whether `address` is known not to be assigned to any of the host's interfaces, as
+    /// with the public address of a host behind a 1:1 NAT.
     pub fn lacks(&self, address: Ipv4Addr) -> bool {
         let is_known = !self.addresses.is_empty() && !address.is_loopback();
         is_known && self.addresses.iter().all(|it| it.address != address)

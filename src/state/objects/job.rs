@@ -1,5 +1,5 @@
-//! The state of a job: its runs and its skipped times. Both commands and the planner change it
-//! through these methods.
+//! The state of a job: its runs and the scheduled times that were skipped. Both commands and the
+//! planner change it through these methods.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -93,11 +93,11 @@ pub struct Omission {
 /// The reason why a scheduled time was skipped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Why {
-    /// This run was still active, and concurrent runs are forbidden.
+    /// The run with this number was still active, and the schedule forbids concurrent runs.
     Overlap { run: u64 },
     /// The maximum number of concurrent runs was reached.
     TooMany { runs: u64 },
-    /// The cluster had no leader until it was too late.
+    /// The cluster had no leader until it was too late to start the run.
     Missed,
 }
 
@@ -263,7 +263,7 @@ pub fn completed_by_run<'a>(tasks: impl Iterator<Item = &'a Arc<Task>>) -> BTree
     counts
 }
 
-/// How many records a job of that spec keeps.
+/// Returns how many history records a job with this spec keeps.
 pub fn records_kept(spec: &ServiceSpec) -> u64 {
     spec.schedule()
         .map_or(Schedule::HISTORY_RUNS, Schedule::history_runs)

@@ -1,9 +1,9 @@
 //! The cluster's format level, which keeps managers of different releases from diverging.
 //!
-//! A manager that replays an entry that it does not understand diverges from the others
+//! A manager that replays a log entry that it does not understand diverges from the others
 //! permanently. The state therefore has a level, and operations that need a higher one are not
-//! proposed. The leader raises the level as soon as all managers support the next one. It never
-//! decreases, because the managers' disks have been converted to it.
+//! proposed. The leader raises the level as soon as all managers support the next one. The level
+//! never decreases, because the data on the managers' disks has been converted to it.
 
 use std::fmt;
 use std::num::ParseIntError;
@@ -22,13 +22,13 @@ pub struct ClusterVersion(u32);
 impl ClusterVersion {
     /// The level of releases that predate format levels.
     pub const FIRST: Self = Self(1);
-    /// Encryption at rest and autolock, root rotation, certificate revocation, expiring join
+    /// Adds encryption at rest and autolock, root rotation, certificate revocation, expiring join
     /// tokens, cluster-wide registry credentials, quorum recovery, the audit log, autoscaling,
     /// alerts, webhooks and graceful host shutdown.
     pub const SECOND: Self = Self(2);
-    /// Subnets that avoid the hosts' networks, node-local networks, standalone containers on
-    /// overlays, changing node addresses, access of tasks to their host, volume bindings and moves, and
-    /// tasks that are kept when their node returns.
+    /// Adds subnet allocation that avoids the hosts' networks, node-local networks, standalone
+    /// containers on overlays, changes of node addresses, access from tasks to their host, volume
+    /// bindings and moves, and keeping a task when its node returns after being down.
     pub const THIRD: Self = Self(3);
     /// The newest level that this build supports.
     pub const NEWEST: Self = Self::THIRD;

@@ -7,8 +7,9 @@ use swarmr_spec::local_network::LocalNetworkSpec;
 
 use super::meta::Meta;
 
-/// The definition from which each node creates its own network. The cluster assigns no addresses
-/// on it, so it has no virtual IPs and no cluster-wide names.
+/// The definition of a node-local network, from which each node creates its own instance. The
+/// cluster assigns no addresses on this network, so it has no virtual IPs and no cluster-wide DNS
+/// names.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LocalNetwork {
     pub id: NetworkId,

@@ -1,4 +1,4 @@
-//! An overlay network and who holds which of its addresses.
+//! Overlay networks and the allocation of their addresses.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::ops::{Deref, Range};
@@ -29,25 +29,28 @@ pub struct Network {
     /// The offset at which the search for a free address continues, so that a freed address is not
     /// reused while peers may still have its previous owner cached.
     pub next_offset: u32,
-    /// Set if its spec has a range or a gateway, and the cluster's level honours them.
+    /// Set if the spec has an IP range or a gateway, and the cluster's format level supports these
+    /// options.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub layout: Option<Layout>,
 }
 
-/// The parts of a subnet that `--ip-range` and `--gateway` chose.
+/// The allocation range and the gateway of a subnet, as set by `--ip-range` and `--gateway`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Layout {
-    /// Addresses are allocated only from it.
+    /// If set, addresses are allocated only from this range.
     pub range: Option<Subnet>,
     /// The offset of the address that is reserved as the gateway.
     pub gateway: u32,
 }
 
 impl Layout {
-    /// The offset of the gateway if none was chosen. Listings show it, so it is kept free.
+    /// The default offset of the gateway. Network listings show this address as the gateway, so it
+    /// is never allocated.
     pub(crate) const GATEWAY: u32 = 1;
 
-    /// `None` if the spec leaves both to the defaults.
+    /// Reads the layout from a spec. Returns `None` if the spec uses the default range and the
+    /// default gateway.
     pub fn of(spec: &NetworkSpec, subnet: Subnet) -> Option<Self> {
         let config = spec.ipam.config.iter().find(|it| !it.is_ipv6())?;
         let range = config.ip_range.parse::<Subnet>().ok();
@@ -62,7 +65,8 @@ impl Layout {
 /// The owner of an address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Holder {
-    /// A node's own address on its bridge: the gateway of the containers there.
+    /// A node's own address on its bridge for this network, which is the gateway of that node's
+    /// containers.
     Gateway(NodeId),
     /// A service's virtual address.
     Service(ServiceId),
@@ -78,7 +82,7 @@ pub enum Holder {
 #[serde(from = "OrdMap<u32, Holder>", into = "OrdMap<u32, Holder>")]
 pub struct Held {
     holders: OrdMap<u32, Holder>,
-    /// The offset of each node's own address: found without a search through all.
+    /// An index of `holders`: the offset of each node's gateway address.
     gateways: OrdMap<NodeId, u32>,
 }
 
@@ -147,7 +151,7 @@ impl Network {
         Prefix::of_network(self.subnet, self.subnet6)
     }
 
-    /// The IPv6 address beside an address of this network.
+    /// Returns the IPv6 address that is derived from an IPv4 address of this network.
     pub fn twin(&self, address: Ipv4Addr) -> Option<Ipv6Addr> {
         Some(self.subnet6?.host(self.subnet.offset(address)?))
     }
@@ -157,13 +161,14 @@ impl Network {
         self.subnet.host(*self.held.gateways.get(&node)?)
     }
 
-    /// The nodes that take part, with their addresses.
+    /// Returns the nodes on this network, each with its gateway address.
     pub fn gateways(&self) -> impl Iterator<Item = (NodeId, Ipv4Addr)> {
         let gateways = self.held.gateways.iter();
         gateways.filter_map(|(node, offset)| Some((*node, self.subnet.host(*offset)?)))
     }
 
-    /// Addresses that a task more on that node takes: its own, and the node's where it has none.
+    /// Returns how many addresses one more task on `node` needs: one for the task, and one for the
+    /// node's gateway if the node is not on this network yet.
     pub fn needed_by(&self, node: NodeId) -> u64 {
         1 + u64::from(self.gateway(node).is_none())
     }
@@ -196,7 +201,7 @@ impl Network {
         self.usable().saturating_sub(held as u64)
     }
 
-    /// Addresses that can be allocated.
+    /// Returns the size of the allocation pool, including addresses that are in use.
     pub fn usable(&self) -> u64 {
         self.pool().len() as u64
     }

@@ -30,7 +30,8 @@ pub struct Node {
     pub id: NodeId,
     pub meta: Meta,
     pub spec: NodeSpec,
-    /// The version at which its operator last changed the spec; 0 where an older swarmr wrote it.
+    /// The object version at which an operator last changed the spec. 0 if an older release wrote
+    /// the node.
     #[serde(default)]
     pub spec_written: u64,
     pub description: NodeDescription,
@@ -53,7 +54,7 @@ pub struct Node {
     /// The last host shutdown that it reported; see [`Node::goes_down`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shutdown: Option<Shutdown>,
-    /// The networks that it cannot run tasks on. Derived from the descriptions of all nodes.
+    /// The networks that the node cannot run tasks on. Derived from the descriptions of all nodes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub blocked_networks: BTreeMap<NetworkId, BlockedNetwork>,
 }
@@ -61,14 +62,16 @@ pub struct Node {
 /// A graceful shutdown or reboot of a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shutdown {
-    /// The daemon start that reported the shutdown. A different start shows that the host is back.
+    /// The `NodeDescription::start` of the daemon that reported the shutdown. Once the node reports
+    /// a different value, the host has restarted.
     pub start: u64,
     /// When the node's remaining tasks are stopped.
     pub deadline: Timestamp,
 }
 
 impl Node {
-    /// Returns the range of versions that have the current spec, and so are accepted in an update.
+    /// Returns the object versions since the spec last changed. An update that names any of them is
+    /// accepted.
     pub fn current_versions(&self) -> RangeInclusive<u64> {
         let current = self.meta.version;
         match self.spec_written {
@@ -109,7 +112,8 @@ impl Node {
         [self.ip(), self.data_path_addr.into()]
     }
 
-    /// Returns since when the node has accepted tasks. Meaningful only if it does.
+    /// Returns the time at which the node last began to accept tasks. Meaningful only while it
+    /// accepts them.
     pub fn takes_tasks_since(&self) -> Timestamp {
         self.status.since.max(self.availability_since)
     }
@@ -131,7 +135,8 @@ impl Node {
         self.drain_deadline.into_iter().chain(shutdown).min()
     }
 
-    /// Returns whether its host is shutting down, which first moves its tasks away.
+    /// Returns whether the host is shutting down. Its tasks are moved to other nodes before it
+    /// powers off.
     pub fn goes_down(&self) -> bool {
         !self.is_down() && self.last_shutdown().is_some()
     }
@@ -164,7 +169,8 @@ impl Node {
         }
     }
 
-    /// Returns whether the node's tasks are being moved away in turn.
+    /// Returns whether a drain is in progress: the node is up, its tasks must leave, and the
+    /// deadline has not passed.
     pub fn is_draining(&self, now: Timestamp) -> bool {
         !self.is_down()
             && self.is_drained()
@@ -175,18 +181,20 @@ impl Node {
         matches!(self.status.state, NodeState::Down)
     }
 
-    /// Whether its daemon has stopped responding on a live host. It keeps its tasks and their traffic,
-    /// but takes no new ones.
+    /// Returns whether the node's daemon has stopped responding although its host is up. The node
+    /// keeps its tasks and their traffic, but accepts no new tasks.
     pub fn is_unreachable(&self) -> bool {
         self.status.state == NodeState::Unknown && self.status.message == NodeStatus::UNREACHABLE
     }
 
-    /// Whether a call to its daemon is worth trying.
+    /// Returns whether the node's daemon is expected to respond: the node is neither down nor
+    /// unreachable.
     pub fn responds(&self) -> bool {
         !self.is_down() && !self.is_unreachable()
     }
 
-    /// When a node that is down or unreachable stopped responding, at the latest.
+    /// Returns when a node that is down or unreachable stopped responding. If the leader did not
+    /// record that time, returns the time of the status change, which is an upper bound.
     pub fn silent_since(&self) -> Timestamp {
         self.status.silent_since.unwrap_or(self.status.since)
     }
@@ -198,7 +206,7 @@ impl Node {
         constraints.find(|text| !text.parse::<Constraint>().is_ok_and(|it| it.holds(&facts)))
     }
 
-    /// Whether the spec's image supports its architecture and operating system.
+    /// Returns whether the spec's image supports the node's architecture and operating system.
     pub fn runs_platform_of(&self, spec: &ServiceSpec) -> bool {
         let placement = spec.task_template.placement.as_ref();
         let platforms = placement.map_or(&[][..], |placement| &placement.platforms);
@@ -216,7 +224,7 @@ impl Node {
 /// A manager's membership in the Raft group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RaftMember {
-    /// Never used again, even by the same node.
+    /// The manager's Raft ID. IDs are never reused, even if the same node becomes a manager again.
     pub raft_id: u64,
 }
 
@@ -224,17 +232,17 @@ pub struct RaftMember {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct NodeDescription {
     pub hostname: String,
-    /// As the kernel names it: `x86_64`, `aarch64`.
+    /// The CPU architecture, as the kernel names it: `x86_64`, `aarch64`.
     pub architecture: String,
-    /// `linux`.
+    /// The operating system: `linux`.
     pub os: String,
     pub nano_cpus: i64,
     pub memory_bytes: i64,
     pub engine_version: String,
     pub engine_labels: Labels,
-    /// Kind and name: `("Network", "bridge")`.
+    /// The engine's plugins, by kind and name, such as `("Network", "bridge")`.
     pub plugins: Vec<(String, String)>,
-    /// The opaque resources that it advertises.
+    /// The generic resources that the node advertises.
     #[serde(default)]
     pub generic_resources: Vec<GenericResource>,
     #[serde(default)]
@@ -248,8 +256,8 @@ pub struct NodeDescription {
     /// `None` for releases that do not report it.
     #[serde(default)]
     pub release: Option<Release>,
-    /// A random number generated at each daemon start, which distinguishes hosts with a cloned
-    /// disk. 0 for older releases.
+    /// A random number generated at each daemon start. It distinguishes hosts that have the same
+    /// node identity because a disk was cloned. 0 for older releases.
     #[serde(default)]
     pub start: u64,
     #[serde(default)]
@@ -300,8 +308,8 @@ pub struct NodeStatus {
 }
 
 impl NodeStatus {
-    /// The message of a node that left the cluster. Its ID is never reused: a host that joins again
-    /// gets a new one.
+    /// The status message of a node that left the cluster. The node's ID is never reused: a host
+    /// that joins again gets a new one.
     pub const LEFT: &'static str = "the node left";
     /// The message of a node in the state `Unknown` whose host responds although its daemon does not.
     pub const UNREACHABLE: &'static str =
@@ -315,9 +323,9 @@ impl NodeStatus {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum NodeState {
-    /// It has not connected yet, or its daemon does not respond on a live host.
+    /// The node has not connected yet, or its daemon does not respond although its host is up.
     Unknown,
     Ready,
-    /// It has been unresponsive for too long, and its tasks are replaced.
+    /// The node has been unresponsive for too long, and its tasks are replaced.
     Down,
 }

@@ -5,7 +5,7 @@ use swarmr_spec::secret::SecretPayload;
 
 use super::meta::Meta;
 
-/// One registry.
+/// A registry and the cluster's credentials for it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Registry {
     /// The registry's host, with its port if one is given.
@@ -14,7 +14,7 @@ pub struct Registry {
     pub credential: Credential,
 }
 
-/// How nodes log in.
+/// The way in which nodes authenticate to a registry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Credential {
     Login {

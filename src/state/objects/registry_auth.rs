@@ -1,8 +1,8 @@
 //! Registry credentials that are stored with a service.
 //!
-//! Docker stores credentials in each spec. Here a service keeps the newest for each registry, so a
-//! rollback finds the ones that it needs, and new credentials take effect without replacing any
-//! task.
+//! Docker stores credentials in each spec. Here a service keeps the newest credentials for each
+//! registry, outside its specs. A rollback therefore finds the credentials that it needs, and new
+//! credentials take effect without replacing any task.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -155,7 +155,8 @@ pub enum Rejected {
     Volume { name: String, problem: String },
 }
 
-/// Docker's wording for the same error, which clients match.
+/// Returns Docker's wording for an attempt to change an immutable field. Docker's clients match on
+/// this text.
 fn docker_phrase(unchangeable: &str) -> &'static str {
     match unchangeable {
         "the name" => "renaming services is not supported: ",
@@ -187,7 +188,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// As Docker's messages and events name it.
+    /// Returns the kind's name, as used in Docker's messages and events.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Cluster => "swarm",

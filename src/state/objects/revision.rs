@@ -17,7 +17,8 @@ pub struct Revision {
     pub at: Timestamp,
     pub cause: RevisionCause,
     pub spec: Arc<ServiceSpec>,
-    /// The spec version of its tasks, so that a rollback recognizes tasks that were never replaced.
+    /// The spec version that this revision's tasks carry, so that a rollback recognizes tasks that
+    /// were never replaced.
     pub spec_version: u64,
 }
 

@@ -1,15 +1,15 @@
 //! Rotation of the cluster's root CA without downtime.
 //!
 //! From the start of a rotation, managers sign with the new authority, whose root is cross-signed
-//! by the old one. Both kinds of certificate are therefore accepted by nodes that trust only the
-//! old root, and by nodes that trust both. Each node gets a new certificate and trusts both roots.
-//! When all have done so, the old root is retired, and nodes renew once more to get a certificate
-//! without it.
+//! by the old one. Certificates from either authority are therefore accepted both by nodes that
+//! trust only the old root and by nodes that trust both roots. Each node gets a new certificate and
+//! starts to trust both roots. When all nodes have done so, the old root is retired, and nodes
+//! renew once more to get a certificate without it.
 //!
 //! In an emergency, an attacker may hold the old root's key and could impersonate any node. The old
-//! root is then retired as soon as the responsive nodes have moved. The other nodes no longer trust
-//! any legitimate peer, so the new root cannot be sent to them securely. They learn it from a join
-//! token, and the managers recognize them by their keys.
+//! root is then retired as soon as the responsive nodes have their new certificates. The other
+//! nodes no longer trust any legitimate peer, so the new root cannot be sent to them securely. They
+//! learn it from a join token, and the managers recognize these nodes by their public keys.
 
 use std::sync::Arc;
 
@@ -20,8 +20,8 @@ use super::cluster::{Authority, JoinTokens};
 use super::node::Node;
 use crate::State;
 
-/// How long an emergency rotation waits for responsive nodes, which normally move within a second
-/// or two.
+/// How long an emergency rotation waits for responsive nodes to get a certificate under the new
+/// root. They normally do so within a second or two.
 const EMERGENCY_TIMEOUT: Nanos = Nanos::from_secs(10);
 
 /// The incoming certificate authority.
@@ -88,9 +88,10 @@ impl State {
         })
     }
 
-    /// Returns whether the old root can be retired now. An emergency rotation ignores nodes that
-    /// are down and, after a timeout, all others. A majority of the managers must still have moved,
-    /// or the cluster would lose its quorum.
+    /// Returns whether the old root can be retired now. A normal rotation waits until all nodes
+    /// have a new certificate. An emergency rotation does not wait for nodes that are down, and
+    /// waits for the others only until a timeout. It still requires a majority of the managers to
+    /// have a new certificate, because the cluster would otherwise lose its quorum.
     pub fn former_root_can_go(&self, now: Timestamp) -> bool {
         let Some(rotation) = self.rotation() else {
             return false;

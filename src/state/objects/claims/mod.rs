@@ -14,7 +14,8 @@ pub use taken::ClaimedResources;
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Claims {
-    /// Named resources individually, and counted resources with their amount.
+    /// The generic resources: one entry for each named resource, and one with the amount for each
+    /// counted kind.
     pub generic: Vec<GenericResource>,
     pub devices: Vec<ClaimedDevice>,
 }

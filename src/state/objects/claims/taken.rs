@@ -71,7 +71,7 @@ impl ClaimedResources {
         self.devices.retain(|(known, _), _| known != kind);
     }
 
-    /// How many of a counted kind are taken.
+    /// Returns how many units of a counted resource are in use.
     pub fn count(&self, kind: &str) -> i64 {
         self.counts.get(kind).copied().unwrap_or(0)
     }

@@ -21,7 +21,7 @@ pub struct ResourceRequest<'a> {
 /// A requirement that a node cannot satisfy.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Shortage {
-    /// Fewer are free than requested.
+    /// Fewer units of a generic resource are free than requested.
     Generic { kind: String, asked: i64, free: i64 },
     /// A resource that was requested by name is taken or does not exist.
     Named {
@@ -109,7 +109,8 @@ impl<'a> ResourceRequest<'a> {
             given: BTreeSet::new(),
             short: Vec::new(),
         };
-        // Allocate named requests first, because a counted request can use any of the others.
+        // Allocate resources that are requested by name first, because a request for a count can
+        // use any that remain.
         for resource in self.generic {
             if let GenericResource::Named(named) = resource {
                 allocator.name(&named.kind, &named.value, resource);
@@ -147,7 +148,7 @@ struct Allocator<'a> {
     node: &'a NodeDescription,
     taken: &'a ClaimedResources,
     claims: Claims,
-    /// Devices of `claims`, by kind and id.
+    /// The devices that are already in `claims`, by kind and ID.
     given: BTreeSet<(&'a str, &'a str)>,
     short: Vec<Shortage>,
 }
