@@ -10,8 +10,7 @@ use crate::objects::cluster::{Authority, JoinTokens};
 use crate::objects::level::Release;
 use crate::objects::node::NodeDescription;
 
-/// Returns the settings of a new cluster with this first node.
-/// Returns the operation that creates a cluster with one manager.
+/// Returns the operation that creates a cluster with `first_node` as its only manager.
 pub fn begun_by(first_node: AddNode) -> InitCluster {
     let pool: Subnet = "10.0.0.0/24".parse().expect("a subnet");
     InitCluster {

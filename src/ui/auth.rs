@@ -29,7 +29,7 @@ pub(crate) struct Authenticator {
     secret: u128,
 }
 
-/// Permissions by the hash of their secret.
+/// Grants, keyed by the hash of the link code or session secret.
 type Table = BTreeMap<SecretHash, Grant>;
 
 #[derive(Debug, Clone)]
@@ -97,7 +97,8 @@ impl Authenticator {
             let invitation = find(&self.sessions, session, visit.now())?;
             Some((session, visit.as_guest(invitation)?))
         });
-        // A session takes precedence over a certificate, because the user chose the link's role.
+        // A session takes precedence over a certificate, because the user deliberately signed in
+        // with the role of the sign-in link.
         let (who, insider, has_session) = match guest {
             Some((session, insider)) => (session.to_owned(), insider, true),
             None => {
@@ -120,8 +121,8 @@ impl Authenticator {
     }
 }
 
-/// Returns the session cookie's name. It is specific to this manager, because others may share its
-/// address.
+/// Returns the session cookie's name. The name includes this manager's ID, because several managers
+/// may be reached at the same address.
 pub(crate) fn cookie_name(visit: &UiRequest) -> String {
     format!("swarmr-{}", short_id(&visit.here()))
 }

@@ -16,7 +16,7 @@ pub(crate) struct Chart<'a> {
     pub(crate) now: Option<f64>,
     /// One value per time step, oldest first. A missing value leaves a gap.
     pub(crate) figures: &'a [Option<f64>],
-    /// Minimum height of the y axis, which otherwise extends to the highest value.
+    /// Minimum for the upper end of the y axis. The axis extends further if a value is higher.
     pub(crate) least: f64,
     pub(crate) write: fn(Option<f64>) -> String,
 }

@@ -68,9 +68,9 @@ impl Draft {
         }
     }
 
-    /// Converts the draft to a stack with warnings, or returns its errors. Some inputs take long,
-    /// so drafts are converted one at a time, on a blocking thread that cannot delay the cluster's
-    /// heartbeats.
+    /// Converts the draft to a stack with warnings, or returns its errors. Some inputs take a long
+    /// time, so drafts are converted one at a time, and on a blocking thread so that they cannot
+    /// delay the cluster's heartbeats.
     async fn understood(&self) -> Result<(Stack, Vec<Finding>), Vec<Finding>> {
         let (draft, turn) = (self.clone(), TURN.acquire().await);
         let reading = spawn_blocking(move || {
@@ -101,8 +101,8 @@ impl Draft {
         ]);
         loop {
             match swarmr_compose::convert(&request, &files) {
-                // Mark each requested file as unreadable. None is requested twice, so the loop
-                // terminates.
+                // Mark each file that the loader requests as unreadable. The loader requests no
+                // file twice, so the loop terminates.
                 Outcome::Wants(paths) => files.extend(paths.into_iter().map(|path| {
                     let content = Content::Unreadable(NO_FILES.to_owned());
                     (path, content)
@@ -144,7 +144,7 @@ pub(crate) async fn submit(visitor: &UiUser, form: &Query) -> Response<Body> {
     let wanted = form.get("do").unwrap_or_default();
     let made = draft.understood().await;
     if wanted == "check" {
-        // The script sends this while the user types.
+        // `compose.js` sends this request while the user types.
         let findings = made.map_or_else(|found| found, |(_, found)| found);
         return reply::html(StatusCode::OK, render_findings(&findings));
     }

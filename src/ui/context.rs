@@ -20,10 +20,11 @@ use tokio::time::Instant;
 use crate::feed::Feed;
 use crate::view::View;
 
-/// Maximum number of services, waiting tasks and nodes in explanations. A sample is enough, even of
-/// ten thousand.
+/// Maximum number of services, waiting tasks and nodes that explanations list. A sample is enough,
+/// even if there are ten thousand.
 const MAX_EXPLAINED: usize = 20;
-/// Interval for querying nodes again.
+/// Interval at which the data that comes from nodes (resource usage, images and volume sizes) is
+/// refreshed.
 const QUERY_INTERVAL: Duration = Duration::from_secs(15);
 /// Deadline for node queries in the initial page, so that slow nodes do not delay it.
 const INITIAL_DEADLINE: Duration = Duration::from_secs(1);
@@ -62,7 +63,8 @@ pub(crate) struct ViewData {
 /// The result of a query to the nodes.
 pub(crate) type QueryResult<T> = Arc<Result<T, String>>;
 
-/// One subscriber's cached node data, and its expiry time.
+/// The data that was last fetched from the nodes for one browser's subscription, and its expiry
+/// time.
 #[derive(Debug, Default)]
 pub(crate) struct NodeDataCache {
     until: Option<Instant>,
@@ -167,7 +169,7 @@ fn why(error: impl Into<Refusal>) -> String {
     error.into().message
 }
 
-/// The time range of charts, if that much data exists.
+/// The requested time range of charts. A chart is shorter if less data exists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Span {
     Hour,

@@ -39,7 +39,7 @@ const FIRST_GUESS: Duration = Duration::from_millis(5);
 /// Interval for rendering without a state change, because displayed ages still change.
 const REFRESH: Duration = Duration::from_secs(10);
 
-/// Returns the URL of the updates for a browser that already has this rendering.
+/// Returns the URL of the update stream for a browser that already shows `rendered`.
 pub(crate) fn href(visit: &UiRequest, rendered: &RenderedView) -> String {
     let (view, seen) = (encode(&visit.target), digest(&marks(rendered)));
     format!("{}?of={view}&seen={seen}", path(&["live"]))
@@ -100,7 +100,8 @@ pub(crate) fn follow(
         let mut live = live?;
         let events = live.next().await;
         let continues = events.is_some();
-        // The object is gone or access was revoked. Reloading the page shows which.
+        // No events means that the object is gone or access was revoked. Make the browser reload
+        // the page, which shows the reason.
         let events = events.unwrap_or_else(over);
         Some((events, continues.then_some(live)))
     });
@@ -189,7 +190,7 @@ fn changes(has: &[PartDigest], marks: &[PartDigest], rendered: &RenderedView) ->
     with_id(events.collect(), marks)
 }
 
-/// Replaces all parts at once, for when the set of parts has changed.
+/// Returns an event that replaces all parts at once. Used when the set of parts has changed.
 fn all(rendered: &RenderedView, marks: &[PartDigest]) -> String {
     with_id(vec![replacing("parts", &parts(rendered).0)], marks)
 }
@@ -198,7 +199,8 @@ fn replacing(id: &str, html: &str) -> String {
     event("part", &json!({"html": html, "id": id}))
 }
 
-/// Puts the ID on the last event, because only then has the browser received all of them.
+/// Joins the events and puts the event ID on the last one. The ID is the digest of the whole view,
+/// which the browser shows only once it has received all of the events.
 fn with_id(mut events: Vec<String>, marks: &[PartDigest]) -> String {
     if let Some(last) = events.last_mut() {
         last.insert_str(0, &format!("id: {}\n", digest(&marks)));

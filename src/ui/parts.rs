@@ -69,7 +69,8 @@ impl Part {
     }
 }
 
-/// The tone of a status. It is always conveyed by a word and a preceding symbol as well.
+/// The tone of a status, which selects its colour. A word and a preceding symbol always convey the
+/// same information.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Tone {
     Good,

@@ -49,7 +49,7 @@ pub(crate) fn plain(kind: &'static str, body: Body) -> Response<Body> {
         (CONTENT_TYPE, kind),
         (CONTENT_SECURITY_POLICY, POLICY),
         (X_CONTENT_TYPE_OPTIONS, "nosniff"),
-        // The UI's own forms must still send their origin.
+        // Not `no-referrer`, because the UI's own forms must still send their `Origin` header.
         (REFERRER_POLICY, "same-origin"),
         (CACHE_CONTROL, "no-store"),
     ];

@@ -25,8 +25,8 @@ struct Hit {
     href: String,
 }
 
-/// Redirects to an exact or sole match, or else lists the matches. The script requests only the
-/// list.
+/// Redirects to an exact or sole match, or else lists the matches. With the `list` parameter, which
+/// the page's script sends, it returns only the list.
 pub(crate) fn answer(visitor: &UiUser, query: &Query) -> Response<Body> {
     let (state, text) = (visitor.insider.state(), query.get("q").unwrap_or_default());
     let hits = hits(&state, text.trim());

@@ -42,11 +42,11 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Deadline for sending a message. Otherwise a browser that stops reading could keep typing after
 /// its access is revoked.
 const SEND_DEADLINE: Duration = Duration::from_secs(10);
-/// Ctrl-D, twice, because engines do not stop an exec when its terminal closes. A running command
-/// continues, and the shell exits after it.
+/// Ctrl-D twice, sent when the browser disconnects, because engines do not stop an exec when its
+/// terminal closes. A running command continues, and the shell exits after it.
 const EOF_KEYS: &[u8] = b"\x04\x04";
 const EOF_DEADLINE: Duration = Duration::from_secs(1);
-/// Resizing is retried, because it only works once the command is running.
+/// Number of attempts to resize the terminal. Resizing works only once the command is running.
 const RESIZE_TRIES: u32 = 10;
 const RESIZE_PAUSE: Duration = Duration::from_millis(20);
 const CHUNK_BYTES: usize = 16 << 10;
@@ -80,7 +80,8 @@ pub(crate) fn open(
     permit: OwnedSemaphorePermit,
 ) -> Response<Body> {
     let mut response = Response::new(whole(Bytes::new()));
-    // A browser sends its user's cookies and certificate with any site's WebSocket request.
+    // Check the origin, because a browser sends its user's cookies and certificate with a WebSocket
+    // request from any site.
     let is_same_origin = !is_of_another_page(&visit.method, &visit.headers);
     let accepted = accept(&visit.headers).filter(|_| is_same_origin);
     let (Some(headers), Some(upgrade)) = (accepted, visit.upgrade.take()) else {
@@ -157,7 +158,8 @@ impl Shell {
                         result.map(|()| Some("You are no longer signed in."))
                     }
                 };
-                // If the shell has exited, nothing reads this.
+                // Send EOF to end the shell. The timeout is needed because nothing reads the input
+                // if the shell has already exited.
                 let _ = timeout(EOF_DEADLINE, shell.write_all(EOF_KEYS)).await;
                 reason?.map(str::to_owned)
             }

@@ -1,10 +1,10 @@
-//! The limit on the memory that the description of one tree may take.
+//! The memory limit for the paths, metadata and hashes that are kept for one directory tree.
 
 use crate::error::{Error, Result};
 
-/// Enough for about five million files.
+/// The memory limit, which is enough for about five million files.
 const BYTES_MAX: usize = 2 << 30;
-/// The fixed cost of one path in a map.
+/// Estimated memory overhead of one path in a map, in addition to its names and attributes.
 const ENTRY_BYTES: usize = 320;
 
 #[derive(Debug, Default)]

@@ -1,4 +1,4 @@
-//! Reading a file's content without its holes, while it may change.
+//! Reading of files that may be sparse, and that may change while they are read.
 
 use std::fs::File;
 use std::io;
@@ -14,7 +14,8 @@ pub(crate) fn is_sparse(file: &File, size: u64) -> bool {
     rustix::fs::seek(file, SeekFrom::Hole(0)).is_ok_and(|hole| hole < size)
 }
 
-/// The next range with data at or after `from`, cut off at `size`. It is never empty.
+/// Returns the next byte range with data at or after `from`, truncated at `size`. The range is
+/// never empty.
 pub(crate) fn next_extent(file: &File, from: u64, size: u64) -> io::Result<Option<Range<u64>>> {
     if from >= size {
         return Ok(None);
@@ -47,7 +48,7 @@ pub(crate) fn read_padded(file: &File, mut offset: u64, mut buffer: &mut [u8]) -
     Ok(())
 }
 
-/// `bytes` without the zeros at its end.
+/// Returns `bytes` without its trailing zeros.
 pub(crate) fn trim_zeros(mut bytes: &[u8]) -> &[u8] {
     while let Some((rest, last)) = bytes.split_last_chunk::<32>()
         && *last == [0; 32]

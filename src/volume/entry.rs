@@ -27,7 +27,8 @@ pub(crate) enum Kind {
     BlockDevice(u64),
 }
 
-/// The access time is passed separately: reading changes it, so copies are not compared by it.
+/// A file's preserved metadata. The access time is passed separately, because reading a file
+/// changes it, so it must not be part of the comparison of two copies.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Metadata {
     /// Permission bits, with set-user-ID, set-group-ID and sticky.
@@ -35,13 +36,13 @@ pub(crate) struct Metadata {
     pub(crate) uid: u32,
     pub(crate) gid: u32,
     pub(crate) modified: Time,
-    /// Includes ACLs and file capabilities.
+    /// Extended attributes, including ACLs and file capabilities.
     pub(crate) xattrs: Xattrs,
 }
 
 pub(crate) type Xattrs = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// Since the Unix epoch.
+/// A time since the Unix epoch.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Time {
     pub(crate) seconds: i64,
@@ -56,7 +57,7 @@ impl Entry {
         }
     }
 
-    /// An estimate of its memory on the heap.
+    /// Estimates the heap memory that the entry uses, in bytes.
     pub(crate) fn heap_bytes(&self) -> usize {
         let target = match &self.kind {
             Kind::Symlink(target) => target.len(),

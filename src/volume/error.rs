@@ -27,7 +27,7 @@ pub enum Error {
     /// The copy differs from the source. Another round repairs it.
     #[error("verification failed: {0}")]
     Mismatch(String),
-    /// The source failed.
+    /// The source node of a transfer reported an error.
     #[error("{message}")]
     Peer { message: String, is_permanent: bool },
 }

@@ -40,7 +40,7 @@ pub fn message(bytes: &[u8]) -> Option<()> {
     Some(())
 }
 
-/// Valid input for [`message`].
+/// Returns valid sample inputs for [`message`].
 pub fn messages() -> Vec<Vec<u8>> {
     let path = TreePath::parse(b"a/b").unwrap_or_default();
     let put = |kind| Message::Put {

@@ -1,8 +1,8 @@
 //! A handle on one inode, through which it is inspected, opened and changed.
 //!
-//! The handle is an `O_PATH` descriptor, so taking it has no side effects, even on a device or a
-//! FIFO. Calls that need a path get `/proc/self/fd/N`. That names the inode itself, also if it is a
-//! symbolic link, whatever a container renames meanwhile.
+//! The handle is an `O_PATH` descriptor, so opening it has no side effects, even on a device or a
+//! FIFO. System calls that need a path get `/proc/self/fd/N`. That path refers to the inode itself,
+//! even if the inode is a symbolic link or a container renames files meanwhile.
 
 use std::fs::{self, File, Permissions};
 use std::io;
@@ -18,11 +18,12 @@ use crate::entry::{Entry, Kind, Metadata, Time, Xattrs};
 use crate::error::{Context as _, Error, Result};
 use crate::path::TreePath;
 
-/// All extended attributes of one inode.
+/// Maximum total size of the extended attributes of one inode.
 const XATTRS_BYTES_MAX: usize = 512 << 10;
 /// The kernel's limit for one value, and for the list of names.
 const XATTR_BYTES_MAX: usize = 64 << 10;
-/// Attributes that the host assigns by its own policy or derives from others.
+/// Extended attributes that are not copied, because the host assigns them by its own policy or
+/// derives them from other attributes.
 const HOST_XATTRS: [&[u8]; 4] = [
     b"security.selinux",
     b"security.evm",
@@ -34,11 +35,12 @@ const PERMISSION_BITS: u32 = 0o7777;
 #[derive(Debug)]
 pub(crate) struct Inode {
     handle: File,
-    /// As of when the handle was taken, or its metadata last set.
+    /// The inode's status when the handle was opened, or when its metadata was last set.
     pub(crate) stat: fs::Metadata,
 }
 
-/// The part of `stat` that changes when an inode is changed or replaced.
+/// The fields of `stat` that change when an inode is modified or replaced. Comparing stamps detects
+/// changes without reading the file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Stamp {
     pub(crate) device: u64,
@@ -49,7 +51,8 @@ pub(crate) struct Stamp {
 }
 
 impl Inode {
-    /// The root of a tree. The host's administrator controls this path, so links in it are followed.
+    /// Opens the root of a tree. The host's administrator controls this path, so symbolic links in
+    /// it are followed.
     pub(crate) fn root(path: &Path) -> Result<Self> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let handle = rustix::fs::open(path, flags, Mode::empty());
@@ -62,7 +65,7 @@ impl Inode {
         Ok(Self { handle, stat })
     }
 
-    /// An entry of this directory; `None` if there is none.
+    /// Opens an entry of this directory. Returns `None` if it does not exist.
     pub(crate) fn child(&self, name: &[u8]) -> io::Result<Option<Self>> {
         let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         match rustix::fs::openat(self, name, flags, Mode::empty()) {
@@ -129,7 +132,8 @@ impl Inode {
         time(self.stat.atime(), self.stat.atime_nsec())
     }
 
-    /// The bytes of a regular file's content, without holes.
+    /// Returns the size of a regular file's content in bytes, excluding holes. Returns 0 for other
+    /// file types.
     pub(crate) fn data_bytes(&self) -> u64 {
         match self.stat.is_file() {
             true => self.stat.size().min(self.stat.blocks().saturating_mul(512)),
@@ -201,8 +205,9 @@ impl Inode {
         Ok(xattrs)
     }
 
-    /// Sets the owner first, because that clears set-user-ID bits and file capabilities, and the mode
-    /// after the attributes, because an ACL changes it.
+    /// Applies metadata to the inode. The owner is set first, because changing it clears
+    /// set-user-ID bits and file capabilities. The mode is set after the extended attributes,
+    /// because setting an ACL changes the mode.
     pub(crate) fn set_metadata(
         &mut self,
         path: &TreePath,
@@ -255,7 +260,7 @@ impl Inode {
         Ok(())
     }
 
-    /// Removes an entry of this directory with everything below it. A missing entry is success.
+    /// Removes an entry of this directory recursively. Succeeds if the entry does not exist.
     pub(crate) fn remove_child(&self, name: &[u8], path: &TreePath) -> Result<()> {
         match rustix::fs::unlinkat(self, name, AtFlags::empty()) {
             Ok(()) | Err(Errno::NOENT) => return Ok(()),

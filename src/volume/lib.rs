@@ -1,8 +1,9 @@
 //! Directory trees of volumes: incremental copies ([`sync`]) and tar archives ([`archive`]).
 //!
-//! All calls block, and know nothing of engines or clusters. A running container controls the trees
-//! that are read, and a peer or a user controls the streams. So every path is resolved one component
-//! at a time from an open directory, no symbolic link is followed, and all sizes are bounded.
+//! All calls block, and the crate knows nothing about engines or clusters. Its input is untrusted:
+//! a running container controls the trees that are read, and a peer or a user controls the streams.
+//! Every path is therefore resolved one component at a time from an open directory, no symbolic
+//! link is followed, and all sizes are bounded.
 
 pub mod archive;
 mod budget;

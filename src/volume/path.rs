@@ -1,4 +1,4 @@
-//! Paths that cannot leave their tree.
+//! Validated relative paths, which cannot escape from the root of their directory tree.
 
 use std::fmt;
 
@@ -6,11 +6,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::{Error, Result};
 
-/// Each level holds a file descriptor and a stack frame during a walk.
+/// Maximum depth of a path. Each level holds a file descriptor and a stack frame during a walk.
 pub(crate) const DEPTH_MAX: usize = 512;
 const BYTES_MAX: usize = 16 << 10;
 const NAME_BYTES_MAX: usize = 255;
-/// Sorts before every byte of a name, so that paths sort in the order of a depth-first walk.
+/// The separator between the components of a path. It sorts before every byte of a name, so that
+/// paths sort in the order of a depth-first walk.
 const SEPARATOR: u8 = 0;
 
 /// A path below the root of a tree, without `.` and `..`. The default is the root.
@@ -59,7 +60,7 @@ impl TreePath {
         names.filter(|name| !name.is_empty())
     }
 
-    /// The parent and the last name.
+    /// Splits the path into its parent and its last component. Fails for the root.
     pub(crate) fn split(&self) -> Result<(Self, &[u8])> {
         match self.0.iter().rposition(|byte| *byte == SEPARATOR) {
             Some(at) => Ok((Self(self.0[..at].to_vec()), &self.0[at + 1..])),
@@ -76,7 +77,7 @@ impl TreePath {
         ancestor.is_root() || matches!(rest, Some([] | [SEPARATOR, ..]))
     }
 
-    /// As tar writes it: `./a/b`.
+    /// Formats the path as tar writes it: `./a/b`.
     pub(crate) fn with_slashes(&self) -> Vec<u8> {
         let mut text = b".".to_vec();
         for name in self.names() {

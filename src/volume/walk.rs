@@ -10,17 +10,18 @@ use crate::error::{Context as _, Error, Result};
 use crate::inode::Inode;
 use crate::path::TreePath;
 
-/// One name in a tree.
+/// One directory entry that the walk visits.
 pub(crate) struct Visit<'a> {
     pub(crate) path: &'a TreePath,
     pub(crate) inode: &'a Inode,
-    /// The first name of the same inode, if this is a later one.
+    /// The first path at which the walk found this inode, if this entry is a later hard link to it.
     pub(crate) link_to: Option<&'a TreePath>,
 }
 
 type Visitor<'a> = &'a mut dyn FnMut(Visit<'_>) -> Result<()>;
 
-/// Visits the root and everything below it in the order of [`TreePath`]. Skips what disappears.
+/// Visits the root and everything below it in the order of [`TreePath`]. Skips entries that
+/// disappear during the walk.
 pub(crate) fn walk(root: &Inode, visitor: Visitor<'_>) -> Result<()> {
     let mut walk = Walk {
         visitor,
@@ -33,7 +34,7 @@ pub(crate) fn walk(root: &Inode, visitor: Visitor<'_>) -> Result<()> {
 
 struct Walk<'a> {
     visitor: Visitor<'a>,
-    /// By device and inode number.
+    /// The first path of each inode that has several hard links, by device and inode number.
     first_names: HashMap<(u64, u64), TreePath>,
     budget: Budget,
 }
@@ -63,8 +64,8 @@ impl Walk<'_> {
     }
 }
 
-/// The bytes of all files' content, without holes, and with hard links counted once. `proceed` is
-/// called for every file and cancels by failing.
+/// Returns the total size of all files' content in bytes, excluding holes and counting hard links
+/// once. `proceed` is called for every entry, and cancels the walk by returning an error.
 pub fn disk_usage(root: &Path, proceed: &mut dyn FnMut() -> io::Result<()>) -> Result<u64> {
     data_bytes(&Inode::root(root)?, &mut || {
         proceed().map_err(Error::Stream)

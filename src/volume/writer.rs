@@ -1,4 +1,5 @@
-//! Creating and removing the entries of a tree, without ever leaving it.
+//! Creates and removes the entries of a directory tree, without ever accessing a path outside of
+//! it.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -12,9 +13,9 @@ use crate::error::{Context as _, Error, Result};
 use crate::inode::Inode;
 use crate::path::TreePath;
 
-/// New entries are private until they get their metadata.
+/// The mode of a new directory, which only its owner can access until its real metadata is set.
 const PRIVATE: Mode = Mode::RWXU;
-/// For a parent directory that an archive does not list.
+/// The mode of a parent directory that an archive does not list.
 const IMPLIED: Mode = Mode::from_raw_mode(0o755);
 
 pub(crate) struct Writer {
@@ -37,8 +38,8 @@ impl Writer {
         })
     }
 
-    /// Creates an entry in place of whatever has its path. An existing directory keeps its content,
-    /// and a regular file is left empty.
+    /// Creates an entry, replacing whatever is at its path. An existing directory keeps its
+    /// content, and a regular file is created empty.
     pub(crate) fn put(&mut self, path: &TreePath, entry: &Entry, accessed: Time) -> Result<()> {
         let (file_type, device) = match &entry.kind {
             Kind::Directory => return self.put_directory(path, &entry.metadata, accessed),
@@ -65,7 +66,8 @@ impl Writer {
         inode.set_metadata(path, &entry.metadata, accessed)
     }
 
-    /// Creates an empty regular file in place of whatever has its path, open for reading and writing.
+    /// Creates an empty regular file, replacing whatever is at its path, and opens it for reading
+    /// and writing.
     pub(crate) fn create_file(&mut self, path: &TreePath) -> Result<Inode> {
         // With EXCL, a symbolic link is not followed.
         let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
@@ -90,7 +92,7 @@ impl Writer {
         Ok(Some(inode))
     }
 
-    /// Removes an entry with everything below it. A missing entry is success.
+    /// Removes an entry recursively. Succeeds if the entry does not exist.
     pub(crate) fn remove(&mut self, path: &TreePath) -> Result<()> {
         if self.find(path)?.is_none() {
             return Ok(());
@@ -131,7 +133,7 @@ impl Writer {
         };
         let found = self.find(first)?.filter(|found| !found.stat.is_dir());
         found.ok_or_else(missing)?;
-        // tar writes such a link for a file that it is given twice.
+        // tar writes a hard link from a path to itself if it is given the same file twice.
         if path == first {
             return Ok(());
         }
@@ -142,7 +144,8 @@ impl Writer {
         })
     }
 
-    /// Calls `make` with the parent directory and the name, and again after removing an obstacle.
+    /// Calls `make` with the parent directory and the entry's name. If an entry with that name
+    /// exists, removes it and calls `make` again.
     fn create<T>(
         &mut self,
         path: &TreePath,

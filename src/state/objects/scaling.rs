@@ -17,10 +17,10 @@ use super::service::Service;
 pub struct Scaling {
     /// The log index of the last write. A decision that was based on an older one is rejected.
     pub written: u64,
-    /// The replica counts that were needed recently, highest first. Empty while all replicas are
-    /// needed.
+    /// The replica counts that the load required recently, highest first. Empty while the load
+    /// requires all current replicas.
     pub peaks: Vec<Peak>,
-    /// The last changes, oldest first.
+    /// The most recent changes of the replica count, oldest first.
     pub steps: Vec<ScaleStep>,
     /// The replica count that a user last requested.
     pub asked: Option<u64>,
@@ -47,15 +47,16 @@ pub struct ScaleStep {
 impl Scaling {
     /// Number of scaling steps kept in the history.
     const STEPS: usize = 10;
-    /// Number of buckets into which the window is divided. This limits a service to a few log
-    /// entries a minute.
+    /// Number of buckets into which the observation window is divided. An unchanged or lower need
+    /// is recorded only once per bucket, which limits a service to a few log entries a minute.
     const PARTS: i64 = 10;
     /// Maximum gap between observations. After a longer one, all replicas are assumed to have been
     /// needed.
     const GAP_MAX: Nanos = Nanos::from_secs(30);
 
-    /// Returns the state of a service whose replica count a user has just set, and clamps that
-    /// count to the widest bounds.
+    /// Returns the initial autoscaling state for a replica count that a user has just set. Clamps
+    /// that count in `spec` to the lowest minimum and the highest maximum of the autoscaling
+    /// schedules.
     pub fn begun(spec: &mut ServiceSpec, version: u64) -> Self {
         let (bounds, asked) = (spec.autoscale().map(Autoscale::widest), spec.replicas());
         let (Some(bounds), Mode::Replicated(mode)) = (bounds, &mut spec.mode) else {
@@ -69,8 +70,8 @@ impl Scaling {
         }
     }
 
-    /// Records that `needed` of the current `replicas` are needed now. `window` is how long that
-    /// observation counts.
+    /// Records that the load requires `needed` of the current `replicas` at time `at`. `window` is
+    /// how long the observation is taken into account.
     pub fn note(&mut self, at: Timestamp, needed: u64, replicas: u64, window: Nanos) {
         let part = Nanos(window.0 / Self::PARTS);
         let seen = self.peaks.last().map(|newest| newest.at + part);
@@ -78,7 +79,7 @@ impl Scaling {
             self.peaks.clear();
         }
         if self.peaks.is_empty() && needed < replicas {
-            // All were needed until now.
+            // An empty history means that all replicas were needed until now.
             self.peaks.push(Peak { at, replicas });
         }
         let is_known = |peak: &Peak| peak.replicas >= needed && at - peak.at < part;
@@ -123,8 +124,8 @@ impl Scaling {
 }
 
 impl Peak {
-    /// Returns whether the peak is within the window. It may have lasted up to one bucket longer
-    /// than recorded.
+    /// Returns whether the peak is within the window. The window is extended by one bucket, because
+    /// the peak may have lasted that much longer than recorded.
     fn counts(&self, at: Timestamp, window: Nanos) -> bool {
         let part = window.0 / Scaling::PARTS;
         at - self.at <= Nanos(window.0.saturating_add(part))
@@ -145,7 +146,7 @@ impl Service {
 
     /// Sets the effective replica count of a new spec, and returns the matching autoscaling state.
     /// `read` is the version that the client read. If the client did not change the count, the
-    /// count and the history are kept.
+    /// autoscaler's current count and its history are kept.
     pub(crate) fn rescaled(&self, spec: &mut ServiceSpec, read: u64, version: u64) -> Scaling {
         let scales = self.spec.autoscale().is_some() && spec.autoscale().is_some();
         if !scales || self.newly_asked(spec, read).is_some() {
@@ -171,7 +172,8 @@ impl Service {
         mode.replicas.filter(|asked| *asked != shown)
     }
 
-    /// Like `rescaled`, for the target of a rollback, which keeps the current replica count.
+    /// Like `rescaled`, but for the spec that a rollback restores. If the service is autoscaled
+    /// both before and after the rollback, it keeps its current replica count.
     pub(crate) fn returned(&self, spec: &mut Arc<ServiceSpec>, version: u64) -> Scaling {
         if spec.autoscale().is_none() {
             return Scaling::default();
@@ -214,8 +216,8 @@ mod tests {
         Timestamp(0) + Nanos::from_secs(seconds)
     }
 
-    /// Records the needs of a service with 10 replicas, each at its second. Returns the state and
-    /// the number of writes.
+    /// Records observations, given as pairs of a time in seconds and the replicas needed, for a
+    /// service with 10 replicas. Returns the state and the number of writes.
     fn noted(needs: &[(i64, u64)]) -> (Scaling, usize) {
         let (mut scaling, mut writes) = (Scaling::default(), 0);
         for (second, needed) in needs {

@@ -32,7 +32,7 @@ pub struct NodeAttachments {
 /// A node's request to attach a container to a network.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AttachRequest {
-    /// Chosen by the node, so that a repeated request reserves only once.
+    /// An ID that the node chooses, so that a retried request reserves only one address.
     pub id: RequestId,
     /// The network's name or id.
     pub network: String,
@@ -57,7 +57,7 @@ pub struct AttachedContainer {
     pub network: NetworkId,
     /// `None` on a node-local network.
     pub address: Option<Ipv4Addr>,
-    /// Set if it is not the one that is derived from the address.
+    /// The container's MAC address, if it differs from the one that is derived from its IP address.
     pub mac: Option<[u8; 6]>,
     /// The container's name, followed by its short id, host name and aliases.
     pub names: Vec<String>,
@@ -69,7 +69,7 @@ pub struct AttachedContainer {
 pub struct AttachmentChanges {
     /// New and changed containers.
     pub updated: Vec<AttachedContainer>,
-    /// Networks and container ids.
+    /// The containers that were removed or detached, by network and container ID.
     pub removed: Vec<(NetworkId, String)>,
     pub released: Vec<RequestId>,
 }
@@ -85,7 +85,8 @@ impl AttachmentChanges {
         self.updated.is_empty() && self.removed.is_empty() && self.released.is_empty()
     }
 
-    /// Whether it is within the limits that an agent keeps.
+    /// Returns whether the changes are within the size limits, which a well-behaved agent never
+    /// exceeds.
     pub fn is_within_limits(&self) -> bool {
         let fits = |container: &AttachedContainer| {
             let mut texts = container.names.iter().chain([&container.id]);
@@ -112,13 +113,13 @@ impl NodeAttachments {
         self.reservations.len() + self.containers.len()
     }
 
-    /// The networks that the node needs for them.
+    /// Returns the networks of the node's reservations and containers, possibly with duplicates.
     pub fn networks(&self) -> impl Iterator<Item = NetworkId> {
         let reserved = self.reservations.iter().map(|it| it.network);
         reserved.chain(self.containers.iter().map(|it| it.network))
     }
 
-    /// The overlay addresses that the node holds for them.
+    /// Returns the overlay addresses of the node's reservations and containers.
     pub fn addresses(&self) -> BTreeSet<(NetworkId, Ipv4Addr)> {
         let reserved = self.reservations.iter().map(|it| (it.network, it.address));
         let used = self.containers.iter().map(|it| (it.network, it.address));
@@ -141,8 +142,8 @@ impl State {
         })
     }
 
-    /// Names a standalone container that prevents the removal of a network. As in Docker Swarm,
-    /// stopped containers do not.
+    /// Returns a description of a standalone container that prevents the removal of a network, if
+    /// there is one. As in Docker Swarm, stopped containers do not prevent it.
     pub fn standalone_user_of(&self, network: NetworkId) -> Option<String> {
         self.attachments.values().find_map(|attachments| {
             let node = self.node(attachments.node)?;

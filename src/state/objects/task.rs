@@ -1,4 +1,5 @@
-//! A task: one attempt of one slot to run. Its observed state only moves forward.
+//! Tasks. A task is one attempt to run a container for a slot. Its observed state only moves
+//! forward.
 
 use std::fmt;
 use std::net::Ipv4Addr;
@@ -26,7 +27,7 @@ pub struct Task {
     pub meta: Meta,
     pub service: ServiceId,
     pub slot: Slot,
-    /// Which of the service's specs it runs: a reference, never a copy.
+    /// The version of the service's spec that the task runs. Tasks do not store a copy of the spec.
     pub spec_version: u64,
     pub node: Option<NodeId>,
     pub desired: DesiredState,
@@ -44,14 +45,18 @@ pub struct Task {
     pub running_since: Option<Timestamp>,
     /// The conditions for starting a prepared task.
     pub gate: DefaultBox<Gate>,
-    /// Whether it replaced another task in a rollout. Its slot is in flight until it runs.
+    /// Whether the task replaced another task in a rollout. Until it runs, its slot counts as in
+    /// flight, that is, as being replaced.
     #[serde(default)]
     pub in_rollout: bool,
-    /// Whether it replaced another task in a move off a node. Its slot is in flight until it runs.
-    /// If the old task's desired state is still running, that task keeps running until then.
+    /// Whether the task replaced another task in order to move its slot off a node. Until it runs,
+    /// its slot counts as in flight, and the old task keeps running if its desired state is still
+    /// running.
     #[serde(default)]
     pub in_move: bool,
-    /// When the rollout took its slot, if that was for an earlier task that then lost its node.
+    /// When a rollout or a move began to replace this slot, if that was before this task was
+    /// created. This happens when the first replacement loses its node. Progress deadlines are
+    /// measured from this time.
     #[serde(default)]
     pub taken_at: Option<Timestamp>,
     /// Earlier attempts of the same slot at the same spec.
@@ -63,10 +68,10 @@ pub struct Task {
     pub displaced: Option<Displaced>,
 }
 
-/// The fate of a task that was replaced because its node was declared down.
+/// Whether the replacement of a task whose node was declared down can still be undone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Displaced {
-    /// Its replacement is not running yet. If the node returns first, the task is kept.
+    /// The replacement is not running yet. If the node returns first, the original task is kept.
     Revocable,
     Final,
 }
@@ -77,7 +82,8 @@ impl Task {
         self.desired <= DesiredState::Running
     }
 
-    /// Whether it is kept if its node returns now.
+    /// Returns whether the task, which was replaced because its node is down, would be kept if that
+    /// node returned now.
     pub fn may_be_reinstated(&self) -> bool {
         self.displaced == Some(Displaced::Revocable)
             && self.desired == DesiredState::Shutdown
@@ -119,8 +125,9 @@ impl Task {
         self.gate.dependencies && self.desired == DesiredState::Ready
     }
 
-    /// Why its node must not prepare it yet. Pulling the image and creating the container are part
-    /// of the attempt, so they wait for the restart delay too.
+    /// Returns the restart delay that keeps the agent from preparing the task, if there is one.
+    /// Pulling the image and creating the container are part of the attempt, so they wait for the
+    /// restart delay too.
     pub fn preparation_delay(&self) -> Option<PreparationDelay> {
         let has_elapsed = matches!(
             self.waiting.as_deref(),
@@ -134,7 +141,7 @@ impl Task {
         })
     }
 
-    /// The ports that take connections while it is still starting.
+    /// Returns the ports on which the task already accepts connections while it is still starting.
     pub fn open_ports(&self) -> &[(Protocol, u16)] {
         let is_starting =
             self.desired == DesiredState::Running && self.status.state == TaskState::Starting;
@@ -162,7 +169,7 @@ pub enum Slot {
 }
 
 impl Slot {
-    /// The only node on which its tasks can be.
+    /// Returns the node that the slot belongs to, for global services and global jobs.
     pub const fn node(self) -> Option<NodeId> {
         match self {
             Self::Node(node) | Self::RunOnNode { node, .. } => Some(node),
@@ -170,7 +177,7 @@ impl Slot {
         }
     }
 
-    /// Its number, where slots are numbered.
+    /// Returns the slot's number, for replicated services and replicated jobs.
     pub const fn number(self) -> Option<u64> {
         match self {
             Self::Replica(number) | Self::Completion { number, .. } => Some(number),
@@ -178,7 +185,8 @@ impl Slot {
         }
     }
 
-    /// The run of a job that it belongs to.
+    /// Returns the number of the job run that the slot belongs to, or `None` if the service is not
+    /// a job.
     pub const fn run(self) -> Option<u64> {
         match self {
             Self::Completion { run, .. } | Self::RunOnNode { run, .. } => Some(run),
@@ -196,8 +204,8 @@ impl fmt::Display for Slot {
     }
 }
 
-/// The desired state of a task. It moves only down this list, except when a displaced task is
-/// reinstated.
+/// The desired state of a task. It only advances in the order of these variants, except when a task
+/// is reinstated because its node has returned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum DesiredState {
@@ -238,9 +246,10 @@ pub struct TaskStatus {
     pub state: TaskState,
     /// When the state was reached, by the clock of the node that observed it.
     pub at: Timestamp,
-    /// When the managers learnt of it; failure windows and monitor times are counted from here.
+    /// When the managers learned of the state. Failure windows and monitor periods are measured
+    /// from this time.
     pub applied_at: Timestamp,
-    /// The step, in Docker's words: `preparing`, `started`, …
+    /// The status message, in Docker's wording, such as `preparing` or `started`.
     pub message: Text,
     /// The error message, or empty if there is none.
     pub err: Text,
@@ -252,10 +261,11 @@ pub struct ContainerStatus {
     pub id: ContainerId,
     pub pid: i64,
     pub exit_code: i64,
-    /// Whether it also listens over IPv6 on every port that it publishes.
+    /// Whether the container also listens over IPv6 on every port that it publishes.
     #[serde(default)]
     pub takes_ipv6: bool,
-    /// The published target ports that it listens on while its task still waits for others.
+    /// The published target ports on which the container already listens, while its task is still
+    /// waiting for the remaining ports to open.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub open_ports: Vec<(Protocol, u16)>,
 }
@@ -270,9 +280,10 @@ pub struct Attachment {
 /// The conditions for starting a prepared task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Gate {
-    /// The restart delay.
+    /// The end of the restart delay.
     pub not_before: Option<Timestamp>,
-    /// The task of the same slot that must have stopped (stop-first).
+    /// The previous task of the same slot, which must stop before this one starts (stop-first
+    /// order).
     pub after: Option<TaskId>,
     /// Whether the service's dependencies must be met.
     #[serde(default)]
@@ -287,7 +298,8 @@ impl SharedDefault for Gate {
     };
 }
 
-/// A restart delay, as an agent sees it. The leader ends it.
+/// A restart delay, as sent to the agent. It has no end time, because the leader decides when it
+/// ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PreparationDelay {
     Fixed,
@@ -296,17 +308,18 @@ pub enum PreparationDelay {
     UntilImageArrives,
 }
 
-/// Earlier attempts of a slot with the same spec, which restart limits count.
+/// Earlier attempts of a slot with the same spec. They count towards the restart policy's limits.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Restarts {
     pub count: u64,
     /// When the latest attempts failed, oldest first; kept only for policies with a window.
     pub recent: Vec<Timestamp>,
-    /// Number of consecutive attempts that ended before the backoff was reset. The delay grows with
-    /// it.
+    /// Number of consecutive attempts that ended too soon to reset the restart backoff. The restart
+    /// delay grows with this number.
     #[serde(default)]
     pub streak: u64,
-    /// How many of the streak's latest attempts were rejected. Counted from level 3 on.
+    /// How many of the latest attempts in `streak` were rejected. Counted only at format level 3 or
+    /// higher.
     #[serde(default, skip_serializing_if = "is_default")]
     pub rejections: u64,
 }
@@ -323,9 +336,10 @@ impl SharedDefault for Restarts {
 /// Why a task waits. Shown by `service ps`, the API's `Status.Err` and `status`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Waiting {
-    /// No node passes the filters: each reason with the number of nodes it rejects, most first.
+    /// No node passes the filters. Lists each reason with the number of nodes that it rejects,
+    /// highest count first.
     NoSuitableNode(Vec<(NodeRejection, u64)>),
-    /// The restart delay runs until then.
+    /// The task is in a restart delay until this time.
     RestartDelay(Timestamp),
     /// The slot's previous task has not stopped yet.
     Predecessor(TaskId),
@@ -339,7 +353,8 @@ pub enum Waiting {
     CrashLoop(Box<CrashLoop>),
     /// The previous task of its strict service may still be running on an unresponsive node.
     Fence(Box<Fence>),
-    /// The node of its volume cannot run it, or it cannot leave that node.
+    /// The node that holds the task's volume cannot run the task, or the volume keeps the task from
+    /// leaving that node.
     Volume(Box<VolumeWait>),
     /// Its node is down, and it has not been replaced.
     NodeDown(Replacement),
@@ -359,7 +374,7 @@ pub enum Replacement {
 pub struct Fence {
     pub task: TaskId,
     pub node: NodeId,
-    /// When that node will have fenced the task itself.
+    /// The time by which the node will have stopped the task on its own (self-fencing).
     pub until: Timestamp,
 }
 
@@ -368,7 +383,7 @@ pub struct Fence {
 pub struct CrashLoop {
     /// When it is restarted.
     pub until: Timestamp,
-    /// The number of that restart in the current streak.
+    /// The ordinal number of the upcoming restart in the current series of consecutive restarts.
     pub restart: u64,
     /// How the last attempt ended.
     pub last: String,

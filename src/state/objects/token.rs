@@ -15,7 +15,8 @@ pub struct JoinToken {
     /// A description of its purpose. May be empty.
     pub label: String,
     pub role: Role,
-    /// The token in Docker's format. It changes with the cluster's root.
+    /// The token in Docker's format. It contains the digest of the root certificate, so it changes
+    /// when the root is rotated.
     pub text: String,
     pub created_at: Timestamp,
     pub expires_at: Option<Timestamp>,
@@ -35,7 +36,7 @@ impl std::fmt::Debug for JoinToken {
 }
 
 impl JoinToken {
-    /// Returns why the token is no longer valid, if it is not.
+    /// Returns the reason why the token is no longer valid, or `None` if it is still valid.
     pub fn problem(&self, now: Timestamp) -> Option<String> {
         match (self.expires_at, self.uses) {
             (Some(end), _) if end <= now => Some(format!("it expired at {end}")),

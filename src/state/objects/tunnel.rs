@@ -20,9 +20,9 @@ pub struct ParseKeyError(String);
 /// The tunnel endpoint that a node reports, authenticated by its certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TunnelEnd {
-    /// UDP port on the address of its data path.
+    /// The tunnel's UDP port, on the node's data path address.
     pub port: u16,
-    /// Newest first.
+    /// The node's public keys, newest first.
     pub keys: Vec<TunnelKey>,
 }
 
@@ -31,7 +31,7 @@ pub struct TunnelEnd {
 pub struct AssignedTunnel {
     /// The node's address inside the tunnels.
     pub addr: Ipv4Addr,
-    /// Its own keys, as the managers know them.
+    /// The node's own public keys, as recorded by the managers.
     pub keys: Vec<TunnelKey>,
     /// Nodes with which it shares an encrypted network.
     pub peers: Vec<TunnelPeer>,
@@ -45,7 +45,7 @@ pub struct TunnelPeer {
     pub addr: Ipv4Addr,
     /// Its address on the underlay network.
     pub data_path_addr: Ipv4Addr,
-    /// `None` until the peer has reported it.
+    /// The peer's port and public keys. `None` until the peer has reported them.
     pub end: Option<TunnelEnd>,
 }
 

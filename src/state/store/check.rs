@@ -243,7 +243,8 @@ fn addresses(state: &State, network: &Network, found: &mut Violations) {
     }
 }
 
-/// Every standalone container is on an existing network and holds its address there.
+/// Checks that every standalone container is on an existing network, and that its address is
+/// allocated to it.
 fn attachments(state: &State, found: &mut Violations) {
     for (node, attachments) in &state.attachments {
         let object = Object("node", node);
@@ -269,7 +270,8 @@ fn attached(task: &Task, network: NetworkId) -> Option<std::net::Ipv4Addr> {
         .map(|attachment| attachment.address)
 }
 
-/// No port of the routing mesh is published twice at one address, in whatever mode.
+/// Checks that no routing mesh port is published a second time at the same address, in either
+/// ingress or host mode.
 fn ports(state: &State, found: &mut Violations) {
     let mut taken: BTreeMap<(Protocol, u16), Vec<(PortBinding, bool)>> = BTreeMap::new();
     for service in state.services.values() {

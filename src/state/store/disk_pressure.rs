@@ -12,8 +12,8 @@ use crate::command::{Op, ServiceAction};
 use crate::objects::condition::Shortage;
 use crate::objects::node::{Node, NodeState};
 
-/// Too few managers have free disk space. Every change is written by a majority, so a majority must
-/// be ready and have space.
+/// The error for a write that is refused because too few managers have free disk space. Every
+/// change is written by a majority, so a majority must be ready and have space.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DiskPressure(Vec<(String, Shortage)>);
 

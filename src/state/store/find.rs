@@ -127,7 +127,7 @@ impl AnyNetwork {
         }
     }
 
-    /// The one of `networks` that `text` names: by whole id, by name, or by a unique id prefix.
+    /// Finds the network that `text` names: by full ID, then by name, then by a unique ID prefix.
     pub fn find<'a>(networks: &'a [Arc<Self>], text: &str) -> Result<&'a Arc<Self>, FindError> {
         find(|| networks.iter(), text)
     }

@@ -33,7 +33,7 @@ pub(crate) struct Tasks {
 struct OnNode {
     /// Unordered, so that insertion is fast. Includes finished tasks.
     tasks: Vec<TaskId>,
-    /// The resources that they occupy.
+    /// The resources that these tasks occupy.
     usage: Usage,
 }
 
@@ -90,7 +90,7 @@ impl Tasks {
         self.by_service.get(&id.family())?.get(&id)
     }
 
-    /// All tasks, those of each service together and by id.
+    /// Returns all tasks, grouped by service and ordered by ID within each service.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<Task>> {
         self.by_service.values().flat_map(OrdMap::values)
     }

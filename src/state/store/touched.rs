@@ -12,9 +12,10 @@ pub struct Touched {
     services: OrdMap<ServiceId, u64>,
     order: OrdSet<(u64, ServiceId)>,
     assignments: u64,
-    /// Cache of the last mark, because consecutive changes mostly concern the same service.
+    /// The service and log index that were recorded last. This is a cache, because consecutive
+    /// changes mostly concern the same service.
     last: Option<(ServiceId, u64)>,
-    /// The log index at which the waiting services were last marked.
+    /// The log index at which the services with waiting tasks were last marked for reconciliation.
     waiting: u64,
     /// Nodes whose own object changed.
     nodes: Journal,
@@ -86,8 +87,8 @@ impl Touched {
         self.loads.since(index)
     }
 
-    /// Returns `true` on the first call for each log index, when the waiting services still have to
-    /// be marked.
+    /// Returns `true` only on the first call for each log index, so that the caller marks the
+    /// services with waiting tasks for reconciliation once per command.
     pub(crate) const fn begin_waking(&mut self, index: u64) -> bool {
         let begins = self.waiting != index;
         self.waiting = index;

@@ -15,7 +15,7 @@ use crate::reply;
 const STEPS: usize = 100;
 
 impl PendingChange {
-    /// Returns whether the user still has to choose a number.
+    /// Returns whether the user still has to enter the number of replicas.
     const fn is_open(&self) -> bool {
         self.choice.is_some() && self.dry_run.is_none()
     }

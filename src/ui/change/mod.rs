@@ -51,11 +51,12 @@ pub(crate) struct PendingChange {
     pub(crate) method: Method,
     pub(crate) target: String,
     pub(crate) body: Vec<u8>,
-    /// The target of the dry-run request, which takes the same body.
+    /// The path and query of the dry-run request, which takes the same body. `None` if the change
+    /// has no dry run.
     pub(crate) dry_run: Option<String>,
     /// Names and values that the confirmation form must resubmit.
     pub(crate) params: Vec<(&'static str, String)>,
-    /// The current value of a number that the user is to choose.
+    /// The initial value of the form's replica count field, if the change has such a field.
     pub(crate) choice: Option<u64>,
     /// The page to return to on cancellation.
     pub(crate) back: String,

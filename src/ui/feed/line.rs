@@ -46,8 +46,8 @@ fn called(task: &Task, state: &State) -> String {
     )
 }
 
-/// Returns a task's colour class. A service's tasks get different colours as far as there are
-/// enough.
+/// Returns the CSS class of a task's colour. The tasks of one service get different colours until
+/// the colours run out.
 fn colour(task: &Task) -> String {
     let place = task.slot.node().map(|node| node.bits());
     let place = place.or(task.slot.number().map(u128::from));

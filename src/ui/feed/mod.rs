@@ -42,8 +42,8 @@ const BATCH: usize = 500;
 const PAUSE: Duration = Duration::from_millis(100);
 /// Interval for rechecking the user's authentication while no lines arrive.
 const AUTH_CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// Lines of different tasks arrive out of order, so a reconnect resends this much of the past. The
-/// script drops duplicates.
+/// How far back a stream starts when the browser reconnects. Lines of different tasks arrive out of
+/// order, so resuming exactly at the newest line could miss some. The script drops duplicates.
 const OVERLAP: Nanos = Nanos::from_secs(5);
 
 /// The source of a list.

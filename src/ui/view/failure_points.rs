@@ -16,7 +16,8 @@ pub(super) struct FailurePoint<'a> {
 
 /// Returns the single points of failure, those with the most services first.
 pub(super) fn failure_points(state: &State) -> Vec<FailurePoint<'_>> {
-    // In a single-node cluster this is obvious.
+    // In a single-node cluster the only node is obviously a single point of failure, so do not
+    // report it.
     if state.nodes().len() < 2 {
         return Vec::new();
     }
@@ -37,7 +38,7 @@ pub(super) fn failure_points(state: &State) -> Vec<FailurePoint<'_>> {
     found
 }
 
-/// Returns the node of a replicated service that runs on only one.
+/// Returns the node of a replicated service whose serving tasks are all on that one node.
 fn only_node(state: &State, service: &Service) -> Option<NodeId> {
     if !matches!(service.spec.mode, Mode::Replicated(_)) {
         return None;

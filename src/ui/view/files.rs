@@ -1,5 +1,5 @@
-//! The list of secrets and configs, with their users and revision numbers. It never shows a
-//! secret's content.
+//! The list of secrets and configs, with their version numbers and the services that use them. It
+//! never shows a secret's content.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -61,10 +61,10 @@ fn length(history: &LoadHistory, steps: &[Usage]) -> Nanos {
     Nanos::from_secs(i64::from(history.step_s) * steps.len() as i64)
 }
 
-/// Notes the charts' time range if it is shorter than requested.
+/// Renders a note on how far back the data goes, if that is less than the requested time range.
 pub(super) fn reach(ctx: &ViewContext, length: Nanos) -> Markup {
     let requested = Span::requested(&ctx.query).length();
-    // The first step starts slightly before or after the requested time.
+    // Allow some slack, because the first step starts slightly before or after the requested time.
     let is_less = length.0 + MIN_CHART_RANGE.0 < requested.0;
     html! {
         @if is_less { span.next { "Data starts " (age::in_words(length).to_lowercase()) " ago." } }

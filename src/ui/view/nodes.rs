@@ -1,4 +1,5 @@
-//! The nodes and their tasks. Each node is a separate part, so that tasks can be seen moving.
+//! The nodes and their tasks. Each node is a separately updated part of the view, so that the user
+//! can watch tasks move between nodes.
 
 use maud::{Markup, html};
 use swarmr_api_types::format::{natural, size, word};

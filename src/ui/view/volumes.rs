@@ -64,7 +64,8 @@ fn row(ctx: &ViewContext, volume: &Volume, copy: &VolumeCopy) -> Markup {
     }
 }
 
-/// Sizes come from the nodes, and are refreshed less often than the replicated state.
+/// Returns the size of one copy of a volume in bytes. Sizes are queried from the nodes, and are
+/// refreshed less often than the replicated state.
 fn size(ctx: &ViewContext, volume: &Volume, copy: &VolumeCopy) -> Option<u64> {
     let measured = ctx.data.volumes.as_deref()?.as_ref().ok()?;
     let measured = measured.volumes.iter().find(|it| it.name == volume.name)?;

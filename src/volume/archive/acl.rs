@@ -3,8 +3,9 @@
 const VERSION: u32 = 2;
 const NO_ID: u32 = u32::MAX;
 
-/// `None` if the text is malformed or names a user or group. A name cannot be resolved, because it
-/// belongs to the host that wrote the archive.
+/// Converts an ACL's text to the value of its extended attribute. Returns `None` if the text is
+/// malformed, or identifies a user or group by name. Names cannot be resolved, because they belong
+/// to the host that wrote the archive.
 pub(super) fn to_xattr(text: &[u8]) -> Option<Vec<u8>> {
     let lines = str::from_utf8(text).ok()?.split(['\n', ',']);
     let lines = lines.filter_map(|line| line.split('#').next().map(str::trim));
@@ -20,7 +21,8 @@ pub(super) fn to_xattr(text: &[u8]) -> Option<Vec<u8>> {
     Some(xattr)
 }
 
-/// The tag, ID and permissions of `user:1000:rw-`, or of `user:NAME:rw-:1000` as star and bsdtar write it.
+/// Parses an ACL entry into its tag, ID and permissions. Accepts `user:1000:rw-`, and
+/// `user:NAME:rw-:1000` as star and bsdtar write it.
 fn entry(line: &str) -> Option<(u16, u32, u16)> {
     let fields: Vec<&str> = line.split(':').collect();
     let ([kind, id, permissions] | [kind, _, permissions, id]) = fields[..] else {

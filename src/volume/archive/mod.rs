@@ -14,14 +14,14 @@ mod write;
 pub use restore::Staged;
 pub use write::write;
 
-/// The unit of a tar archive.
+/// Size of a tar block. Headers and file data are padded to a multiple of it.
 const BLOCK_BYTES: usize = 512;
 /// File content is copied in pieces of this size.
 const COPY_BYTES: usize = 256 << 10;
-/// Extents of one sparse file.
+/// Maximum number of data extents in one sparse file.
 const EXTENTS_MAX: usize = 1 << 20;
 
-/// The zeros after `length` bytes that complete a block.
+/// Returns how many zero bytes must follow `length` bytes to complete a block.
 const fn padding(length: u64) -> usize {
     (length.wrapping_neg() % BLOCK_BYTES as u64) as usize
 }

@@ -17,7 +17,7 @@ pub(super) fn append(header: &mut Vec<u8>, key: &[u8], value: &[u8]) {
     );
 }
 
-/// The keys and values in their order; `None` if the header is malformed.
+/// Parses an extended header into its keys and values, in order. Returns `None` if it is malformed.
 pub(super) fn parse(mut header: &[u8]) -> Option<Vec<(&[u8], &[u8])>> {
     let mut records = Vec::new();
     while !header.is_empty() {
@@ -59,7 +59,8 @@ pub(super) fn parse_time(text: &[u8]) -> Option<Time> {
     Some(time)
 }
 
-/// The key of an extended attribute. GNU tar escapes `=` and `%` in its name.
+/// Returns the pax record key for an extended attribute. `=` and `%` in the name are escaped, as
+/// GNU tar does.
 pub(super) fn xattr_key(name: &[u8]) -> Vec<u8> {
     let mut key = XATTR_PREFIX.to_vec();
     for byte in name {

@@ -11,9 +11,10 @@ use crate::entry::{Entry, Kind, Metadata, Time, Xattrs};
 use crate::error::{Error, Result};
 use crate::path::TreePath;
 
-/// All extended headers of one entry.
+/// Maximum total size of the extended headers of one entry.
 const EXTENDED_BYTES_MAX: u64 = 16 << 20;
-/// Zeros after the end marker. tar pads to its record size, which is 10 KiB by default.
+/// Maximum number of zero bytes accepted after the end-of-archive marker. tar pads an archive to
+/// its record size, which is 10 KiB by default.
 const TRAILER_BYTES_MAX: u64 = 16 << 20;
 const COMPRESSIONS: [(&[u8], &str); 4] = [
     (b"\x1f\x8b", "gzip"),
@@ -30,15 +31,15 @@ pub(crate) struct Member {
     pub(crate) path: TreePath,
     pub(crate) entry: Entry,
     pub(crate) accessed: Time,
-    /// Where in the file the data that follows belongs.
+    /// The byte ranges of the file that the entry's data fills, in order.
     extents: Vec<Range<u64>>,
 }
 
-/// The values that override the fields of a header.
+/// The values from extended headers, which override the fields of an entry's own header.
 #[derive(Clone, Default)]
 struct Extended {
     values: BTreeMap<Vec<u8>, Vec<u8>>,
-    /// Offsets and lengths in turn, from the sparse formats 0.0 and 0.1.
+    /// Alternating offsets and lengths, from GNU tar's sparse formats 0.0 and 0.1.
     sparse_map: Vec<u64>,
     bytes: u64,
 }
@@ -46,7 +47,7 @@ struct Extended {
 pub(crate) struct ArchiveReader<R> {
     input: R,
     position: u64,
-    /// From global headers.
+    /// The values from pax global headers, which apply to all later entries.
     defaults: Extended,
     buffer: Vec<u8>,
 }
@@ -169,7 +170,8 @@ impl<R: Read> ArchiveReader<R> {
         })
     }
 
-    /// The size of a regular file, and the extents that its `stored` bytes fill.
+    /// Returns the size of a regular file, and the byte ranges of the file that its `stored` bytes
+    /// in the archive fill.
     fn layout(
         &mut self,
         header: &Header,
@@ -198,7 +200,8 @@ impl<R: Read> ArchiveReader<R> {
         Ok((size, extents))
     }
 
-    /// The GNU format has the map in the header and in the blocks after it.
+    /// Reads the sparse map of the old GNU format, which is stored in the header and in the blocks
+    /// after it. Returns the file's size and the map.
     fn old_sparse_map(&mut self, header: &Header) -> Result<(u64, Vec<u64>)> {
         let add = |map: &mut Vec<u64>, entries: &[GnuSparseHeader]| {
             for entry in entries.iter().filter(|entry| !entry.is_empty()) {
@@ -218,7 +221,8 @@ impl<R: Read> ArchiveReader<R> {
         Ok((self.field(gnu.real_size().ok())?, map))
     }
 
-    /// The sparse format 1.0 has the map before the data: a count, then offsets and lengths, one a line.
+    /// Reads the sparse map of format 1.0, which precedes the data: a count, then offsets and
+    /// lengths, one number per line.
     fn sparse_map(&mut self) -> Result<Vec<u64>> {
         let count = self.line()?;
         self.field((count <= EXTENTS_MAX as u64).then_some(()))?;
@@ -240,7 +244,8 @@ impl<R: Read> ArchiveReader<R> {
         self.field(None)
     }
 
-    /// `None` for a block of zeros.
+    /// Reads and validates the next header. Returns `None` for a block of zeros, which starts the
+    /// end-of-archive marker.
     fn header(&mut self) -> Result<Option<Header>> {
         let (mut header, is_first) = (Header::new_old(), self.position == 0);
         header.as_mut_bytes().fill(0);
@@ -263,8 +268,8 @@ impl<R: Read> ArchiveReader<R> {
         }
     }
 
-    /// Only zeros may follow the first empty block. Anything else is a damaged header or a second
-    /// archive, whose files would be lost silently.
+    /// Checks that only zeros follow the first empty block. Anything else is a damaged header or a
+    /// second archive, whose files would be lost silently.
     fn trailer(&mut self) -> Result<()> {
         let mut rest = self.bytes(BLOCK_BYTES as u64)?;
         let read = (&mut self.input)
@@ -313,7 +318,9 @@ impl<R: Read> ArchiveReader<R> {
     }
 }
 
-/// The GNU format writes a time before 1970 in two's complement, whose low bytes the crate returns.
+/// Returns a header's modification time. The GNU format writes a time before 1970 in two's
+/// complement. The `tar` crate returns its low bytes as an unsigned number, so the cast restores
+/// the sign.
 fn header_time(header: &Header) -> Option<Time> {
     Some(Time {
         seconds: header.mtime().ok()? as i64,
@@ -321,7 +328,8 @@ fn header_time(header: &Header) -> Option<Time> {
     })
 }
 
-/// `None` unless the extents are in order, within the file, and have `stored` bytes together.
+/// Converts a sparse map to byte ranges. Returns `None` unless the ranges are in order, fit in the
+/// file, and add up to `stored` bytes.
 fn extents(map: &[u64], size: u64, mut stored: u64) -> Option<Vec<Range<u64>>> {
     let (mut extents, mut end) = (Vec::new(), 0);
     for pair in map.chunks(2) {

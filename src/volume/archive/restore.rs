@@ -17,8 +17,9 @@ use crate::writer::Writer;
 
 const SUFFIX: &[u8] = b".swarmr-restore";
 
-/// An archive that was extracted beside a tree. Dropping it removes the extracted files or, after
-/// [`Self::commit`], the previous ones.
+/// An archive that was extracted into a staging directory next to the tree that it will replace.
+/// Dropping this value removes the extracted files or, after [`Self::commit`], the tree's previous
+/// files.
 #[derive(Debug)]
 pub struct Staged {
     parent: Inode,
@@ -33,7 +34,7 @@ impl Staged {
             parent,
             staging: [&name, SUFFIX].concat(),
         };
-        // A daemon that was killed may have left one.
+        // A daemon that was killed may have left a staging directory behind.
         staged.discard()?;
         let (staging, top) = (staged.staging.as_slice(), TreePath::default());
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
@@ -42,7 +43,7 @@ impl Staged {
             .context("create a directory beside", root.display())?;
         let directory = Inode::new(directory.into()).context("inspect", &top)?;
         let mut writer = Writer::new(&directory)?;
-        // For an archive that has no entry for its root.
+        // Keep the current root's metadata, in case the archive has no entry for its root.
         writer.put(&top, &current.entry(&top)?, current.accessed())?;
         extract(archive, &mut writer)?;
         writer.finish()?;
@@ -50,8 +51,8 @@ impl Staged {
         Ok(staged)
     }
 
-    /// Exchanges the extracted tree with the one at `root`, atomically. That must be on the same file
-    /// system. Call it once, while no container has the tree mounted.
+    /// Atomically exchanges the extracted tree with the one at `root`. Both must be on the same
+    /// file system. Call this once, while no container has the tree mounted.
     pub fn commit(&self, root: &Path) -> Result<()> {
         let (parent, name) = locate(root)?;
         let (staging, name) = (self.staging.as_slice(), name.as_slice());
@@ -68,7 +69,8 @@ impl Staged {
 
 impl Drop for Staged {
     fn drop(&mut self) {
-        // The next restore tries again, and reports the error.
+        // Ignore errors: the next restore retries the removal, and reports the error if it fails
+        // again.
         let _ = self.discard();
     }
 }

@@ -16,12 +16,14 @@ use crate::inode::Inode;
 use crate::path::TreePath;
 use crate::walk::{Visit, walk};
 
-/// The largest values that the octal fields of a header hold.
+/// The largest values that a header's octal fields can hold: for user and group IDs, and for sizes
+/// and times.
 const ID_MAX: u32 = 0o777_7777;
 const NUMBER_MAX: u64 = 0o777_7777_7777;
 
-/// Writes the tree, without sockets. A file that changes meanwhile is cut or padded to the size that
-/// it had when it was reached. The end-of-archive marker is written only on success.
+/// Writes the tree as an archive, omitting sockets. A file whose size changes meanwhile is
+/// truncated or padded to the size that it had when the walk reached it. The end-of-archive marker
+/// is written only on success.
 pub fn write(root: &Path, output: impl Write) -> Result<()> {
     let mut archive = ArchiveWriter {
         output: BufWriter::with_capacity(COPY_BYTES, output),
@@ -41,7 +43,8 @@ struct ArchiveWriter<W: Write> {
 struct Content {
     file: File,
     extents: Vec<Range<u64>>,
-    /// The list of extents that precedes the data of a sparse file, in whole blocks; else empty.
+    /// The encoded list of extents that precedes the data of a sparse file, padded to whole blocks.
+    /// Empty for other files.
     map: Vec<u8>,
 }
 
@@ -77,7 +80,8 @@ impl<W: Write> ArchiveWriter<W> {
                     record("GNU.sparse.minor", b"0");
                     record("GNU.sparse.name", &name);
                     record("GNU.sparse.realsize", size.to_string().as_bytes());
-                    // A reader that does not know the format must not take the map for content.
+                    // Use a placeholder name, so that a reader without support for this format does
+                    // not extract the sparse map as content of the real file.
                     name = placeholder(visit.path)?;
                 }
                 content = Some(opened);
@@ -208,7 +212,7 @@ fn new_header(entry_type: EntryType, name: &[u8], size: u64) -> Header {
     header
 }
 
-/// Copies as much as fits, and returns whether that was everything.
+/// Copies as much of `text` into `field` as fits, and returns whether all of it did.
 fn fill(field: &mut [u8], text: &[u8]) -> bool {
     let length = text.len().min(field.len());
     field[..length].copy_from_slice(&text[..length]);

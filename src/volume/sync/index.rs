@@ -19,18 +19,20 @@ use crate::walk::Visit;
 
 const BLOCK_BYTES_MIN: u64 = 16 << 10;
 pub(super) const BLOCK_BYTES_MAX: u64 = 1 << 20;
-/// Blocks grow with the volume until it has no more than this many.
+/// Target for the maximum number of blocks in a volume. Larger volumes get larger blocks, up to
+/// `BLOCK_BYTES_MAX`.
 const BLOCKS_PER_VOLUME: u64 = 1 << 20;
-/// Read at once. It fits the CPU's cache, in which it is then hashed.
+/// Number of bytes that are read at once. It is small enough for the data to stay in the CPU's
+/// cache while it is hashed.
 const CHUNK_BYTES: u64 = 256 << 10;
-/// Block hashes in one message, and in one step of a digest.
+/// Maximum number of block hashes in one message, and in one step of computing an index's digest.
 pub(super) const BLOCKS_PER_MESSAGE: usize = 8 << 10;
 
 pub(super) type Hash = [u8; 16];
 /// The number and hash of each block that is not all zeros, in order.
 pub(super) type Blocks = Vec<(u64, Hash)>;
 
-/// How both sides of a transfer hash.
+/// The hash parameters that both sides of a transfer use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Hashing {
     /// Random, so that the writers of the data cannot prepare colliding blocks.
@@ -58,7 +60,8 @@ impl Hashing {
         }
     }
 
-    /// `None` for zeros. Trailing zeros do not count, so neither holes nor extending a file change a hash.
+    /// Hashes a block. Returns `None` if it is all zeros. Trailing zeros are ignored, so neither
+    /// holes nor extending a file change a hash.
     pub(super) fn block(self, bytes: &[u8]) -> Option<Hash> {
         let bytes = trim_zeros(bytes);
         (!bytes.is_empty()).then(|| self.hash(bytes))
@@ -79,7 +82,7 @@ pub(super) struct BlockReader {
 pub(super) struct Chunk<'a> {
     pub(super) offset: u64,
     pub(super) bytes: &'a [u8],
-    /// One for each block.
+    /// The hash of each block, or `None` for a block of zeros.
     pub(super) hashes: &'a [Option<Hash>],
     /// Whether the file has holes.
     pub(super) is_sparse: bool,
@@ -146,14 +149,15 @@ impl BlockReader {
 pub(super) struct Record {
     pub(super) entry: Entry,
     pub(super) blocks: Blocks,
-    /// `None` for a file on the other side.
+    /// The file's stamp when it was read. `None` in an index that was received from the other node.
     pub(super) stamp: Option<Stamp>,
-    /// Whether every later change to the file changes its stamp.
+    /// Whether every later change to the file is certain to change its stamp. If so, the record can
+    /// be reused while the stamp stays the same.
     pub(super) is_reusable: bool,
 }
 
 impl Record {
-    /// Reads everything but the content.
+    /// Creates a record with an entry's type and metadata, without hashing its content.
     pub(super) fn without_blocks(visit: &Visit<'_>, is_reusable: bool) -> Result<Self> {
         let entry = match visit.link_to {
             Some(first) => Entry::hard_link(first),

@@ -1,9 +1,9 @@
 //! Incremental copies of a tree over a byte stream.
 //!
-//! A [`Source`] and a [`Target`] run rounds, each on its own stream. A round sends what differs, down
-//! to blocks of files, and ends when the target has verified its copy and written it to disk. Both
-//! sides keep an index with block hashes between rounds, which only saves work: a new `Source` or
-//! `Target` continues from whatever is on disk.
+//! A [`Source`] and a [`Target`] copy a tree in rounds, each on its own stream. In a round, the
+//! source sends the entries and file blocks that differ, and the target verifies its copy and
+//! flushes it to disk. Between rounds, both sides keep an index with block hashes. The index is
+//! only a cache: a new `Source` or `Target` continues from whatever is on disk.
 
 mod index;
 mod patch;

@@ -16,7 +16,8 @@ use crate::path::TreePath;
 
 /// Written blocks are read back in batches of this size, while they are still cached.
 const BATCH_BYTES: u64 = 2 << 20;
-/// Far beyond real files, and low enough that sums of offsets cannot overflow.
+/// Maximum size of a file. It is far larger than real files, and small enough that sums of offsets
+/// cannot overflow.
 const SIZE_MAX: u64 = 1 << 62;
 
 pub(super) struct Patch<'a> {
@@ -88,14 +89,15 @@ impl<'a> Patch<'a> {
             && self.dirty.len() as u64 * block >= BATCH_BYTES
         {
             self.read_back()?;
-            // Starts the write to disk, which would otherwise wait for the end of the round.
+            // Start writeback now. Otherwise it would wait for the flush at the end of the round.
             let length = NonZeroU64::new((last + 1 - first) * block);
             let _ = rustix::fs::fadvise(&self.inode, first * block, length, Advice::DontNeed);
         }
         Ok(())
     }
 
-    /// Hashes what the file system returns, not what was received, so that verification covers the write.
+    /// Reads the written blocks back and hashes them. Hashing what the file system returns, rather
+    /// than what was received, makes the verification cover the write.
     fn read_back(&mut self) -> Result<()> {
         for number in std::mem::take(&mut self.dirty) {
             let hash = self.reader.hash_block(self.inode.file(), number);

@@ -18,10 +18,12 @@ use crate::inode::{Inode, Stamp};
 use crate::path::TreePath;
 use crate::walk::{Visit, data_bytes, walk};
 
-/// More than the granularity of change times, which is one second at worst.
+/// How long before a flush a file must have last changed for its hashes to be reused. This exceeds
+/// the granularity of change times, which is one second at worst.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
-/// ext4, XFS and Btrfs. They write-protect a mapped page when they write it back, and update the
-/// change time at the next write to it. tmpfs, for example, does not.
+/// The magic numbers of ext4, XFS and Btrfs, whose change times reflect writes through shared
+/// mappings. They write-protect a mapped page when they write it back, and update the change time
+/// at the next write to it. tmpfs, for example, does not.
 const TRACKING_FILE_SYSTEMS: [u32; 3] = [0xef53, 0x5846_5342, 0x9123_683e];
 /// The granularity of holes.
 const PAGE_BYTES: usize = 4 << 10;
@@ -30,7 +32,8 @@ const PAGE_BYTES: usize = 4 << 10;
 pub enum Round<'a> {
     /// The tree may change meanwhile, so the copy need not be consistent.
     Live,
-    /// The tree must not change. The check runs after everything is sent, and can fail the round.
+    /// The tree must not change. The callback is the caller's own check: it runs after everything
+    /// is sent, and fails the round by returning an error.
     Final(&'a mut dyn FnMut() -> std::result::Result<(), String>),
 }
 
@@ -47,16 +50,16 @@ impl std::fmt::Debug for Round<'_> {
 #[derive(Debug)]
 pub struct Source {
     seed: u64,
-    /// Chosen in the first round.
+    /// The hash parameters, which are chosen in the first round.
     hashing: Option<Hashing>,
     total: u64,
-    /// What the last complete round sent, and its digest.
+    /// The index of the tree as the last complete round sent it. `digest` is this index's digest.
     index: Index,
     digest: Option<Hash>,
 }
 
 impl Source {
-    /// `seed` must be random.
+    /// Creates the source of a new transfer. `seed` seeds the block hashes and must be random.
     pub fn new(seed: u64) -> Self {
         Self {
             seed,
@@ -67,7 +70,7 @@ impl Source {
         }
     }
 
-    /// Runs one round. Returns the bytes that it read from files.
+    /// Runs one round. Returns the number of bytes that were read from files.
     pub fn send(
         &mut self,
         root: &Path,
@@ -150,7 +153,8 @@ impl Source {
         }
     }
 
-    /// Detects writers that the engine does not know, such as processes of the host.
+    /// Checks that the tree has not changed since this round read it. This detects writers that the
+    /// engine does not know about, such as processes on the host.
     fn check_unchanged<S: Read + Write>(
         &self,
         root: &Inode,
@@ -199,10 +203,11 @@ fn receive_index<S: Read + Write>(channel: &mut Channel<S>) -> Result<Index> {
     }
 }
 
-/// The files whose next change is certain to change their stamp.
+/// A cutoff that identifies the files whose next change is certain to change their stamp.
 ///
-/// A write through a shared mapping updates the change time only if the page was clean. After a flush
-/// all pages are, so a file that last changed well before the flush cannot change unnoticed.
+/// A write through a shared mapping updates the change time only if the page was clean. After a
+/// flush all pages are clean, so a file that last changed well before the flush cannot change
+/// unnoticed.
 #[derive(Clone, Copy)]
 struct Settled {
     device: u64,
@@ -235,12 +240,13 @@ impl Settled {
 
 struct Output<'a, S> {
     channel: &'a mut Channel<S>,
-    /// Bytes of the files that are done.
+    /// Total content size of the files that have been compared so far.
     compared: u64,
     read: u64,
 }
 
-/// Compares the walk with the target's index, which has the same order, and sends the differences.
+/// Compares the source's tree with the target's index, and sends the differences. The walk and the
+/// index list paths in the same order.
 struct Differ<'a, S> {
     output: Output<'a, S>,
     reader: BlockReader,
@@ -273,7 +279,8 @@ impl<S: Read + Write> Differ<'_, S> {
         self.output.channel.progress(self.output.compared)
     }
 
-    /// Removes the target's paths that the walk has passed without finding them.
+    /// Sends removals for the paths in the target's index that sort before `end`, because the walk
+    /// did not find them on the source. If `end` is `None`, removes all remaining paths.
     fn remove_until(&mut self, end: Option<&TreePath>) -> Result<()> {
         let is_passed = |path: &TreePath| end.is_none_or(|end| path < end);
         while let Some((path, _)) = self.remote.next_if(|(path, _)| is_passed(path)) {
@@ -353,9 +360,9 @@ impl<S: Read + Write> Differ<'_, S> {
 struct FileDelta<'a, 'b, S> {
     output: &'a mut Output<'b, S>,
     block_bytes: u64,
-    /// Sent before the first difference.
+    /// The `Open` message, which is held back until the first difference is found.
     unsent_open: Option<Message>,
-    /// Those that have not been compared yet.
+    /// The target's blocks that have not been compared yet.
     remote_blocks: &'a [(u64, Hash)],
     remote_size: u64,
     read: u64,
@@ -369,7 +376,8 @@ impl<S: Read + Write> FileDelta<'_, '_, S> {
         Ok(&mut *self.output.channel)
     }
 
-    /// Clears the target's blocks that the reader has skipped as holes.
+    /// Makes the target punch holes for its remaining blocks before block `end`, which the reader
+    /// skipped because they are holes on the source.
     fn holes_until(&mut self, end: u64) -> Result<()> {
         while let [(number, _), rest @ ..] = self.remote_blocks
             && *number < end

@@ -15,10 +15,10 @@ use crate::path::TreePath;
 use crate::walk::{data_bytes, walk};
 use crate::writer::Writer;
 
-/// How far a round is, in bytes of file content.
+/// The progress of a round, in bytes of file content.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// Sent, or found to be equal.
+    /// Bytes that were transferred, or found to be equal on both sides.
     pub copied: u64,
     pub total: u64,
 }
@@ -41,7 +41,8 @@ pub struct Target {
     digest: Option<Hash>,
 }
 
-/// Called before every change to the tree. It cancels the round by failing.
+/// A progress callback that is called before every change to the tree. It cancels the round by
+/// returning an error.
 type Observer<'a> = &'a mut dyn FnMut(Progress) -> io::Result<()>;
 
 impl Target {
@@ -87,7 +88,7 @@ impl Target {
             ));
         }
         if let Err(error) = rustix::fs::syncfs(&root) {
-            // The cached pages no longer show what is on disk.
+            // After a failed flush, the page cache may differ from the disk, so discard the index.
             *self = Self::default();
             return Err(error).context("flush", "the volume to disk");
         }
@@ -130,7 +131,8 @@ struct Receiver<'a, 'b, S> {
 }
 
 impl<S: Read + Write> Receiver<'_, '_, S> {
-    /// Fails early, because a full disk would harm the node's other tasks.
+    /// Checks that the volume fits on the disk before anything is written, because a full disk
+    /// would harm the node's other tasks.
     fn check_space(&mut self, root: &Inode) -> Result<()> {
         let disk = rustix::fs::fstatvfs(root).context("inspect", TreePath::default())?;
         let (free, total) = (
@@ -191,7 +193,8 @@ impl<S: Read + Write> Receiver<'_, '_, S> {
         channel.send(&Message::EndOfIndex)
     }
 
-    /// Applies the source's changes, and returns the digest that it expects.
+    /// Applies the source's changes, and returns the digest that the source expects the resulting
+    /// tree to have.
     fn apply(&mut self, root: &Inode) -> Result<Hash> {
         let mut writer = Writer::new(root)?;
         loop {
@@ -202,7 +205,8 @@ impl<S: Read + Write> Receiver<'_, '_, S> {
                     entry,
                     accessed,
                 } => {
-                    // A change within the same clock tick would leave the stamp as it is.
+                    // Drop the cached record, because a change within the same clock tick would not
+                    // change the entry's stamp.
                     self.index.records.remove(&path);
                     writer.put(&path, &entry, accessed)?;
                 }

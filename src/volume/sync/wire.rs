@@ -1,4 +1,5 @@
-//! The messages of a round, and their framing: a length, bincode, and raw bytes after `Data`.
+//! The messages of a round. Each is framed as a length followed by its bincode encoding. A `Data`
+//! message is followed by raw bytes.
 
 use std::io::{BufReader, Read, Write};
 use std::time::{Duration, Instant};
@@ -16,10 +17,12 @@ const CONFIG: Configuration<LittleEndian, Varint, Limit<MESSAGE_BYTES_MAX>> =
     bincode::config::standard().with_limit();
 /// Small messages are collected up to this size.
 const BUFFER_BYTES: usize = 64 << 10;
-/// How often a side that is busy sends progress. This also detects a cancelled stream.
+/// Interval at which a busy side sends progress messages. Sending them also detects a cancelled
+/// stream.
 const PROGRESS_EVERY: Duration = Duration::from_millis(200);
 
-/// In the order of a round. Those that the target sends are marked.
+/// A message of the transfer protocol. The variants are listed in the order of a round, and are
+/// sent by the source unless noted otherwise.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Message {
     Begin {
@@ -30,25 +33,26 @@ pub(crate) enum Message {
     Digest(Hash),
     /// Whether the source needs the target's index, because it does not know that digest.
     NeedIndex(bool),
-    /// From the target: one entry of its index, after its blocks.
+    /// From the target: one entry of its index. It follows the `Blocks` messages of that entry.
     Indexed(TreePath, Entry),
-    /// From the target: blocks of the next entry.
+    /// From the target: block hashes of the next `Indexed` entry.
     Blocks(Blocks),
-    /// From the target.
+    /// From the target: its whole index has been sent.
     EndOfIndex,
     Remove(TreePath),
-    /// Anything but a regular file.
+    /// Creates or replaces an entry of any type other than a regular file.
     Put {
         path: TreePath,
         entry: Entry,
         accessed: Time,
     },
-    /// Begins a regular file. Unless it is new, it keeps the content that it has on the target.
+    /// Starts the changes to a regular file. Unless `is_new` is set, the file keeps the content
+    /// that it has on the target.
     Open {
         path: TreePath,
         is_new: bool,
     },
-    /// Followed by `length` bytes.
+    /// File content to write at `offset`. The message is followed by `length` raw bytes.
     Data {
         offset: u64,
         length: u64,
@@ -60,13 +64,15 @@ pub(crate) enum Message {
         metadata: Metadata,
         accessed: Time,
     },
-    /// The digest that the target's index must have now.
+    /// Ends the changes, and carries the digest that the target's index must now have.
     End(Hash),
-    /// From the source: what it sent is final. Then from the target: the copy is verified.
+    /// Sent first by the source, to confirm that what it sent is final, and then by the target, to
+    /// confirm that the copy is verified.
     Confirm,
-    /// From either side at any time. The source counts the bytes that it has compared.
+    /// Sent by either side at any time. The source reports the number of bytes that it has
+    /// compared.
     Progress(u64),
-    /// At any time.
+    /// Aborts the round. It may be sent at any time.
     Error {
         message: String,
         is_permanent: bool,

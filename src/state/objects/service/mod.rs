@@ -27,10 +27,11 @@ pub struct Service {
     pub id: ServiceId,
     pub meta: Meta,
     pub spec: Arc<ServiceSpec>,
-    /// Changes only with the spec's task template or endpoint; tasks are compared with it.
+    /// The version of the current spec. It changes only when the task template or the endpoint
+    /// changes. A task's `spec_version` is compared with it to find outdated tasks.
     pub spec_version: u64,
-    /// The version at which the spec was last written. A client that read this version or a later
-    /// one has seen the current spec, whatever happened to the tasks since.
+    /// The object version at which the spec was last written. A client that read this version or a
+    /// later one has seen the current spec, whatever happened to the tasks since.
     pub spec_written: u64,
     /// The spec before the last update: what a rollback returns to.
     pub previous: Option<Previous>,
@@ -40,9 +41,11 @@ pub struct Service {
     pub revisions: Vec<Revision>,
     pub endpoint: Endpoint,
     pub rollout: Option<Rollout>,
-    /// Has no tasks until it is started again; keeps its spec, ports and addresses.
+    /// Whether the service is stopped. It then has no tasks until it is started again, but keeps
+    /// its spec, ports and addresses.
     pub stopped: bool,
-    /// When it was last started after a stop. Earlier tasks no longer affect their slots.
+    /// When the service was last started after a stop. Tasks that were created before then do not
+    /// prevent their slots from getting new tasks.
     pub started_at: Option<Timestamp>,
     /// The spec version of the last requested restart. Tasks of earlier versions are replaced even
     /// if their specs are equivalent.
@@ -65,7 +68,8 @@ impl Service {
         &self.spec.name
     }
 
-    /// Returns the range of versions that have the current spec, and so are accepted in an update.
+    /// Returns the object versions since the spec last changed. An update that names any of them is
+    /// accepted.
     pub const fn current_versions(&self) -> RangeInclusive<u64> {
         self.spec_written..=self.meta.version
     }
@@ -100,15 +104,15 @@ impl Service {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Previous {
     pub spec: Arc<ServiceSpec>,
-    /// The spec version of its tasks. A rollback restores this version, so that tasks that were
-    /// never replaced are left alone.
+    /// The spec version that tasks of this spec carry. A rollback restores this version, so that
+    /// tasks that were never replaced are left alone.
     pub spec_version: u64,
 }
 
 /// The ports and virtual IPs allocated to a service.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Endpoint {
-    /// The requested ports, with the published ports filled in.
+    /// The spec's ports, with the dynamically allocated published ports filled in.
     pub ports: Vec<PortConfig>,
     pub virtual_addresses: BTreeMap<NetworkId, Ipv4Addr>,
 }
@@ -129,20 +133,21 @@ pub struct Rollout {
     pub failures: u64,
     /// Tasks that failed before this time are already counted in `failures`.
     pub counted_until: Timestamp,
-    /// Since when all slots of the current step have run the target spec. The monitor time starts
-    /// here.
+    /// When all slots of the current step began to run the target spec. The monitor period starts
+    /// at this time.
     pub settled_at: Option<Timestamp>,
-    /// The reason why it is not progressing.
+    /// The reason why the rollout is not progressing.
     #[serde(default)]
     pub hold: Option<Hold>,
-    /// Number of update steps that it has passed.
+    /// Number of update steps that the rollout has completed.
     #[serde(default)]
     pub step: u64,
     /// Slots whose new task did not run before the progress deadline: they count as failed and
     /// are not waited for any more.
     #[serde(default)]
     pub overdue: BTreeSet<Slot>,
-    /// Progress deadlines run from here at the earliest.
+    /// When the rollout was last resumed. Progress deadlines are measured from this time at the
+    /// earliest.
     #[serde(default)]
     pub resumed_at: Option<Timestamp>,
     /// Whether it is a restart, which replaces tasks with equivalent ones.
@@ -159,9 +164,10 @@ pub enum Hold {
     Promotion,
     /// A user paused it.
     User,
-    /// Too many new tasks failed. Holds the last of them, if that failure was recent.
+    /// Too many new tasks failed. Contains the ID of the last one, if its failure was recent.
     Failure(Option<TaskId>),
-    /// A new task missed the progress deadline, which exceeded the failure limit.
+    /// This new task missed the progress deadline, and with that failure the rollout exceeded its
+    /// failure limit.
     Deadline(TaskId),
 }
 

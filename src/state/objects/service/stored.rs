@@ -1,5 +1,5 @@
 //! The snapshot format of a service. Each distinct spec is stored once, because the history, the
-//! tasks and the rollback target mostly share a few.
+//! tasks and the rollback target usually refer to the same few specs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,13 +22,13 @@ type Place = usize;
 pub(super) struct Stored {
     id: ServiceId,
     meta: Meta,
-    /// Each different spec, in the order of their first use.
+    /// The distinct specs, in order of first use.
     #[serde(default)]
     table: Vec<Arc<ServiceSpec>>,
     #[serde(default)]
     current: Place,
     spec_version: u64,
-    /// Snapshots of older versions have 0.
+    /// 0 in snapshots written by older releases.
     #[serde(default)]
     spec_written: u64,
     #[serde(default)]
@@ -53,7 +53,8 @@ pub(super) struct Stored {
     logins: RegistryAuths,
     #[serde(default, skip_serializing_if = "is_default")]
     scaling: Scaling,
-    /// Snapshots of older versions have whole specs instead of indexes.
+    /// This field and the following ones occur only in snapshots of older releases, which store
+    /// whole specs instead of indexes into `table`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     spec: Option<Arc<ServiceSpec>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -29,7 +29,7 @@ pub const NODE_VOLUMES_MAX: usize = 2_000;
 pub struct NodeVolume {
     pub name: String,
     pub driver: String,
-    /// Network storage: the data is not on this node.
+    /// Whether the volume is network storage, whose data is not on this node.
     pub shared: bool,
 }
 
@@ -38,22 +38,24 @@ pub struct NodeVolume {
 pub struct Volume {
     pub name: String,
     pub meta: Meta,
-    /// `None` after a release, while outdated copies remain.
+    /// `None` if the volume was released. The object is then kept as long as outdated copies
+    /// remain.
     pub binding: Option<Binding>,
-    /// Nodes with a copy that must not be used: the source of a move, the target of an unfinished
-    /// one, or a node whose data was released.
+    /// Nodes with a copy that must not be used: the source of a completed move, the target of an
+    /// unfinished move, or a node whose data was released.
     pub outdated: BTreeSet<NodeId>,
-    /// Services that already kept their own data under this name on other nodes when it was bound,
-    /// by service name. Each is bound to its own node, or to none if it has several copies.
+    /// Services that already had their own data in a volume of this name on other nodes when the
+    /// volume was bound, by service name. The value is the node that the service is bound to
+    /// instead, or `None` if the service has copies on several nodes.
     pub separate: BTreeMap<String, Option<NodeId>>,
     pub last_move: Option<MoveResult>,
 }
 
-/// The node of a volume's data.
+/// The node that holds a volume's data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Binding {
     pub node: NodeId,
-    /// Kept so that messages can name a node that was removed.
+    /// The node's host name, kept so that messages can name the node after it is removed.
     pub hostname: String,
     pub cause: BindCause,
     /// The log index at which it was bound.
@@ -73,27 +75,31 @@ pub enum BindCause {
     User,
 }
 
-/// The evidence that a bound volume exists.
+/// How certain it is that a bound volume exists on its node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum BindProgress {
-    /// A task was placed but has no container yet. The binding ends if the task does.
+    /// A task was placed but has no container yet. If the task ends at this stage, the binding is
+    /// removed.
     Reserved,
-    /// It may hold data, but the node has not listed it yet.
+    /// The volume may hold data, but the node has not reported it in its volume list yet.
     Used,
-    /// The node has listed it, so its absence from the list means that it is gone.
+    /// The node has reported the volume, so if it is later missing from the node's list, it is
+    /// gone.
     Listed,
 }
 
 /// A user's change to a volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum VolumeAction {
-    /// Uses the copy on that node, or a new empty one, without copying anything.
+    /// Binds the volume to this node without copying data. Tasks use the node's existing copy, or a
+    /// new empty volume.
     Bind {
         node: NodeId,
     },
-    /// Gives up the data, so that tasks can start on an empty volume.
+    /// Removes the binding and abandons the data, so that tasks can start on an empty volume.
     Release,
-    /// Copies it to that node, with the volumes that are mounted together with it.
+    /// Moves the volume's data to this node, along with the volumes that a task mounts together
+    /// with it.
     Move {
         to: NodeId,
     },
@@ -168,10 +174,12 @@ impl State {
             .is_some_and(|it| it.outdated.contains(&node))
     }
 
-    /// Whether a node reports it as network storage. A mount of an existing volume need not repeat its options.
+    /// Returns whether a node reports the volume as network storage. The mount alone does not show
+    /// this, because a mount of an existing volume need not repeat the volume's options.
     pub fn is_network_volume(&self, name: &str) -> bool {
         let copies = self.volume_copies.get(name);
-        // Local data stays bound, whatever another node calls by the same name.
+        // If the volume exists on the node that it is bound to, only that node's report counts.
+        // Local data thus stays bound even if another node has network storage with the same name.
         match self
             .volume_binding(name)
             .filter(|it| it.progress == BindProgress::Listed)
@@ -201,7 +209,7 @@ impl State {
         self.volumes().filter(is_there).map(|it| it.name.as_str())
     }
 
-    /// The host name of a node that holds a volume, also after the node was removed.
+    /// Returns the host name of a node that holds a volume, even if the node has been removed.
     pub fn volume_host(&self, name: &str, node: NodeId) -> String {
         let binding = self.volume_binding(name).filter(|it| it.node == node);
         match (self.node(node), binding) {

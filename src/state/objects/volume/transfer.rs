@@ -1,7 +1,9 @@
-//! Moves of volumes between nodes: their replicated progress, and each node's part in them.
+//! Moves of volumes between nodes: their replicated progress, and the transfers that the source and
+//! target nodes are assigned.
 //!
-//! The binding changes in the one log entry that records the last verified copy. Until then the source
-//! is the only copy in use and is never modified, so a move can fail at any point without loss.
+//! The binding changes in the same log entry that records the verified copy of a move's last
+//! volume. Until then the source is the only copy in use and the move never modifies it, so a move
+//! can fail at any point without loss.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +18,8 @@ use crate::State;
 pub struct VolumeMove {
     /// The log index at which it began.
     pub id: u64,
-    /// Changes whenever tasks are allowed to run again, which invalidates earlier reports.
+    /// Identifies the current attempt. It changes whenever tasks that were stopped for the move are
+    /// allowed to run again, which invalidates the reports of earlier attempts.
     pub attempt: u64,
     pub from: NodeId,
     pub to: NodeId,
@@ -32,7 +35,7 @@ pub struct VolumeMove {
 pub struct MoveResult {
     pub id: u64,
     pub at: Timestamp,
-    /// `None` if the volume moved.
+    /// The error that ended the move, or `None` if it succeeded.
     pub error: Option<String>,
 }
 
@@ -40,19 +43,19 @@ pub struct MoveResult {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AssignedTransfer {
     pub volume: String,
-    /// [`VolumeMove::attempt`].
+    /// The current attempt of the move; see [`VolumeMove::attempt`].
     pub id: u64,
     pub source: NodeId,
     pub source_addr: String,
     pub target: NodeId,
-    /// `None` while the tasks are stopping.
+    /// The pass that the target should perform. `None` while the tasks are stopping.
     pub pass: Option<Pass>,
 }
 
-/// One round of copying.
+/// A phase of copying a volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Pass {
-    /// The tasks still run.
+    /// The target copies the data while the tasks are still running.
     Live,
     /// The tasks have stopped. The target copies what changed, verifies it and makes it durable.
     Final,
@@ -70,7 +73,7 @@ pub struct TransferReport {
 /// The state of one pass.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TransferStatus {
-    /// In bytes.
+    /// The pass is in progress. Both amounts are in bytes.
     Progress {
         copied: u64,
         total: u64,

@@ -13,13 +13,14 @@ use crate::objects::level::ClusterVersion;
 use crate::objects::service::Service;
 use crate::objects::task::{Slot, Task};
 
-/// Slots of one service whose volumes are examined before they have tasks.
+/// Maximum number of a service's slots whose volume names are computed before those slots have
+/// tasks.
 const SLOTS_MAX: u64 = 10_000;
 
 /// One named volume that a slot mounts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VolumeUse {
-    /// With placeholders expanded, except those that depend on the node.
+    /// The volume's name, with placeholders expanded, except those that depend on the node.
     pub name: String,
     pub writable: bool,
     pub affinity: Affinity,
@@ -28,11 +29,11 @@ pub struct VolumeUse {
 /// How a volume restricts the node of a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Affinity {
-    /// Not at all: it is network storage, or the mount has `pin=false`.
+    /// No restriction, because the volume is network storage or the mount has `pin=false`.
     None,
     /// Each node has its own copy, and tasks prefer nodes that have one.
     Preferred,
-    /// Not bound yet. The task binds it to its node.
+    /// The volume is not bound yet. Placing the task binds it to the task's node.
     Binds,
     Bound(NodeId),
 }
@@ -74,7 +75,7 @@ impl State {
         used.collect()
     }
 
-    /// The volumes of a task, also after its service was removed.
+    /// Returns the volumes of a task, even if its service has been removed.
     pub fn task_volumes(&self, task: &Task) -> Vec<VolumeUse> {
         let service = self.services.get(&task.service);
         let Some(service) = service.or_else(|| self.departed.get(&task.service)) else {
@@ -93,7 +94,7 @@ impl State {
             .collect()
     }
 
-    /// One slot for each distinct set of volumes.
+    /// Returns one representative slot for each distinct set of volumes that the service mounts.
     fn volume_slots(&self, service: ServiceId, spec: &ServiceSpec) -> BTreeSet<Slot> {
         let mut mounts = spec.named_volumes();
         if mounts.any(|it| it.name_scope() == NameScope::Slot) {
@@ -125,7 +126,8 @@ impl State {
         users.collect()
     }
 
-    /// The tasks that were placed with a volume, ended ones included, with how they use it.
+    /// Returns the tasks that mount a volume and were assigned to a node, including finished ones,
+    /// each with how it uses the volume.
     pub fn volume_tasks<'a>(
         &'a self,
         name: &'a str,
@@ -215,8 +217,9 @@ fn matching_mounts<'a>(service: &'a Service, name: &'a str) -> impl Iterator<Ite
     })
 }
 
-/// Rules out most slots of a service with a volume per slot without expanding its templates: the name
-/// must contain the slot's number.
+/// Returns a filter for the slots that may mount the volume `name`. If the service has a volume per
+/// slot, the name must contain the slot's number, which rules out most slots without expanding
+/// their templates.
 fn slot_filter(service: &Service, name: &str) -> impl Fn(&Slot) -> bool + use<> {
     let is_per_slot = matching_mounts(service, name).all(Mount::name_contains_slot);
     let mut numbers = BTreeSet::new();
@@ -228,7 +231,8 @@ fn slot_filter(service: &Service, name: &str) -> impl Fn(&Slot) -> bool + use<> 
     move |slot| !is_per_slot || slot.number().is_none_or(|number| numbers.contains(&number))
 }
 
-/// `None` if each task gets a new volume, or if the template is invalid, which fails the task on its node.
+/// Returns the name of a mount's volume for a slot. Returns `None` if each task gets a new volume,
+/// or if the template is invalid, which makes the task fail on its node.
 fn volume_name(
     mount: &Mount,
     service: ServiceId,

@@ -66,7 +66,7 @@ impl State {
 }
 
 impl VolumeWait {
-    /// The facts, without advice.
+    /// Describes the problem, without the advice.
     pub fn summary(&self) -> String {
         let Self {
             volume, hostname, ..
@@ -95,7 +95,7 @@ impl VolumeWait {
         }
     }
 
-    /// The commands that help.
+    /// Suggests the commands that resolve the problem.
     pub fn advice(&self) -> String {
         let Self {
             volume, hostname, ..
