@@ -383,7 +383,7 @@ impl Drop for Owner {
 
 impl fmt::Debug for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Door")
+        f.debug_struct("Endpoint")
             .field("address", &self.local_addr().ok())
             .field("credentials", self.credentials())
             .field("router", &self.shared().router.load())

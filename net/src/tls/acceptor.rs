@@ -50,7 +50,7 @@ pub struct Predecessor<'a> {
 
 impl fmt::Debug for TlsAcceptor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Reception")
+        f.debug_struct("TlsAcceptor")
             .field("names", &self.names)
             .finish_non_exhaustive()
     }

@@ -45,7 +45,7 @@ pub(crate) async fn follow(api: Arc<Api>, tasks: TaskTracker) {
         loop {
             match TcpListener::bind(address).await {
                 Ok(listener) => {
-                    tracing::info!(%address, "answers /metrics");
+                    tracing::info!(%address, "serving /metrics");
                     return accept(&api, &tasks, listener).await;
                 }
                 Err(error) => {
