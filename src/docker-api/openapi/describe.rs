@@ -377,7 +377,7 @@ pub(super) fn describe(route: &Route) -> Operation {
             .returns::<Network>(),
         Route::NetworkRemove(_) => new("Removes a network.").status(StatusCode::NO_CONTENT),
         Route::NetworkConnect(_) => {
-            new("Connects a container to a network of the engine, or disconnects it.")
+            new("Connects a container to a cluster network or a local one, or disconnects it.")
                 .accepts::<Value>()
         }
 
