@@ -123,7 +123,7 @@ pub mod api {
     }
 
     pub mod figures {
-        pub use swarmr_control::metrics::values::{GossipMetrics, NodeMetrics, TaskMetrics};
+        pub use swarmr_control::node_metrics::{GossipMetrics, NodeMetrics, TaskMetrics};
         pub use swarmr_metrics::manager::ManagerMetrics;
 
         #[deprecated(note = "use `NodeMetrics`")]

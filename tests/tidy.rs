@@ -36,7 +36,7 @@ const SUBJECTS: &[(&str, &str)] = &[
     ),
     (
         "control",
-        "daemon admission events request status metrics webhooks background",
+        "node_metrics daemon admission events request status metrics webhooks background",
     ),
     (
         "docker-api",

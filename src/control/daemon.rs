@@ -23,7 +23,7 @@ use swarmr_state::objects::standalone::AttachRequest;
 use swarmr_state::{Op, Origin, Rejected, Reply, Service, State};
 use tokio::sync::watch;
 
-use crate::metrics::values::NodeMetrics;
+use crate::node_metrics::NodeMetrics;
 
 /// The operations that the daemon provides to the API.
 #[async_trait]

@@ -9,6 +9,7 @@ mod background;
 pub mod daemon;
 pub mod events;
 pub mod metrics;
+pub mod node_metrics;
 pub mod request;
 pub mod status;
 pub mod webhooks;

@@ -4,4 +4,3 @@ pub mod cluster;
 pub mod node;
 #[cfg(test)]
 mod tests;
-pub mod values;

@@ -13,7 +13,7 @@ use swarmr_net::datapath;
 use swarmr_protocol::load::{NodeLoad, Usage};
 use swarmr_state::ClusterVersion;
 
-use super::values::{GossipMetrics, NodeMetrics, TaskMetrics};
+use crate::node_metrics::{GossipMetrics, NodeMetrics, TaskMetrics};
 
 /// Adds the node's metrics. Usage is reported per task with `by_task`, and otherwise per service.
 pub fn collect(figures: &NodeMetrics, by_task: bool, page: &mut Page) {

@@ -21,8 +21,8 @@ use swarmr_state::objects::task::{DesiredState, Slot, Waiting};
 use swarmr_state::testing::{add_node, begun_by};
 use swarmr_state::{Change, ClusterVersion, Command, Op, State};
 
-use super::values::{GossipMetrics, NodeMetrics, TaskMetrics};
 use super::{cluster, node};
+use crate::node_metrics::{GossipMetrics, NodeMetrics, TaskMetrics};
 use crate::status::status_report;
 
 const HERE: NodeId = NodeId::from_bits(1);

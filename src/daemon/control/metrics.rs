@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use swarmr_agent::Agent;
-use swarmr_control::metrics::values::{GossipMetrics, NodeMetrics, TaskMetrics};
+use swarmr_control::node_metrics::{GossipMetrics, NodeMetrics, TaskMetrics};
 use swarmr_net::membership::{Absence, View};
 use swarmr_protocol::load::NodeLoad;
 use tokio::time::timeout;

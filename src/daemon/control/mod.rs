@@ -12,7 +12,7 @@ use swarmr_api_types::service::Settled;
 use swarmr_control::daemon::{
     Control, InitRequest, JoinRequest, LifecycleError, RestoreRequest, StandaloneControl,
 };
-use swarmr_control::metrics::values::NodeMetrics;
+use swarmr_control::node_metrics::NodeMetrics;
 use swarmr_docker_api::load_history_of;
 use swarmr_io::http::Target;
 use swarmr_io::pipe::Pipe;
