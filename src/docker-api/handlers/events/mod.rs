@@ -21,7 +21,6 @@ use self::filter::EventFilter;
 pub(crate) use self::filter::filter_keys;
 use self::order::{SourceMessage, ordered};
 use swarmr_api_types::Event;
-pub(crate) use swarmr_control::events::changes::OURS;
 
 use crate::context::Api;
 use crate::http::instant::instant;
