@@ -79,7 +79,7 @@ impl HostMonitor {
         })
     }
 
-    /// Returns when an IPv4 address or route has changed since the last [`read`](Self::read).
+    /// Waits until an IPv4 address or route has changed since the last [`read`](Self::read).
     pub async fn changed(&mut self) {
         if self.changes.changed().await.is_err() {
             std::future::pending::<()>().await;

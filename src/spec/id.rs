@@ -181,7 +181,7 @@ impl ServiceId {
 }
 
 impl TaskId {
-    /// Creates the ID of a task of `service`. `bits` is the half that distinguishes it from the
+    /// Creates a task ID from `bits` and half of the ID of `service`. `bits` sets it apart from the
     /// service's other tasks. It comes first, because users tell tasks apart by the start of their
     /// IDs.
     pub const fn of(service: ServiceId, bits: u64) -> Self {

@@ -85,7 +85,7 @@ pub struct ClusterExtension {
     /// can still be downgraded.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub hold_level: bool,
-    /// Tasks on overlay networks cannot connect to the addresses of their own node.
+    /// Prevents tasks on overlay networks from connecting to the addresses of their own node.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub deny_task_host_access: bool,
     /// How long the daemon of a running host may be unreachable before its node is declared down.

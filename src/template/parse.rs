@@ -112,7 +112,7 @@ fn invalid(message: impl Into<String>) -> Fault {
 enum End<'a> {
     Text,
     Keyword,
-    /// With the tokens after `else`.
+    /// An `else` action. Holds the tokens that follow the keyword, as in `else if`.
     Else(&'a [Token]),
 }
 

@@ -66,8 +66,8 @@ impl DnsServer {
             .store(Arc::new(upstreams.to_vec()));
     }
 
-    /// Intercepts the queries of exactly those containers for which `table`
-    /// requests it. Failures are logged, and the next call retries them.
+    /// Starts intercepting the DNS queries of the containers that `table` marks with `intercept`, and
+    /// stops for all others. Failures are logged, and the next call retries them.
     pub async fn set_interceptions(&mut self, table: &Table) {
         self.interceptors.reconcile(table, &self.shared).await;
     }

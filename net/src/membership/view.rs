@@ -16,7 +16,8 @@ pub enum Absence {
     Unresponsive,
 }
 
-/// The published gossip view. It is small while the cluster is healthy, whatever its size.
+/// What gossip reports about nodes and tasks. Live nodes are only counted, so the view of a healthy
+/// cluster is small even if the cluster is large.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct View {
     /// The suspected and dead nodes. All other members are alive.

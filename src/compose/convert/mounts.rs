@@ -58,7 +58,8 @@ pub(super) fn definition(
     volume
 }
 
-/// `x-swarmr.pin` of a volume's definition.
+/// Reads `x-swarmr.pin` from a volume's definition. `false` means that the volume does not bind
+/// tasks to a node.
 fn pin(fields: &mut Fields<'_>) -> Option<bool> {
     let mut own = fields.inner("x-swarmr")?;
     let pin = own.truth("pin");

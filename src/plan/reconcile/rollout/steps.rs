@@ -51,8 +51,9 @@ pub(crate) fn next(reconciler: &ServiceReconciler<'_>) -> Option<Next> {
     })
 }
 
-/// Waits for promotion or for the step's delay, and then advances. The step was completed at
-/// `since`, and its tasks have run for the monitor time.
+/// Advances the rollout once the step's delay has passed, or holds it for `service promote` if the
+/// step has no delay. The delay counts from `since`, when the step was completed. Call this only
+/// after the step's tasks have run for the monitor time.
 pub(crate) fn wait_after_step(
     reconciler: &mut ServiceReconciler<'_>,
     rollout: &mut Rollout,
