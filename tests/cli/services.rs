@@ -287,11 +287,15 @@ fn replicated_services_are_rebalanced() {
 
 #[test]
 fn a_rollback_refuses_options_that_remove_something() {
-    let ran = Canned::start(&[]).run(&["service", "update", "--rollback", "--env-rm", "A", "web"]);
-    assert_eq!(ran.code, 2, "{}", ran.stderr);
-    assert!(
-        ran.stderr.contains("--rollback cannot be used with"),
-        "{}",
-        ran.stderr
-    );
+    let daemon = Canned::start(&[]);
+    for command in ["update", "update --dry-run", "plan"] {
+        let words = format!("service {command} --rollback --env-rm A web");
+        let ran = daemon.run(&words.split(' ').collect::<Vec<_>>());
+        assert_eq!(ran.code, 2, "{words}: {}", ran.stderr);
+        assert!(
+            ran.stderr.contains("--rollback cannot be used with"),
+            "{words}: {}",
+            ran.stderr
+        );
+    }
 }

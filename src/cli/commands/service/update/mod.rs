@@ -132,6 +132,9 @@ async fn prepare(
 
 /// Runs `service plan`, which shows what `service update` would do with the same flags.
 pub(super) async fn plan(context: &Context, args: UpdateArgs) -> Result<(), Failure> {
+    if args.rollback {
+        check_rollback_options(&args)?;
+    }
     let resolved = resolve(context, &args).await?;
     let (context, args) = &prepare(context, args).await?;
     let service: Service = context.get(&["services", &args.service], &[]).await?;
@@ -173,7 +176,8 @@ pub(super) async fn roll_back(context: &Context, args: RollbackArgs) -> Result<(
     progress::wait(context, &id, operation, &args.progress).await
 }
 
-async fn roll_back_by_update(context: &Context, args: &UpdateArgs) -> Result<(), Failure> {
+/// Refuses options that change the service, because a rollback would ignore them.
+fn check_rollback_options(args: &UpdateArgs) -> Result<(), Failure> {
     let probe = ServiceSpec::default();
     let mut changed = probe.clone();
     args.apply(&mut changed, &Resolved::default(), &|_| None)?;
@@ -183,6 +187,11 @@ async fn roll_back_by_update(context: &Context, args: &UpdateArgs) -> Result<(),
             "--rollback cannot be used with options that change the service",
         ));
     }
+    Ok(())
+}
+
+async fn roll_back_by_update(context: &Context, args: &UpdateArgs) -> Result<(), Failure> {
+    check_rollback_options(args)?;
     let args = RollbackArgs {
         service: args.service.clone(),
         to_revision: None,
