@@ -215,7 +215,10 @@ mod tests {
         begun.show(3);
         assert!(cache.get_whole(coming.digest).is_some());
         cache.add(huge, Arc::new(cache.blank(0).unwrap()));
-        assert!(cache.get(one.digest).is_none(), "too much is on the shelf");
+        assert!(
+            cache.get(one.digest).is_none(),
+            "the cache exceeds its limit"
+        );
         assert!(cache.get(huge.digest).is_some());
         cache.tidy(Instant::now() + IDLE_MAX);
         assert!(cache.get(huge.digest).is_none());

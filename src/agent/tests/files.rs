@@ -69,7 +69,7 @@ async fn a_node_that_lost_its_files_waits_for_a_manager_to_send_them() {
 
     engine.come_back();
     let agent = fixture.start(dir.path(), engine, &driver);
-    let waiting = eventually("it says what it waits for", async || {
+    let waiting = eventually("the task reports what it waits for", async || {
         report_of(&agent, task).filter(|report| {
             report
                 .err
