@@ -58,7 +58,7 @@ pub(crate) struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Run the daemon in the foreground
+    /// Run the daemon in the foreground; "init" and "join" start it for you
     Daemon(DaemonFlags),
     /// Run the process that keeps DNS, published ports and tunnels up across daemon restarts
     #[command(hide = true)]
@@ -93,14 +93,14 @@ pub(crate) enum Command {
     Unlock,
     /// Show or rotate the unlock key
     UnlockKey(UnlockKeyArgs),
-    /// Show the leader, unreachable nodes, service convergence and problems
+    /// Show the health of managers, workers and services, and any problems
     Status(StatusArgs),
     /// Show the resource usage of tasks, services or nodes, busiest first
     Top(TopArgs),
-    /// Print a link to the web UI
+    /// Print a link that signs a browser in to the web UI
     #[command(alias = "page")]
     Ui(UiArgs),
-    /// Check that this host meets the requirements
+    /// Check that this host has what swarmr needs: engine, kernel, ports and disk
     Check(CheckArgs),
     /// Remove everything that swarmr created on this host
     Uninstall(UninstallArgs),
@@ -108,7 +108,7 @@ pub(crate) enum Command {
     Events(EventsArgs),
     /// Show the audit log, or verify its integrity
     Audit(AuditArgs),
-    /// Show the result of an operation whose outcome was unknown
+    /// Find out whether a change was applied, after a command exited with code 7
     Op(OperationArgs),
     /// Show information about this node
     Info(InfoArgs),

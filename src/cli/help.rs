@@ -260,4 +260,44 @@ mod tests {
             assert!(text.contains(flag), "{line}: {text}");
         }
     }
+
+    #[test]
+    fn commands_that_start_no_daemon_hide_its_options_and_still_accept_them() {
+        let unused = [
+            "--encrypt-in-user-space",
+            "--node-generic-resource=ssd=1",
+            "--node-device=gpu=/dev/gpu*",
+            "--metrics=127.0.0.1:9323",
+            "--traces=http://127.0.0.1:4318",
+        ];
+        for (name, starts_daemon) in [("uninstall", false), ("check", false), ("init", true)] {
+            let help = error(&format!("swarmr {name} --help"));
+            assert!(help.contains("--state-dir <DIR>"), "{help}");
+            assert!(help.contains("--engine <"), "{help}");
+            assert_eq!(
+                help.contains("  --alongside-swarm"),
+                name != "uninstall",
+                "{help}"
+            );
+            for option in unused {
+                let flag = option.split('=').next().unwrap();
+                assert_eq!(help.contains(flag), starts_daemon, "{name} {flag}");
+                command()
+                    .try_get_matches_from(["swarmr", name, option])
+                    .unwrap();
+            }
+        }
+    }
+
+    #[test]
+    fn every_argument_has_a_description() {
+        let mut commands = vec![command()];
+        while let Some(command) = commands.pop() {
+            for argument in command.get_arguments() {
+                let (name, id) = (command.get_name(), argument.get_id());
+                assert!(argument.get_help().is_some(), "{name}: {id}");
+            }
+            commands.extend(command.get_subcommands().cloned());
+        }
+    }
 }

@@ -111,7 +111,7 @@ pub fn run(command: ClientCommand, openapi: fn() -> serde_json::Value) -> ExitCo
     let done = runtime.block_on(dispatch(&context, &global, command, openapi));
     if let Some(age) = context.client.age() {
         let when = match age.as_str() {
-            "unknown" => "none since it started".to_owned(),
+            "unknown" => "none since this manager started".to_owned(),
             age => format!("{age} s ago"),
         };
         context.say(&format!(

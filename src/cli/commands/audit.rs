@@ -38,13 +38,14 @@ pub(crate) struct AuditArgs {
     /// Show records since a time (2026-11-23T02:30:00Z or Unix seconds) or a duration ago (10m)
     #[arg(long, value_name = "INSTANT|DURATION")]
     since: Option<String>,
-    /// Show records until this time
+    /// Show records until a time or a duration ago, in the same formats as --since
     #[arg(long, value_name = "INSTANT|DURATION")]
     until: Option<String>,
     /// Number of most recent records to show; 0 shows all
     #[arg(long, value_name = "COUNT", default_value_t = 100)]
     limit: usize,
-    /// Only show requests from this client or user
+    /// Only show requests from this remote client (NAME) or this user of a manager's socket
+    /// (uid:1000)
     #[arg(long, value_name = "NAME|uid:NUMBER")]
     by: Option<String>,
     /// Output format: table, "table TEMPLATE", json, or a Go template

@@ -42,13 +42,15 @@ pub(crate) struct CreateArgs {
     /// File with a key from "swarmr backup key"; if omitted, a new key is generated and printed
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
-    /// Back up this manager's local state if there is no quorum
+    /// Allow a backup without a quorum, from this manager's own state, which may lack recent
+    /// changes
     #[arg(long)]
     stale: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct VerifyArgs {
+    /// Backup file to verify
     #[arg(value_name = "FILE")]
     file: PathBuf,
     #[command(flatten)]
@@ -61,13 +63,15 @@ pub(crate) struct KeyFlags {
     /// File with the key that the backup was encrypted with
     #[arg(long, value_name = "FILE", required_unless_present = "key")]
     key_file: Option<PathBuf>,
-    /// Backup key; visible to other users of this host while the command runs
+    /// The key itself, instead of --key-file; other users of this host can see it in the process
+    /// list
     #[arg(long, value_name = "KEY", conflicts_with = "key_file")]
     key: Option<String>,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct RestoreArgs {
+    /// Backup file from "swarmr backup create"
     #[arg(value_name = "FILE")]
     file: PathBuf,
     #[command(flatten)]
@@ -75,7 +79,8 @@ pub(crate) struct RestoreArgs {
     /// Show the backup's contents without restoring it
     #[arg(long)]
     dry_run: bool,
-    /// Name or ID of the manager that this node replaces [default: the one that had this address]
+    /// Name or ID of the manager in the backup whose identity this node takes over [default: the
+    /// one that had this node's address]
     #[arg(
         long,
         value_name = "NODE",
@@ -224,7 +229,7 @@ fn summary(contents: &Contents) -> String {
         configs,
     } = contents;
     format!(
-        "Cluster {cluster} at {taken_at} (entry {index}):\n\
+        "Cluster {cluster} at {taken_at} (Raft log entry {index}):\n\
          {nodes} nodes, {services} services with {tasks} tasks, {networks} networks, {secrets} secrets, \
          {configs} configs\n"
     )

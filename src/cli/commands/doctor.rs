@@ -18,10 +18,10 @@ const DEADLINE: Duration = Duration::from_secs(90);
 
 #[derive(Debug, Args)]
 pub(crate) struct DoctorArgs {
-    /// Report drift without repairing it
+    /// Only report what differs from the desired state; do not repair it
     #[arg(long)]
     dry_run: bool,
-    /// Output format
+    /// Output format [default: a table]
     #[arg(long, value_name = "FORMAT", value_parser = ["json"])]
     format: Option<String>,
 }
@@ -55,7 +55,7 @@ fn verdict(nodes: &[NodeReport]) -> Result<(), Failure> {
         "{remaining} items differ from the desired state; {unknown} of {} nodes could not be fully checked",
         nodes.len()
     ));
-    Err(failure.next("run swarmr network doctor without --dry-run, or check swarmr status"))
+    Err(failure.next("\"swarmr network doctor\" without --dry-run repairs differences; \"swarmr status\" shows other problems."))
 }
 
 fn screen(nodes: &[NodeReport]) -> String {

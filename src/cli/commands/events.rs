@@ -25,7 +25,8 @@ pub(crate) struct EventsArgs {
     /// Show events since a time (2026-11-23T02:30:00Z or Unix seconds) or a duration ago (10m)
     #[arg(long, value_name = "INSTANT|DURATION")]
     since: Option<String>,
-    /// Stream events until this time
+    /// Stop at a time or a duration ago, in the same formats as --since [default: run until
+    /// interrupted]
     #[arg(long, value_name = "INSTANT|DURATION")]
     until: Option<String>,
     /// Filter events, such as type=task, service=web or event=die; may be repeated

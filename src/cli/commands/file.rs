@@ -73,7 +73,8 @@ pub(crate) enum FileCommand {
     Ls(ListArgs),
     /// Show detailed information on one or more configs or secrets
     Inspect(InspectArgs),
-    /// Replace the content and update the services that use it, or change labels
+    /// Change the content or labels of a config or secret; new content also updates the services
+    /// that use it
     Update(UpdateArgs),
     /// Remove one or more configs or secrets that no service uses
     #[command(visible_alias = "remove")]
@@ -82,6 +83,7 @@ pub(crate) enum FileCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct CreateArgs {
+    /// Name of the config or secret
     name: String,
     /// File to read; "-" reads standard input
     #[arg(value_name = "FILE|-")]
@@ -89,13 +91,14 @@ pub(crate) struct CreateArgs {
     /// Set a label
     #[arg(short, long, value_name = "KEY[=VALUE]", value_parser = parse::key_value)]
     label: Vec<(String, String)>,
-    /// Template driver that expands placeholders for each task: golang
+    /// Treat the content as a template that is expanded for each task; the only driver is golang
     #[arg(long, value_name = "DRIVER")]
     template_driver: Option<String>,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct InspectArgs {
+    /// IDs or names of configs or secrets
     #[arg(value_name = "NAME", required = true)]
     names: Vec<String>,
     /// Output format: json, or a Go template
@@ -108,6 +111,7 @@ pub(crate) struct InspectArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct UpdateArgs {
+    /// ID or name of the config or secret
     name: String,
     /// File with the new content; "-" reads standard input
     #[arg(value_name = "FILE|-")]
@@ -122,6 +126,7 @@ pub(crate) struct UpdateArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct RemoveArgs {
+    /// IDs or names of configs or secrets
     #[arg(value_name = "NAME", required = true)]
     names: Vec<String>,
 }

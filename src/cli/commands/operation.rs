@@ -18,10 +18,11 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
     7 if it is too old to look up."
 )]
 pub(crate) struct OperationArgs {
-    /// Operation ID that the failed command printed, or your own Idempotency-Key
+    /// Operation ID that the failed command printed, or the Idempotency-Key header of your own API
+    /// request
     #[arg(value_name = "ID")]
     id: String,
-    /// Output format
+    /// Output format [default: text]
     #[arg(long, value_name = "FORMAT", value_parser = ["json"])]
     format: Option<String>,
 }

@@ -26,7 +26,7 @@ const COLUMNS: Columns = Columns {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RegistryCommand {
-    /// Store registry credentials that all nodes use for services without their own
+    /// Store registry credentials in the cluster, for services that have none of their own
     Login(LoginArgs),
     /// List the registries that the cluster has credentials for
     #[command(visible_alias = "list")]
@@ -52,13 +52,15 @@ pub(crate) struct LoginArgs {
     /// Read the password from standard input
     #[arg(long, requires = "username")]
     password_stdin: bool,
-    /// Run docker-credential-NAME on the node for each pull; for passwords that expire
+    /// Get the password from the program docker-credential-NAME on the node before each pull; use
+    /// it for passwords that expire
     #[arg(long, value_name = "NAME", conflicts_with = "username")]
     helper: Option<String>,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct RemoveArgs {
+    /// Registry hosts, as "swarmr registry ls" shows them
     #[arg(value_name = "HOST[:PORT]", required = true)]
     registries: Vec<String>,
 }

@@ -37,7 +37,7 @@ const COLUMNS: Columns = Columns {
 pub(crate) struct TaskListArgs {
     #[command(flatten)]
     pub(crate) list: ListArgs,
-    /// Do not map IDs to names
+    /// Show the IDs of services and nodes instead of their names
     #[arg(long)]
     pub(crate) no_resolve: bool,
     /// Do not truncate IDs, images and errors

@@ -12,7 +12,7 @@ use crate::output::failure::Failure;
 
 #[derive(Debug, Args)]
 pub(crate) struct UiArgs {
-    /// Role that the link grants: viewer (read only), operator (run services) or admin (full
+    /// Role of the browser session: viewer (read only), operator (run services) or admin (full
     /// access) [default: your own role]
     #[arg(long)]
     role: Option<RoleWord>,

@@ -51,6 +51,7 @@ pub(crate) enum WebhookCommand {
     standardwebhooks.com, which has libraries for most languages."
 )]
 pub(crate) struct CreateArgs {
+    /// Webhook name
     name: String,
     /// URL of the receiver: http://… or https://…
     url: String,
@@ -68,12 +69,14 @@ pub(crate) struct CreateArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct RemoveArgs {
+    /// Webhook names
     #[arg(value_name = "NAME", required = true)]
     names: Vec<String>,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct TestArgs {
+    /// Webhook name
     name: String,
 }
 

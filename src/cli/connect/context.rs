@@ -145,13 +145,14 @@ impl Reporter for Context {
 /// Options of every list command.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct ListArgs {
-    /// Filter the output; may be repeated
+    /// Only list entries that match, such as name=web; an unknown KEY shows the valid ones; may be
+    /// repeated
     #[arg(short, long = "filter", value_name = "KEY=VALUE", value_parser = filter)]
     pub(crate) filters: Vec<(String, String)>,
     /// Output format: table, "table TEMPLATE", json, or a Go template
     #[arg(long, value_name = "FORMAT")]
     pub(crate) format: Option<String>,
-    /// Only print IDs
+    /// Only print IDs, or names for objects that have no ID
     #[arg(short, long)]
     pub(crate) quiet: bool,
 }

@@ -82,7 +82,8 @@ struct Store {
     owner: Option<User>,
 }
 
-/// Under sudo there are two, so that both `docker` and `sudo docker` find the context.
+/// Returns the Docker configuration directories to write to. Under sudo these are root's and the
+/// calling user's, so that both `docker` and `sudo docker` find the context.
 fn stores() -> Vec<Store> {
     let variable = |name| env::var_os(name).filter(|value| !value.is_empty());
     let invoker = env::var("SUDO_UID").ok().and_then(|uid| uid.parse().ok());

@@ -20,19 +20,21 @@ pub(crate) struct Global {
         value_parser = options::socket_path
     )]
     socket: PathBuf,
-    /// Daemon to connect to; tcp:// uses the certificate in DOCKER_CERT_PATH
+    /// Daemon to connect to; for tcp://, set DOCKER_CERT_PATH to the directory from "swarmr client
+    /// create"
     #[arg(short = 'H', long, value_name = "unix://PATH|tcp://HOST:PORT")]
     pub(crate) host: Option<Host>,
     /// Name of the Docker context to use
     #[arg(long, value_name = "NAME", conflicts_with = "host")]
     pub(crate) context: Option<String>,
-    /// Read the manager's local state, which may be stale; works without a quorum
+    /// Read from this manager's own state, which may be out of date; works without a quorum
     #[arg(long)]
     pub(crate) stale: bool,
     /// Accepted for compatibility with Docker; TLS is always verified
     #[arg(long, hide = true)]
     tlsverify: bool,
-    /// Log level: error, warn, info, debug, trace, or levels per module
+    /// Level of the daemon's log: error, warn, info, debug or trace, optionally per module, such as
+    /// info,swarmr_agent=debug
     #[arg(
         long,
         global = true,

@@ -29,7 +29,8 @@ pub(crate) fn stdin_text() -> io::Result<String> {
     text(io::stdin().lock())
 }
 
-/// The entries of `service create --env-file`. A name alone is left out unless `environment` has it.
+/// Reads a file for `service create --env-file`. A name without a value takes its value from
+/// `environment`, and is skipped if it has none there.
 pub(crate) fn env_file(
     context: &Context,
     path: &Path,
@@ -55,7 +56,7 @@ pub(crate) fn env_file(
     Ok(entries)
 }
 
-/// A password from standard input, without the line ends and blank lines after it.
+/// Reads a password from standard input, and strips trailing line breaks and blank lines.
 pub(crate) fn stdin_password(context: &Context) -> io::Result<String> {
     let text = stdin_text()?;
     let (visible, rest) = text.split_at(text.trim_end().len());

@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::str::FromStr as _;
 
-use clap::Args;
+use clap::{Arg, Args};
 use swarmr_io::engine_address::EngineAddress;
 use swarmr_io::http::Target;
 use swarmr_spec::device::DeviceKind;
@@ -77,13 +77,15 @@ pub(crate) struct MachineFlags {
     /// 10.64.0.0/11, and tasks that mount docker.sock get the engine's own socket
     #[arg(long)]
     pub(crate) alongside_swarm: bool,
-    /// Encrypt networks in user space, even if the kernel supports WireGuard
+    /// Encrypt overlay networks with swarmr's own WireGuard implementation, even if the kernel has
+    /// one
     #[arg(long)]
     pub(crate) encrypt_in_user_space: bool,
     /// Advertise a resource that services can reserve, such as ssd=3 or gpu=UUID1; may be repeated
     #[arg(long, value_name = "KIND=COUNT|NAME", value_parser = parse::node_resource)]
     pub(crate) node_generic_resource: Vec<GenericResource>,
-    /// Advertise devices that services can request, in addition to the built-in kinds, such as gpu=/dev/fake*
+    /// Offer the device files that match PATTERN to services, as devices of KIND, such as
+    /// gpu=/dev/mygpu*; "shared" lets several tasks use one device; may be repeated
     #[arg(
         long,
         value_name = "KIND=PATTERN[,driver=NAME][,shared]",
@@ -93,9 +95,24 @@ pub(crate) struct MachineFlags {
     /// Serve Prometheus metrics at /metrics on this address, without authentication
     #[arg(long, env = "SWARMR_METRICS", value_name = "ADDRESS:PORT")]
     pub(crate) metrics: Option<SocketAddr>,
-    /// Export traces, from each change until its containers run, to this OTLP/HTTP collector
+    /// Send OpenTelemetry traces, which show how long each change takes until its containers run,
+    /// to this OTLP/HTTP collector
     #[arg(long, env = "SWARMR_TRACES", value_name = "http://HOST:PORT")]
     pub(crate) traces: Option<Target>,
+}
+
+/// Returns a function for clap's `mut_args` that hides all of [`MachineFlags`] except `used`. Commands
+/// that start no daemon still accept the other options, so that existing scripts keep working.
+pub(crate) fn hide_machine_flags_except(used: &'static [&'static str]) -> impl Fn(Arg) -> Arg {
+    let flags = MachineFlags::augment_args(clap::Command::new("flags"));
+    move |argument| {
+        let id = argument.get_id();
+        let is_machine_flag = flags.get_arguments().any(|flag| flag.get_id() == id);
+        match is_machine_flag && !used.contains(&id.as_str()) {
+            true => argument.hide(true),
+            false => argument,
+        }
+    }
 }
 
 impl MachineFlags {

@@ -9,7 +9,7 @@ use swarmr_template::{Field, MissingKey, Value};
 
 use super::data::Data;
 
-/// For objects that Docker does not have.
+/// The type name for objects that have no Go struct, because Docker does not have them.
 pub(crate) const ANY: &str = "any";
 
 /// Each struct with its fields in Go's order. A field is `Name type`, or `Name type key` if JSON names it
@@ -223,7 +223,7 @@ const TYPES: &[(&str, &str)] = &[
 /// The key under which swarmr adds its own fields to Docker's objects.
 const EXTENSION: &str = "Swarmr";
 
-/// `data` as a value of `go_type`. `null` gives that type's zero value.
+/// Converts `data` to a value of `go_type`. `null` gives that type's zero value.
 pub(crate) fn typed(data: &Data, go_type: &str) -> Value {
     let nil_if_null = |value: Value| match data {
         Data::Null => value.encoded_as(Value::Nil),
@@ -358,7 +358,7 @@ fn file_mode(mode: i64) -> Value {
     Value::Int(mode.into()).printed_as(format!("-{}", letters.collect::<String>()), Vec::new())
 }
 
-/// The API's times are in UTC.
+/// Converts an API timestamp, which is always in UTC, to a value that prints like Go's `time.Time`.
 fn time(text: &str) -> Value {
     let mut methods = vec![Field::new("IsZero", text.starts_with("0001-"))];
     if let Ok(Timestamp(nanos)) = text.parse() {
@@ -371,7 +371,8 @@ fn time(text: &str) -> Value {
     Value::from(text).printed_as(text.replace('T', " ").replace('Z', " +0000 UTC"), methods)
 }
 
-/// `data` as Go decodes JSON without a type. `json` keeps the order of an object's keys.
+/// Converts `data` as Go decodes JSON without a struct. The template function `json` still prints
+/// an object's keys in their original order.
 pub(crate) fn untyped(data: &Data, missing: MissingKey) -> Value {
     match data {
         Data::Null => Value::Missing,

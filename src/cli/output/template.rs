@@ -10,8 +10,8 @@ const LIMITS: Limits = Limits {
     output_bytes: 64 << 20,
     work_bytes: 256 << 20,
 };
-/// The field of a row that holds its labels as a map. Templates call it: `{{.Label "name"}}`.
-/// With a heading and text, it is an ordinary column.
+/// The name of the row field that holds labels as a map, which templates call as `{{.Label
+/// "name"}}`. If a list stores text in this field instead, it is an ordinary column.
 pub(crate) const LABEL: &str = "Label";
 
 #[derive(Debug, Clone, PartialEq)]
@@ -54,7 +54,8 @@ impl Template {
         self.render(&Value::Struct(fields.collect()))
     }
 
-    /// Functions that change text leave a table's headings as they are.
+    /// Renders a table's heading line. Template functions such as `upper` and `truncate` leave
+    /// headings unchanged.
     pub(crate) fn render_headings(
         &self,
         headings: &[(&str, &str)],

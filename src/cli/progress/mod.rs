@@ -30,13 +30,14 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct ProgressFlags {
-    /// Exit immediately instead of waiting for the service to converge
+    /// Exit immediately instead of waiting until the service's tasks are running
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     detach: Option<bool>,
     /// Suppress progress output
     #[arg(short, long)]
     quiet: bool,
-    /// Maximum time to wait for the service to converge
+    /// Maximum time to wait for the tasks, such as 5m; the change continues afterwards [default: no
+    /// limit]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     wait_timeout: Option<Nanos>,
 }

@@ -46,6 +46,7 @@ pub(crate) enum ClientCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct CreateArgs {
+    /// Name of the client, as it appears in the audit log
     name: String,
     /// Role: viewer (read only), operator (run services, no host access) or admin (full access)
     #[arg(long)]
@@ -53,8 +54,8 @@ pub(crate) struct CreateArgs {
     /// Validity period of the certificate, such as 720h or 90d
     #[arg(long, value_name = "DURATION", value_parser = lifetime, default_value = "365d")]
     expires: Nanos,
-    /// Address that the client connects to [default: the first --api-name, or this manager's
-    /// address]
+    /// Manager address to write into the client's Docker context [default: the cluster's first
+    /// --api-name, or this manager's address]
     #[arg(long, value_name = "HOST[:PORT]")]
     address: Option<String>,
     /// Directory to write the files to [default: the client's name]
@@ -81,6 +82,7 @@ impl From<RoleWord> for ClientRole {
 
 #[derive(Debug, Args)]
 pub(crate) struct RemoveArgs {
+    /// Client names
     #[arg(value_name = "NAME", required = true)]
     names: Vec<String>,
 }

@@ -25,19 +25,34 @@ const DEFAULT_PREFIX_LENGTH: u8 = 20;
 pub(crate) struct InitArgs {
     #[command(flatten)]
     pub(crate) addresses: AddressFlags,
-    /// UDP port for overlay traffic, 1024 to 49151; 0 selects 4789, or 14789 with --alongside-swarm
-    #[arg(long, value_name = "PORT", default_value_t = 0)]
+    /// UDP port for the traffic of unencrypted overlay networks, 1024 to 49151 [default: 4789, or
+    /// 14789 with --alongside-swarm]
+    #[arg(
+        long,
+        value_name = "PORT",
+        default_value_t = 0,
+        hide_default_value = true
+    )]
     data_path_port: u16,
-    /// Address pool for the subnets of overlay networks; may be repeated
+    /// Address range from which overlay networks get their subnets, such as 10.20.0.0/16; may be
+    /// repeated [default: 10.0.0.0/8, or 10.64.0.0/11 with --alongside-swarm]
     #[arg(long, value_name = "SUBNET", value_delimiter = ',')]
     default_addr_pool: Vec<Subnet>,
-    /// Prefix length of subnets allocated from the pools; 0 selects 20, or 24 with --default-addr-pool
-    #[arg(long, value_name = "LENGTH", default_value_t = 0)]
+    /// Prefix length of each overlay network's subnet, at most 29 [default: 20, or 24 with
+    /// --default-addr-pool]
+    #[arg(
+        long,
+        value_name = "LENGTH",
+        default_value_t = 0,
+        hide_default_value = true
+    )]
     default_addr_pool_mask_length: u8,
-    /// Require a key to start a manager; "swarmr unlock-key" shows it
+    /// Lock managers: after each restart, a manager waits for "swarmr unlock" and the key that
+    /// "swarmr unlock-key" shows
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", default_value_t = false)]
     autolock: bool,
-    /// Recover from a lost quorum with this node as the only manager; cannot change addresses or pools
+    /// Recover from a lost quorum: keep the cluster's state, with this node as the only manager;
+    /// addresses and address pools cannot be changed
     #[arg(long)]
     force_new_cluster: bool,
     #[command(flatten)]
@@ -59,7 +74,8 @@ impl InitArgs {
 /// The address options of `init` and `join`.
 #[derive(Debug, Args)]
 pub(crate) struct AddressFlags {
-    /// Address that other nodes use to reach this node
+    /// Address or interface at which other nodes reach this node, such as 192.0.2.1 or eth0
+    /// [default: detected]
     #[arg(
         long,
         value_name = "ADDRESS|INTERFACE[:PORT]",
@@ -67,7 +83,7 @@ pub(crate) struct AddressFlags {
         hide_default_value = true
     )]
     pub(crate) advertise_addr: String,
-    /// Address to listen on
+    /// Address and UDP port on which this node listens for other nodes
     #[arg(
         long,
         value_name = "ADDRESS|INTERFACE[:PORT]",
@@ -82,7 +98,8 @@ pub(crate) struct AddressFlags {
         hide_default_value = true
     )]
     pub(crate) data_path_addr: String,
-    /// Availability of the node
+    /// Whether the node runs tasks: active accepts new tasks, pause only keeps the existing ones,
+    /// and drain moves them to other nodes
     #[arg(long, value_parser = values::availability(), default_value = "active")]
     pub(crate) availability: Availability,
 }
@@ -93,16 +110,19 @@ pub(crate) struct SettingFlags {
     /// Number of terminated tasks to keep per replica; a negative value keeps all [default: 5]
     #[arg(long, value_name = "COUNT", allow_negative_numbers = true)]
     task_history_limit: Option<i64>,
-    /// If above 5s, how long an unresponsive node keeps its tasks; for slow or paused hosts [default: 5s]
+    /// Minimum time before an unresponsive node is declared down; raise it for slow or paused
+    /// hosts; values up to 5s have no effect [default: 5s]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     dispatcher_heartbeat: Option<Nanos>,
-    /// How long a node keeps its tasks while its host runs but its daemon does not [default: 1m]
+    /// How long a node's daemon may be stopped, while its host is up, before the node is declared
+    /// down and its tasks are replaced [default: 1m]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     daemon_timeout: Option<Nanos>,
-    /// Validity period of node certificates [default: 2160h]
+    /// Validity period of node certificates, which are renewed automatically; at least 1h [default:
+    /// 2160h, which is 90 days]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     cert_expiry: Option<Nanos>,
-    /// External certificate authority (not supported)
+    /// Not supported: the cluster always uses its built-in CA
     #[arg(long, value_name = "SPEC")]
     external_ca: Vec<String>,
     /// Has no effect; accepted for compatibility with Docker
@@ -111,19 +131,23 @@ pub(crate) struct SettingFlags {
     /// Has no effect; accepted for compatibility with Docker
     #[arg(long, value_name = "COUNT")]
     snapshot_interval: Option<u64>,
-    /// Number of managers that autopilot maintains by promoting and replacing nodes; 0 disables autopilot
+    /// Turn on autopilot, which keeps this many managers by promoting workers and replacing failed
+    /// managers; 0 turns it off [default: off]
     #[arg(long, value_name = "COUNT", value_parser = values::manager_count())]
     managers: Option<u8>,
     /// How long a manager may be unreachable before autopilot (--managers) replaces it [default: 30s]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     replace_manager_after: Option<Nanos>,
-    /// TCP port on which managers serve remote clients, usually 2376; 0 disables the remote API
+    /// Let docker and swarmr on other hosts connect to the managers on this TCP port, usually 2376;
+    /// they need a certificate from "swarmr client create"; 0 closes the port [default: closed]
     #[arg(long, value_name = "PORT")]
     api_port: Option<u16>,
-    /// Additional name or address at which clients reach the managers, such as a NAT address; may be repeated
+    /// With --api-port, a DNS name or address to add to the managers' TLS certificates, such as
+    /// that of a load balancer or NAT; may be repeated, and replaces the existing list
     #[arg(long, value_name = "ADDRESS|NAME")]
     api_name: Vec<String>,
-    /// Host directory that clients with the role operator may mount; may be repeated
+    /// Host directory that remote clients with the operator role may bind-mount; may be repeated,
+    /// and replaces the existing list [default: none]
     #[arg(long, value_name = "PATH")]
     operator_mount: Vec<String>,
 }
@@ -261,7 +285,8 @@ async fn print_welcome(context: &Context, node: &str) -> Result<(), Failure> {
         return context.print(&format!("\n{}", lock::instructions(&key)));
     }
     context.print(
-        "\nThis manager's encryption key is stored on disk next to its data; \"swarmr update --autolock\" protects it.\n",
+        "\nThis manager's encryption key is stored on disk next to its data. To protect it with an unlock key,\n\
+         run \"swarmr update --autolock\".\n",
     )
 }
 
@@ -269,17 +294,18 @@ async fn print_welcome(context: &Context, node: &str) -> Result<(), Failure> {
 fn request(args: &InitArgs) -> Result<SwarmInit, Failure> {
     if args.data_path_port != 0 && !(1024..=49151).contains(&args.data_path_port) {
         return Err(Failure::usage(format!(
-            "--data-path-port {} is not valid: expected 1024 to 49151, or 0 for 4789",
+            "--data-path-port {} is not valid: expected 1024 to 49151",
             args.data_path_port
-        )));
+        ))
+        .next("Omit the option to use the default port: 4789, or 14789 with --alongside-swarm."));
     }
-    // The request cannot distinguish these from omitted options.
+    // In the request, "turned off" looks the same as "not specified", which keeps the old setting.
     let turns_off = args.settings.managers == Some(0) || args.settings.api_port == Some(0);
     if args.force_new_cluster && turns_off {
-        return Err(
-            Failure::usage("--force-new-cluster cannot turn --managers or --api-port off")
-                .next("Recover the cluster first, then use \"swarmr update\"."),
-        );
+        return Err(Failure::usage(
+            "--managers 0 and --api-port 0 cannot be used with --force-new-cluster",
+        )
+        .next("Recover the cluster first, then use \"swarmr update\"."));
     }
     let pools = args.machine.address_pools(&args.default_addr_pool);
     let mut spec = ClusterSpec::default();
@@ -325,7 +351,7 @@ fn welcome(node: &str, joining: &JoinInfo, swarm: &Swarm) -> String {
          {managers}\n\n\
          Ports to open between the nodes: {port}/udp (all control traffic), \
          {TUNNEL_PORT}/udp (encrypted networks),\n\
-         {data_path_port}/udp (plain networks) and what your services publish.\n",
+         {data_path_port}/udp (unencrypted networks) and the ports that your services publish.\n",
         joining.instructions()
     )
 }

@@ -18,7 +18,7 @@ use crate::output::failure::Failure;
 
 #[derive(Debug, Args)]
 pub(crate) struct JoinArgs {
-    /// Address of any manager in the cluster
+    /// Address of any manager in the cluster; the port defaults to 2377
     #[arg(value_name = "HOST[:PORT]", required = true)]
     remotes: Vec<String>,
     /// Join token from "swarmr join-token"; "-" reads it from standard input

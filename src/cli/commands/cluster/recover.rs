@@ -11,7 +11,7 @@ use crate::output::failure::{Exit, Failure};
 
 #[derive(Debug, Args)]
 pub(crate) struct RecoverArgs {
-    /// Confirm that the other managers are lost, or that changes only they have may be discarded
+    /// Confirm the recovery; changes that only the other managers have are lost
     #[arg(long)]
     yes: bool,
 }

@@ -12,7 +12,7 @@ use crate::output::failure::Failure;
 
 #[derive(Debug, Args)]
 pub(crate) struct TokenArgs {
-    /// Role that the token grants
+    /// Which token to show: the one for new workers or the one for new managers
     #[arg(value_name = "worker|manager", value_parser = values::role())]
     role: Role,
     /// Rotate the token; the old one stops working

@@ -48,7 +48,7 @@ pub(crate) struct CreateArgs {
     /// Role of the nodes that join with the token: worker or manager
     #[arg(long, value_parser = values::role())]
     role: Role,
-    /// Validity period, such as 1h or 7d; 0 never expires
+    /// How long the token is valid, such as 1h or 7d; 0 for no expiry
     #[arg(long, value_name = "DURATION", value_parser = expiry, default_value = "24h")]
     expires: Nanos,
     /// Maximum number of nodes that can join with the token [default: unlimited]

@@ -10,13 +10,16 @@ use crate::output::failure::Failure;
 
 #[derive(Debug, Args)]
 pub(crate) struct UpdateArgs {
-    /// Require a key to start a manager; "swarmr unlock-key" shows it
+    /// Lock managers: after each restart, a manager waits for "swarmr unlock" and the key that
+    /// "swarmr unlock-key" shows
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     autolock: Option<bool>,
-    /// Keep new features disabled, so that upgraded managers can still be downgraded
+    /// During an upgrade, keep the old data format so that nodes can still be downgraded; new
+    /// features stay off until you set it to false
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     hold_level: Option<bool>,
-    /// Allow tasks to connect to the addresses of their own node
+    /// Allow containers on overlay networks to connect to their own node's addresses [default:
+    /// true]
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     task_host_access: Option<bool>,
     #[command(flatten)]

@@ -29,19 +29,21 @@ pub(crate) struct ImportArgs {
     /// Show the plan without changing anything
     #[arg(long)]
     dry_run: bool,
-    /// Read a secret's content from a file; Docker's API does not return it
+    /// Read the content of secret NAME from FILE, because Docker's API does not reveal it; may be
+    /// repeated
     #[arg(long, value_name = "NAME=FILE", value_parser = parse::key_value)]
     secret: Vec<(String, String)>,
     /// Directory with one file per secret, named after the secret
     #[arg(long, value_name = "DIR")]
     secrets_dir: Option<std::path::PathBuf>,
-    /// Keep the subnets of all networks, including those that Docker assigned
+    /// Keep each network's subnet, even if Docker chose it automatically
     #[arg(long)]
     keep_subnets: bool,
-    /// Also import jobs, which runs them
+    /// Also import jobs; an imported job runs again
     #[arg(long)]
     jobs: bool,
-    /// Move a service or stack on shared hosts: start it in swarmr and stop it in Docker Swarm
+    /// Start a service or stack in swarmr and stop it in Docker Swarm, when both run on the same
+    /// hosts; may be repeated
     #[arg(long = "move", value_name = "SERVICE|STACK")]
     moves: Vec<String>,
     /// Move a service or stack back: remove it from swarmr and start it in Docker Swarm
@@ -53,7 +55,7 @@ pub(crate) struct ImportArgs {
     /// Save the state of Docker Swarm to a file, for use with --from-file
     #[arg(long, value_name = "FILE")]
     save: Option<std::path::PathBuf>,
-    /// Maximum time to wait for each service to converge
+    /// Maximum time to wait for each service's tasks to run, such as 5m
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     timeout: Option<Nanos>,
 }

@@ -18,7 +18,8 @@ use crate::output::failure::{Exit, Failure};
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 pub(super) struct SourceFlags {
-    /// Import from the socket of a Docker Swarm manager
+    /// Import from a running Docker Swarm manager; without a value, uses
+    /// unix:///var/run/docker.sock
     #[arg(
         long,
         value_name = "unix://PATH",

@@ -44,7 +44,8 @@ pub(super) async fn bind(context: &Context, item: &Item) -> Result<(), Failure> 
     Ok(())
 }
 
-/// The node on which Docker Swarm must start a service for it to find its data, if there is one such node.
+/// Returns the node that has all of a service's volumes, so that Docker Swarm can start the service
+/// there. Returns `None` if it has no volumes, or has them on several nodes.
 pub(super) async fn bound_node(
     context: &Context,
     service: &str,
@@ -55,7 +56,9 @@ pub(super) async fn bound_node(
             Exit::Conflict,
             format!("volume {} is being moved", moving.name),
         );
-        return Err(failure.next("Wait until the move has ended, or cancel it."));
+        return Err(failure.next(
+            "Wait until the move has finished, or cancel it with \"swarmr volume move --cancel\".",
+        ));
     }
     let copies = volumes.iter().flat_map(|it| {
         it.copies

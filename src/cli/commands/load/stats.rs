@@ -30,7 +30,8 @@ pub(crate) struct NodeStatsArgs {
 
 #[derive(Debug, Args)]
 struct StatsArgs {
-    /// Start of the history: a duration such as 10m, or a time; at most one day ago
+    /// Start of the period for the average and peak: a duration ago (10m) or a time, at most one
+    /// day ago
     #[arg(long, value_name = "TIME", default_value = "1h")]
     since: String,
     /// Print as JSON, including every sample

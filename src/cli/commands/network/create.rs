@@ -12,33 +12,36 @@ use crate::output::failure::Failure;
 
 #[derive(Debug, Args)]
 pub(crate) struct CreateArgs {
+    /// Network name
     #[arg(value_name = "NETWORK")]
     name: String,
-    /// "overlay" spans the cluster; other drivers create it on this node, or on each with --scope swarm
+    /// Network driver: overlay spans all nodes; any other driver creates the network on this node
+    /// only, or on each node with --scope swarm
     #[arg(short, long, default_value = "bridge")]
     driver: String,
     /// Allow standalone containers to attach
     #[arg(long)]
     attachable: bool,
-    /// Create the ingress network of the routing mesh
+    /// Make this the ingress network, which carries traffic from published ports to tasks
     #[arg(long)]
     ingress: bool,
-    /// Block external access from the network
+    /// Give containers on this network no access to outside networks
     #[arg(long)]
     internal: bool,
-    /// Scope of the network: "swarm" or "local" [default: the driver's]
+    /// Where the network exists: swarm (all nodes) or local (this node) [default: swarm for
+    /// overlay, otherwise local]
     #[arg(long, default_value = "", hide_default_value = true)]
     scope: String,
     /// Subnet in CIDR notation [default: allocated from the address pools]
     #[arg(long, value_name = "SUBNET")]
     subnet: Vec<String>,
-    /// Gateway of a subnet
+    /// Gateway address for the --subnet that contains it
     #[arg(long, value_name = "ADDRESS")]
     gateway: Vec<String>,
     /// Range within a subnet to allocate container addresses from
     #[arg(long, value_name = "SUBNET")]
     ip_range: Vec<String>,
-    /// Reserve an address that is used by something else
+    /// Keep an address of the subnet from being given to containers, such as router=10.1.0.2
     #[arg(long, value_name = "NAME=ADDRESS", value_parser = parse::driver_opt)]
     aux_address: Vec<(String, String)>,
     /// Enable or disable IPv4
@@ -56,7 +59,7 @@ pub(crate) struct CreateArgs {
     /// Set a network driver option
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = parse::driver_opt)]
     opt: Vec<(String, String)>,
-    /// Create a configuration-only network
+    /// Create a network that only holds settings, for use with --config-from
     #[arg(long)]
     config_only: bool,
     /// Network to copy the configuration from

@@ -46,7 +46,7 @@ pub(crate) enum NetworkCommand {
     Rm(RemoveArgs),
     /// Remove all unused networks
     Prune(PruneArgs),
-    /// Check the networks on every node for drift, and repair it
+    /// Compare each node's network setup with the desired state, and repair any differences
     Doctor(DoctorArgs),
 }
 
@@ -61,6 +61,7 @@ pub(crate) struct NetworkListArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct InspectArgs {
+    /// Network IDs or names
     #[arg(value_name = "NETWORK", required = true)]
     networks: Vec<String>,
     /// Output format: json, or a Go template
@@ -73,6 +74,7 @@ pub(crate) struct InspectArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct RemoveArgs {
+    /// Network IDs or names
     #[arg(value_name = "NETWORK", required = true)]
     networks: Vec<String>,
     /// Do not fail if a network does not exist
@@ -82,7 +84,7 @@ pub(crate) struct RemoveArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct PruneArgs {
-    /// Only remove networks that match the filter; may be repeated
+    /// Only remove networks that match, such as label=env=test or until=24h; may be repeated
     #[arg(long = "filter", value_name = "KEY=VALUE", value_parser = crate::connect::context::filter)]
     filters: Vec<(String, String)>,
     /// Do not prompt for confirmation

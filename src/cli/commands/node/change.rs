@@ -17,10 +17,11 @@ const ATTEMPTS: usize = 8;
 pub(crate) struct UpdateArgs {
     /// Node ID, name, or "self"
     node: String,
-    /// Availability of the node
+    /// Whether the node runs tasks: active accepts new tasks, pause only keeps the existing ones,
+    /// and drain moves them to other nodes
     #[arg(long, value_parser = values::availability())]
     availability: Option<Availability>,
-    /// Role of the node
+    /// Promote the node to manager, or demote it to worker
     #[arg(long, value_parser = values::role())]
     role: Option<Role>,
     /// Add or update a label
@@ -29,7 +30,7 @@ pub(crate) struct UpdateArgs {
     /// Remove a label
     #[arg(long, value_name = "KEY")]
     label_rm: Vec<String>,
-    /// With --availability drain, stop all tasks immediately
+    /// With --availability drain, stop all tasks at once, without waiting for replacements
     #[arg(short, long)]
     force: bool,
 }

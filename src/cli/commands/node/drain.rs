@@ -29,16 +29,17 @@ pub(crate) struct DrainArgs {
     /// Node IDs, names, or "self"
     #[arg(value_name = "NODE", required = true)]
     nodes: Vec<String>,
-    /// Stop the remaining tasks after this time, even if they cannot be rescheduled
+    /// Stop the remaining tasks after this time, such as 10m, even if they cannot run on another
+    /// node [default: no limit]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration, conflicts_with = "force")]
     timeout: Option<Nanos>,
-    /// Stop all tasks immediately
+    /// Stop all tasks at once, without waiting for replacements
     #[arg(short, long)]
     force: bool,
     /// Wait and show progress until the nodes are empty
     #[arg(short, long)]
     wait: bool,
-    /// First move the node's bound volumes, and their tasks, to other nodes
+    /// First move the volumes that keep tasks on this node, and those tasks, to other nodes
     #[arg(long)]
     move_volumes: bool,
     /// Suppress progress output
@@ -81,11 +82,11 @@ pub(super) async fn drain(context: &Context, args: &DrainArgs) -> Result<(), Fai
 
 async fn start(context: &Context, node: &str, args: &DrainArgs) -> Result<(), Failure> {
     let name = context.node_name(node).await?;
-    // Before the drain, so that the tasks of a move that fails can start here again.
+    // Move volumes before the drain starts, so that tasks can restart on this node if a move fails.
     if args.move_volumes {
         volume::move_all_from(context, &name, args.quiet).await?;
     }
-    // Read first, because a forced drain stops the tasks at once.
+    // List the bound tasks first, because a forced drain stops them at once.
     let volumes = volume::bound_to(context, &name).await?;
     change::set_availability(context, node, Availability::Drain, args.limit()).await?;
     let fate = match args.limit() {
@@ -105,7 +106,8 @@ async fn start(context: &Context, node: &str, args: &DrainArgs) -> Result<(), Fa
     Ok(())
 }
 
-/// The failure of a drain that only the user can complete, because only bound tasks remain.
+/// Returns an error if the drain cannot finish by itself, because the remaining tasks are bound to
+/// volumes.
 fn held_by_volumes(node: &str, drain: &Drain) -> Option<Failure> {
     let stays = |task: &DrainingTask| task.global || (task.blocked && !task.volume.is_empty());
     let bound = drain.tasks.iter().filter(|task| !task.volume.is_empty());

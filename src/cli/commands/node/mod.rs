@@ -33,13 +33,14 @@ pub(crate) enum NodeCommand {
     Drain(drain::DrainArgs),
     /// Schedule no new tasks on one or more nodes; existing tasks keep running
     Pause(NamesArgs),
-    /// Resume scheduling on one or more nodes; tasks that have not been drained stay
+    /// Let one or more paused or drained nodes accept tasks again; this also cancels a drain in
+    /// progress
     Activate(NamesArgs),
     /// Promote one or more workers to manager
     Promote(NamesArgs),
     /// Demote one or more managers to worker
     Demote(NamesArgs),
-    /// Transfer leadership to a manager
+    /// Make a manager the leader
     Lead(LeadArgs),
     /// Remove one or more nodes that are down
     #[command(visible_alias = "remove")]
@@ -163,7 +164,7 @@ async fn remove(context: &Context, args: RemoveArgs) -> Result<(), Failure> {
             Ok(()) => {
                 for (volume, _) in volumes {
                     context.say(&format!(
-                        "warning: volume {volume} is stranded on node {node}, and its tasks wait. If the data \
+                        "warning: volume {volume} is stranded on node {node}, so its tasks cannot start. If the data \
                          is lost, run \"swarmr volume release {volume}\"; if the host joins again, \
                          \"swarmr volume bind {volume} NODE\""
                     ));

@@ -12,7 +12,7 @@ use crate::progress::{self, Operation, ProgressFlags};
 pub(crate) struct PromoteArgs {
     /// Service ID or name
     service: String,
-    /// Skip all remaining steps and complete the update
+    /// Update all remaining tasks, without waiting at the later --update-steps
     #[arg(long)]
     full: bool,
     #[command(flatten)]

@@ -34,19 +34,36 @@ pub(crate) struct ExecArgs {
     #[arg(short, long, conflicts_with_all = ["interactive", "tty"])]
     detach: bool,
     /// User to run as: NAME or UID, optionally with :GROUP or :GID
-    #[arg(short, long, value_name = "USER", default_value = "")]
+    #[arg(
+        short,
+        long,
+        value_name = "USER",
+        default_value = "",
+        hide_default_value = true
+    )]
     user: String,
     /// Working directory inside the container
-    #[arg(short, long, value_name = "DIR", default_value = "")]
+    #[arg(
+        short,
+        long,
+        value_name = "DIR",
+        default_value = "",
+        hide_default_value = true
+    )]
     workdir: String,
-    /// Set an environment variable; NAME alone uses the local value
+    /// Set an environment variable; without =VALUE, the value comes from your environment
     #[arg(short, long, value_name = "NAME[=VALUE]")]
     env: Vec<String>,
     /// Give extended privileges to the command
     #[arg(long)]
     privileged: bool,
-    /// Key sequence for detaching from the command
-    #[arg(long, value_name = "KEYS", default_value = "")]
+    /// Key sequence for detaching from the command [default: ctrl-p,ctrl-q]
+    #[arg(
+        long,
+        value_name = "KEYS",
+        default_value = "",
+        hide_default_value = true
+    )]
     detach_keys: String,
     /// Service or task to run the command in
     #[arg(value_name = locate::NAME)]

@@ -27,8 +27,8 @@ pub(crate) struct ForwardArgs {
     /// Service or task to forward to
     #[arg(value_name = locate::NAME)]
     task: String,
-    /// Container port to forward to; LOCAL defaults to the same port, and an empty LOCAL or 0 picks
-    /// a free one
+    /// Ports to forward: 8080:80 forwards local port 8080 to the container's port 80, 80 uses the
+    /// same port locally, and :80 picks a free local port
     #[arg(value_name = "[LOCAL:]PORT", required = true)]
     ports: Vec<Ports>,
 }

@@ -10,22 +10,25 @@ use crate::output::failure::Failure;
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = heading::HEALTH)]
 pub(super) struct HealthFlags {
-    /// Command to run to check health; empty uses the image's
+    /// Shell command that exits with 0 if the container is healthy; "" uses the image's health
+    /// check
     #[arg(long, value_name = "COMMAND")]
     health_cmd: Option<String>,
-    /// Time between checks
+    /// Time between checks [default: the image's, or 30s]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     health_interval: Option<Nanos>,
-    /// Maximum time for one check
+    /// Time after which a check counts as failed [default: the image's, or 30s]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     health_timeout: Option<Nanos>,
-    /// Consecutive failures that mark a task unhealthy
+    /// Number of consecutive failed checks after which a task is unhealthy and is replaced
+    /// [default: the image's, or 3]
     #[arg(long, value_name = "COUNT")]
     health_retries: Option<i64>,
-    /// Time after the start during which failures do not count
+    /// Time after the container starts during which failed checks do not count [default: the
+    /// image's, or 0s]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     health_start_period: Option<Nanos>,
-    /// Time between checks during the start period
+    /// Time between checks during --health-start-period [default: the image's, or 5s]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     health_start_interval: Option<Nanos>,
     /// Disable the health check, including the image's

@@ -26,7 +26,7 @@ const COLUMNS: Columns = Columns {
 pub(crate) struct HistoryArgs {
     /// Service ID or name
     service: String,
-    /// Output format: json, or a Go template
+    /// Output format: table, "table TEMPLATE", json, or a Go template
     #[arg(long, value_name = "FORMAT")]
     format: Option<String>,
     /// Only print revision numbers

@@ -22,13 +22,13 @@ pub(crate) struct LogsArgs {
     /// Service ID or name, or task ID
     #[arg(value_name = "SERVICE|TASK")]
     name: String,
-    /// Show extra details of each log line
+    /// Also show the attributes that the logging driver attached to each line
     #[arg(long)]
     details: bool,
     /// Follow log output
     #[arg(short, long)]
     follow: bool,
-    /// Do not map IDs to names
+    /// Show the IDs of services and nodes instead of their names
     #[arg(long)]
     no_resolve: bool,
     /// Do not include task IDs
@@ -43,7 +43,7 @@ pub(crate) struct LogsArgs {
     /// Show logs since a time (2026-11-23T02:30:00Z) or a duration ago (10m)
     #[arg(long, value_name = "TIME|DURATION")]
     since: Option<String>,
-    /// Number of lines to show from the end of each task's log
+    /// Number of lines to show from the end of each task's log, or "all"
     #[arg(short = 'n', long, value_name = "COUNT", default_value = "all")]
     tail: String,
     /// Show timestamps

@@ -60,13 +60,13 @@ pub(crate) enum ServiceCommand {
     Rollback(update::RollbackArgs),
     /// List the revisions of a service
     History(history::HistoryArgs),
-    /// Advance an update to its next step
+    /// Continue an update that is waiting at one of its --update-steps
     Promote(action::PromoteArgs),
     /// Pause an update
     Pause(action::NamesArgs),
     /// Resume a paused update
     Resume(action::ActionArgs),
-    /// Replace all tasks, following the update policy
+    /// Replace all tasks with new ones, as in a rolling update
     Restart(action::ActionArgs),
     /// Stop all tasks without removing the service
     Stop(action::NamesArgs),
@@ -78,7 +78,7 @@ pub(crate) enum ServiceCommand {
     RunNow(run_now::RunNowArgs),
     /// List the runs of a job
     Runs(runs::RunsArgs),
-    /// Move tasks from the fullest nodes to the emptiest until they are evenly spread
+    /// Spread a service's tasks evenly over the nodes again, for example after a node has joined
     Rebalance(RebalanceArgs),
     /// Show a service's current and past resource usage
     Stats(ServiceStatsArgs),
@@ -115,7 +115,7 @@ pub(crate) struct InspectArgs {
     /// Print in a human-readable format
     #[arg(long)]
     pretty: bool,
-    /// Show the service as of this revision
+    /// Show an earlier revision of the service; "swarmr service history" lists the numbers
     #[arg(long, value_name = "REVISION")]
     revision: Option<u64>,
 }

@@ -22,23 +22,26 @@ use crate::progress::{self, Operation, ProgressFlags};
 
 #[derive(Debug, Args)]
 pub(crate) struct DeployArgs {
+    /// Stack name, which prefixes the names of its services, networks and volumes
     #[arg(value_parser = stack_name)]
     stack: String,
     #[command(flatten)]
     source: SourceFlags,
-    /// Remove services that are no longer in the Compose files, and unused secrets and configs
+    /// Remove the stack's services that are no longer in the Compose files, and its unused secrets
+    /// and configs
     #[arg(long)]
     prune: bool,
     /// Show the changes without applying them
     #[arg(long)]
     dry_run: bool,
-    /// Exit immediately instead of waiting for the services to converge
+    /// Exit immediately instead of waiting until all tasks are running
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     detach: Option<bool>,
-    /// Wait for the services to converge (the default)
+    /// Wait until all tasks are running (the default)
     #[arg(long, conflicts_with = "detach")]
     wait: bool,
-    /// Maximum time to wait
+    /// Maximum time to wait for the tasks, such as 5m; the deployment continues afterwards
+    /// [default: no limit]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     timeout: Option<Nanos>,
     /// Roll back the whole stack if a service fails
@@ -53,6 +56,7 @@ pub(crate) struct DeployArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct DiffArgs {
+    /// Stack name
     #[arg(value_parser = stack_name)]
     stack: String,
     #[command(flatten)]

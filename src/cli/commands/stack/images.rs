@@ -14,7 +14,8 @@ pub(super) struct ImageFlags {
     /// changed) or never
     #[arg(long, value_name = "WHEN", default_value = "always", value_parser = when)]
     pub(super) resolve_image: ResolvePolicy,
-    /// Send your registry credentials to the nodes
+    /// Send your registry credentials from "docker login" to the cluster, so that nodes need none
+    /// of their own
     #[arg(long)]
     with_registry_auth: bool,
 }

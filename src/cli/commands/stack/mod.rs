@@ -39,6 +39,7 @@ pub(crate) enum StackCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct ServicesArgs {
+    /// Stack name
     stack: String,
     #[command(flatten)]
     list: ListArgs,
@@ -46,6 +47,7 @@ pub(crate) struct ServicesArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct PsArgs {
+    /// Stack name
     stack: String,
     #[command(flatten)]
     list: TaskListArgs,

@@ -20,12 +20,13 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 
 #[derive(Debug, Args)]
 pub(crate) struct RemoveArgs {
+    /// Stack names
     #[arg(value_name = "STACK", required = true, value_parser = stack_name)]
     stacks: Vec<String>,
     /// Do not wait for tasks to stop, either between dependent services or at the end
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     detach: Option<bool>,
-    /// Maximum time to wait [default: 10m]
+    /// Maximum time to wait for the tasks to stop [default: 10m]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     timeout: Option<Nanos>,
 }

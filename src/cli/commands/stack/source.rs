@@ -43,7 +43,7 @@ pub(super) struct SourceFlags {
 pub(crate) struct ConfigArgs {
     #[command(flatten)]
     source: SourceFlags,
-    /// Do not interpolate variables
+    /// Leave variables such as ${TAG} as they are
     #[arg(long)]
     skip_interpolation: bool,
     /// Only validate; do not print the result
@@ -51,7 +51,7 @@ pub(crate) struct ConfigArgs {
     quiet: bool,
 }
 
-/// `stack config`.
+/// Runs `stack config`, which validates the Compose files and prints the merged result.
 pub(super) fn print(context: &Context, args: &ConfigArgs) -> Result<(), Failure> {
     let mut source = args.source.open(context, "stack")?;
     let file = if args.skip_interpolation {
@@ -216,7 +216,7 @@ fn read(path: &str) -> Content {
     match read {
         Ok(bytes) => Content::Bytes(bytes),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Content::Missing,
-        // Python's virtual environments often have this name.
+        // A directory named `.env` is usually a Python virtual environment, not an env file.
         Err(error)
             if error.kind() == std::io::ErrorKind::IsADirectory && path.ends_with("/.env") =>
         {

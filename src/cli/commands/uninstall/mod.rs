@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use crate::connect::context::Context;
 use crate::connect::docker_context;
 use crate::connect::global::Global;
-use crate::connect::options::MachineFlags;
+use crate::connect::options::{MachineFlags, hide_machine_flags_except};
 use crate::host::launch::unit::{self, UNIT, Units};
 use crate::output::failure::{Exit, Failure};
 
@@ -26,10 +26,16 @@ const STOP_DEADLINE: Duration = Duration::from_secs(30);
 const ENGINE_DEADLINE: Duration = Duration::from_secs(60);
 /// Entries of a state directory. A directory with none of them is not swarmr's.
 const STATE_ENTRIES: [&str; 5] = ["node", "tls", "raft", "agent", "daemon.log"];
-/// Exists while the node is in a cluster.
+/// A file in the state directory that exists only while the node is in a cluster.
 const MEMBER_FILE: &str = "node/settings.json";
 
 #[derive(Debug, Args)]
+#[command(
+    mut_args = hide_machine_flags_except(&["state_dir", "engine"]),
+    after_help = "Stops the daemon, and removes its systemd unit, containers, networks, firewall rules, state \
+        directory and Docker context. Images, named volumes and the swarmr program stay. If the daemon was started \
+        with --state-dir, --engine or --socket, pass the same values."
+)]
 pub(crate) struct UninstallArgs {
     /// Uninstall even if this node is in a cluster
     #[arg(short, long)]
@@ -156,7 +162,7 @@ async fn empty_engine(context: &Context, socket: &Path) -> Result<String, Failur
     let query = [("all", "1"), ("filters", LABEL)];
     let containers: Vec<Object> = match engine.get(&target(&["containers", "json"], &query)).await {
         Ok(containers) => containers,
-        // No engine, no containers.
+        // An engine that is not running cannot be cleaned up, and may have been uninstalled.
         Err(ClientError::NotRunning { .. }) => return Ok(String::new()),
         Err(error) => return Err(error.into()),
     };
@@ -196,7 +202,7 @@ fn remove_state(state_dir: &Path) -> Result<String, Failure> {
     }
     let memory = state_dir.join("memory");
     if memory.exists() {
-        // Holds the containers' secrets and configs. Ignore errors, because it may already be unmounted.
+        // This tmpfs holds the containers' secrets and configs. It may already be unmounted.
         drop(Command::new("umount").arg("--lazy").arg(&memory).output());
     }
     std::fs::remove_dir_all(state_dir)

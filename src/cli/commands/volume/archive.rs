@@ -22,15 +22,16 @@ const CHUNK_BYTES: usize = 256 << 10;
 
 #[derive(Debug, Args)]
 pub(crate) struct BackupArgs {
+    /// Volume name
     #[arg(value_name = "VOLUME")]
     name: String,
-    /// The node whose copy to read [default: the node that the volume is bound to]
+    /// Node whose copy to back up [default: the node that the volume's tasks use]
     #[arg(long, value_name = "NODE")]
     node: Option<String>,
     /// Write to this file instead of standard output; it is replaced only by a complete backup
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
-    /// Stop the services that use the volume, with all their tasks, and start them afterwards
+    /// Stop all tasks of the services that use the volume, and start them again afterwards
     #[arg(long, conflicts_with = "pause")]
     stop: bool,
     /// Freeze the containers that use the volume during the backup
@@ -40,15 +41,16 @@ pub(crate) struct BackupArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct RestoreArgs {
+    /// Volume name
     #[arg(value_name = "VOLUME")]
     name: String,
-    /// The node to restore on [default: the node that the volume is bound to]
+    /// Node to restore the volume on [default: the node that the volume's tasks use]
     #[arg(long, value_name = "NODE")]
     node: Option<String>,
     /// Read this tar archive instead of standard input
     #[arg(short, long, value_name = "FILE")]
     input: Option<PathBuf>,
-    /// Stop the services that use the volume, with all their tasks, and start them afterwards
+    /// Stop all tasks of the services that use the volume, and start them again afterwards
     #[arg(long)]
     stop: bool,
     /// Replace the content of a volume that is not empty
@@ -82,7 +84,7 @@ pub(super) async fn backup(context: &Context, args: BackupArgs) -> Result<(), Fa
         Ok::<(), Failure>(())
     };
     match file {
-        // A signal would leave the temporary file behind.
+        // Catch signals, so that the temporary file is removed.
         Some(_) => tokio::select! {
             downloaded = download => downloaded?,
             () = interrupted() => return Err(incomplete(&args, &"interrupted")),
@@ -154,7 +156,7 @@ pub(super) async fn restore(context: &Context, args: RestoreArgs) -> Result<(), 
     ))
 }
 
-/// The path and query of a request.
+/// Builds the URL of a backup or restore request.
 async fn request(
     context: &Context,
     (name, verb): (&str, &str),
@@ -171,7 +173,8 @@ async fn request(
     Ok(target(&["swarmr", "v1", "volumes", name, verb], &query))
 }
 
-/// Reads on a thread that the runtime does not wait for, because a pipe may block after the request is rejected.
+/// Streams `input` in chunks. A detached thread reads it, because a read from a pipe may still
+/// block after the daemon has rejected the request.
 fn chunks(
     mut input: Box<dyn Read + Send>,
     read_error: Arc<OnceLock<io::Error>>,
@@ -207,7 +210,8 @@ async fn decode(mut reply: Streamed) -> Result<VolumeRestored, Failure> {
 enum Output {
     /// Standard output, a pipe or a device.
     Stream(Box<dyn io::Write + Send>, PathBuf),
-    /// Renamed to the path when it is complete. Only its owner can read it.
+    /// A temporary file that only its owner can read. It is renamed to the path when it is
+    /// complete.
     File(NamedTempFile, PathBuf),
 }
 
@@ -216,7 +220,7 @@ impl Output {
         let Some(file) = file else {
             return match io::stdout().is_terminal() {
                 true => Err(Failure::usage(
-                    "will not write an archive to a terminal: use -o FILE, or redirect standard output",
+                    "cannot write an archive to a terminal: use -o FILE, or redirect standard output",
                 )),
                 false => Ok(Self::Stream(
                     Box::new(io::stdout()),

@@ -19,19 +19,20 @@ const PATH: [&str; 3] = ["swarmr", "v1", "volumes"];
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum VolumeCommand {
-    /// List the named volumes of all nodes, one row per copy
+    /// List named volumes, with one row for each node that has a copy
     #[command(visible_alias = "list")]
     Ls(ListArgs),
-    /// Show a volume's binding, copies and tasks
+    /// Show which node a volume is bound to, its copies and the tasks that use it
     Inspect(InspectArgs),
     /// Delete volumes that no service uses, or one copy of them
     #[command(visible_alias = "remove")]
     Rm(RemoveArgs),
     /// Move a volume and its tasks to another node
     Move(moving::MoveArgs),
-    /// Bind a volume to the copy on another node, without copying data
+    /// Make tasks use the copy of a volume that another node already has; copies no data
     Bind(BindArgs),
-    /// Give up the data of volumes whose node is lost, so that their tasks start on empty ones
+    /// Abandon the data of volumes on a lost node, so that their tasks can start on another node
+    /// with empty volumes
     Release(ReleaseArgs),
     /// Write a volume's content as a tar archive
     Backup(archive::BackupArgs),
@@ -41,6 +42,7 @@ pub(crate) enum VolumeCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct InspectArgs {
+    /// Volume names
     #[arg(value_name = "VOLUME", required = true)]
     volumes: Vec<String>,
     /// Output format: json, or a Go template
@@ -50,6 +52,7 @@ pub(crate) struct InspectArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct RemoveArgs {
+    /// Volume names
     #[arg(value_name = "VOLUME", required = true)]
     volumes: Vec<String>,
     /// Delete only the copy on this node [default: all copies]
@@ -59,8 +62,9 @@ pub(crate) struct RemoveArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct BindArgs {
+    /// Volume name
     volume: String,
-    /// Node ID, name, or "self". Running tasks restart there
+    /// Node ID, name, or "self"; running tasks are restarted on that node
     node: String,
     /// Bind it even if that node has no copy, so that tasks start on an empty volume
     #[arg(short, long)]
@@ -69,6 +73,7 @@ pub(crate) struct BindArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct ReleaseArgs {
+    /// Volume names
     #[arg(value_name = "VOLUME", required = true)]
     volumes: Vec<String>,
 }
@@ -86,8 +91,8 @@ pub(crate) async fn run(context: &Context, command: VolumeCommand) -> Result<(),
     }
 }
 
-/// The volumes that are bound to a node, each with the tasks that mount it there. Empty if the daemon
-/// is of a release without bindings.
+/// Returns the volumes that are bound to a node, each with the tasks that mount it there. The list
+/// is empty if the daemon is too old to have volume bindings.
 pub(crate) async fn bound_to(
     context: &Context,
     node: &str,

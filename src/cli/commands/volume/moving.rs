@@ -24,16 +24,18 @@ const OUTAGE_MAX: Duration = Duration::from_secs(30);
     The old copy is kept until you run \"swarmr volume rm --node\"."
 )]
 pub(crate) struct MoveArgs {
+    /// Volume name
     volume: String,
-    /// Node ID, name, or "self" [default: the eligible node with the fewest volumes]
+    /// Destination node: an ID, a name, or "self" [default: the eligible node with the fewest
+    /// volumes]
     node: Option<String>,
     /// Cancel the move that is in progress
     #[arg(long, conflicts_with_all = ["node", "detach"])]
     cancel: bool,
-    /// Return once the move has started
+    /// Exit as soon as the move has started
     #[arg(short, long)]
     detach: bool,
-    /// Do not show progress
+    /// Suppress progress output
     #[arg(short, long)]
     quiet: bool,
 }
@@ -54,7 +56,8 @@ pub(super) async fn run(context: &Context, args: &MoveArgs) -> Result<(), Failur
     context.print(&format!("{name}\n"))
 }
 
-/// Moves the volumes that are bound to a node, one group at a time, so that only one is down at once.
+/// Moves the volumes that are bound to a node one after another, so that their tasks are not all
+/// down at once.
 pub(crate) async fn move_all_from(
     context: &Context,
     node: &str,
@@ -62,7 +65,7 @@ pub(crate) async fn move_all_from(
 ) -> Result<(), Failure> {
     let id = context.get::<Node>(&["nodes", node], &[]).await?.id;
     for (name, _) in bound_to(context, node).await? {
-        // It may have moved with an earlier one, or this node may have one service's separate copy.
+        // Volumes that a task mounts together move together, so this one may have moved already.
         let volume: Volume = context.get(&path(&[&name]), &[]).await?;
         if volume.node_id == Some(id) {
             move_and_wait(context, &name, None, quiet).await?;
@@ -72,8 +75,8 @@ pub(crate) async fn move_all_from(
             .any(|it| it.node_id == id && it.status == CopyStatus::Bound)
         {
             context.say(&format!(
-                "warning: volume {name} stays: this node has a service's separate copy, which only \
-                 \"swarmr volume backup\" and \"restore\" can transfer"
+                "warning: volume {name} stays on this node: one service uses a separate copy of it here. \
+                 Transfer that copy with \"swarmr volume backup\" and \"swarmr volume restore\""
             ));
         }
     }
@@ -96,7 +99,7 @@ async fn move_and_wait(
         .as_ref()
         .filter(|it| before.last_move.as_ref() != Some(it))
     else {
-        // It was already there.
+        // No move took place, because the volume was already on that node.
         return Ok(());
     };
     if !outcome.error.is_empty() {

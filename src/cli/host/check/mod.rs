@@ -13,19 +13,22 @@ use swarmr_spec::network::Subnet;
 
 use crate::connect::context::Context;
 use crate::connect::global::Global;
-use crate::connect::options::MachineFlags;
+use crate::connect::options::{MachineFlags, hide_machine_flags_except};
 use crate::output::failure::Failure;
 use evaluate::{Finding, Level};
 
 #[derive(Debug, Args)]
+#[command(mut_args = hide_machine_flags_except(&["state_dir", "engine", "alongside_swarm"]))]
 pub(crate) struct CheckArgs {
     /// Print the findings as a JSON array
     #[arg(long)]
     json: bool,
-    /// Address pool that the cluster would use
+    /// Check this address pool for overlaps with the host's routes; use the value that you will
+    /// give to "swarmr init"
     #[arg(long, value_name = "SUBNET", value_delimiter = ',')]
     default_addr_pool: Vec<Subnet>,
-    /// Address that the daemon would listen on
+    /// Check that this address and UDP port are free; use the value that you will give to "swarmr
+    /// init" or "swarmr join"
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "0.0.0.0:2377")]
     listen_addr: String,
     #[command(flatten)]

@@ -24,7 +24,8 @@ impl DaemonOption {
         std::iter::once(self.flag.to_owned()).chain(self.value.clone())
     }
 
-    /// Whether this is a global option, which implies nothing about a daemon that is already running.
+    /// Returns whether clients use this option too. If so, it does not mean that the user wants a
+    /// running daemon changed.
     pub(super) fn is_also_for_clients(&self) -> bool {
         matches!(self.flag, "--socket" | "--log-level" | "--log-format")
     }

@@ -20,8 +20,8 @@ const DROP_INS: &str = "swarmr.service.d";
 const OPTIONS: &str = "daemon-options.conf";
 const START: &str = "ExecStart=";
 
-/// Whether the unit runs this daemon. Only one with both its own socket and its own state directory
-/// can be a second daemon on the host.
+/// Returns whether the systemd unit should run this daemon. A daemon with both a custom socket and
+/// a custom state directory may be a second one on the host, so it runs outside the unit.
 pub(crate) fn applies(global: &Global, machine: &MachineFlags) -> bool {
     global.is_default_socket() || machine.is_default_state_dir()
 }
@@ -98,7 +98,7 @@ impl Units {
         for file in &files {
             fs::remove_file(file).map_err(|error| failure("remove", file, &error))?;
         }
-        // It stays if the administrator has drop-ins there.
+        // This fails, as intended, if the administrator has other drop-in files in the directory.
         drop(fs::remove_dir(self.directories[0].join(DROP_INS)));
         Ok(files)
     }
@@ -112,7 +112,8 @@ impl Units {
         files.find(|file| file.exists())
     }
 
-    /// The unit's program as it is written there. It may be the package's while another copy runs this command.
+    /// Returns the program in the unit's `ExecStart`. It may be the packaged binary even if this
+    /// command runs from another copy.
     fn program(&self) -> Option<String> {
         let text = fs::read_to_string(self.unit_file()?).ok()?;
         let command = text.lines().find_map(|line| line.strip_prefix(START))?;
@@ -123,7 +124,8 @@ impl Units {
         Some(command[..end].to_owned())
     }
 
-    /// Another drop-in that sets the command line. One of the two would silently lose.
+    /// Returns another drop-in file that sets `ExecStart`, if there is one. systemd would silently
+    /// ignore either that file's command line or ours.
     fn other_override(&self) -> Option<PathBuf> {
         let listings = self.directories.iter();
         let listings = listings.filter_map(|it| fs::read_dir(it.join(DROP_INS)).ok());
@@ -137,7 +139,7 @@ impl Units {
     }
 }
 
-/// One word of a unit's command line, protected from splitting, specifiers and variables.
+/// Quotes one word of `ExecStart`, so that systemd neither splits it nor expands `%` and `$` in it.
 fn quote(word: &str) -> String {
     let escaped = word
         .replace('\\', "\\\\")
@@ -168,7 +170,7 @@ fn failure(verb: &str, path: &Path, error: &io::Error) -> Failure {
     }
 }
 
-/// The process of the unit's daemon; 0 if it does not run.
+/// Returns the process ID of the unit's daemon, which is 0 if it is not running.
 pub(super) fn main_pid() -> Option<i32> {
     let output = systemctl(&["show", "--property=MainPID", "--value", UNIT]);
     output.ok()?.trim().parse().ok()

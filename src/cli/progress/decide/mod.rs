@@ -93,7 +93,8 @@ pub(crate) struct Line {
 pub(super) enum Verdict {
     Waiting,
     Converged,
-    /// This and the next three variants carry the daemon's message.
+    /// The update waits for `service promote`. This and the next three variants carry the daemon's
+    /// message.
     AwaitsPromotion(String),
     Paused(String),
     RolledBack(String),

@@ -38,7 +38,8 @@ pub(crate) struct CaArgs {
     /// Rotate the root CA and the certificates of all nodes
     #[arg(long)]
     rotate: bool,
-    /// Do not wait for unreachable nodes; use if the root key may be compromised
+    /// With --rotate, do not wait for unreachable nodes; use it if the root key may have been
+    /// stolen
     #[arg(long, requires = "rotate")]
     emergency: bool,
     /// Confirm an emergency rotation; without it, only the consequences are shown
@@ -47,7 +48,7 @@ pub(crate) struct CaArgs {
     /// Abort the rotation in progress and keep the old root CA
     #[arg(long, conflicts_with = "rotate")]
     abort: bool,
-    /// Root certificate to use instead of a generated one
+    /// With --rotate and --ca-key, use this root certificate instead of generating one
     #[arg(
         long,
         value_name = "PEM-FILE",
@@ -55,7 +56,7 @@ pub(crate) struct CaArgs {
         requires = "ca_key"
     )]
     ca_cert: Option<PathBuf>,
-    /// Private key of the new root certificate
+    /// File with the private key of --ca-cert
     #[arg(
         long,
         value_name = "PEM-FILE",
@@ -63,10 +64,10 @@ pub(crate) struct CaArgs {
         requires = "ca_cert"
     )]
     ca_key: Option<PathBuf>,
-    /// Validity period of node certificates
+    /// With --rotate, also set the validity period of node certificates, such as 720h; at least 1h
     #[arg(long, value_name = "DURATION", value_parser = parse::duration, requires = "rotate")]
     cert_expiry: Option<Nanos>,
-    /// External certificate authority (not implemented)
+    /// Not supported: the cluster always uses its built-in CA
     #[arg(long, value_name = "SPEC", requires = "rotate")]
     external_ca: Vec<String>,
     /// Exit without waiting for all nodes to receive new certificates

@@ -29,7 +29,7 @@ pub(super) fn unpack(
         let mut entry = entry?;
         let path = entry.path()?.into_owned();
         let relative = below(&path, root)?;
-        // The destination may be a link of the user's, which is followed. One from the archive is not.
+        // Follow a destination that the user made a symbolic link, but never a link from the archive.
         if root_is_link {
             let message = format!(
                 "unsafe archive: entry {} follows a symbolic link at its root",

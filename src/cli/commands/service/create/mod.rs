@@ -49,14 +49,15 @@ pub(crate) struct CreateArgs {
     /// Service name [default: generated]
     #[arg(long)]
     name: Option<String>,
-    /// Service mode
+    /// How tasks run: a fixed number (replicated), one on each node (global), until they complete
+    /// (replicated-job, global-job), or on a --schedule (cron-job)
     #[arg(
         long,
         default_value = "replicated",
         value_parser = ["replicated", "global", "replicated-job", "global-job", "cron-job"]
     )]
     mode: String,
-    /// Show the steps without creating the service
+    /// Show which tasks would start on which nodes, without creating the service
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -77,13 +78,14 @@ struct Lists {
     /// Set a container label
     #[arg(long, value_name = "KEY[=VALUE]", value_parser = parse::key_value, help_heading = heading::LABELS)]
     container_label: Vec<(String, String)>,
-    /// Placement constraint, such as node.labels.zone==a or node.role!=manager
+    /// Only use nodes that match, such as node.labels.zone==a or node.role!=manager
     #[arg(long, value_name = "CONSTRAINT", help_heading = heading::PLACEMENT)]
     constraint: Vec<String>,
-    /// Placement preference, such as spread=node.labels.zone
+    /// Spread tasks evenly over the values of a node label, such as spread=node.labels.zone
     #[arg(long, value_name = "spread=LABEL", value_parser = parse::placement_preference, help_heading = heading::PLACEMENT)]
     placement_pref: Vec<PlacementPreference>,
-    /// Reserve a user-defined resource for each task
+    /// Reserve for each task a resource that nodes advertise with --node-generic-resource, such as
+    /// ssd=1
     #[arg(long, value_name = "KIND=COUNT|NAME", value_parser = parse::generic_resource, help_heading = heading::RESOURCES)]
     generic_resource: Vec<GenericResource>,
     /// Attach to a network: NAME, or name=NAME,alias=ALIAS
@@ -106,7 +108,7 @@ struct Lists {
     /// Set a DNS resolver option
     #[arg(long, value_name = "OPTION", help_heading = heading::NETWORKING)]
     dns_option: Vec<String>,
-    /// Set an environment variable; NAME alone uses the local value
+    /// Set an environment variable; without =VALUE, the value comes from your environment
     #[arg(short, long, value_name = "NAME[=VALUE]")]
     env: Vec<String>,
     /// Read environment variables from a file
@@ -115,10 +117,11 @@ struct Lists {
     /// Mount a volume, a host path or a tmpfs: type=bind,source=/a,target=/b,readonly
     #[arg(long, value_name = "MOUNT", value_parser = parse::mount, help_heading = heading::MOUNTS)]
     mount: Vec<Mount>,
-    /// Expose a secret: NAME, or source=NAME,target=FILE,uid=N,gid=N,mode=0444
+    /// Mount a secret as a file in /run/secrets: NAME, or
+    /// source=NAME,target=FILE,uid=N,gid=N,mode=0444
     #[arg(long, value_name = "SECRET", value_parser = parse::file_reference, help_heading = heading::MOUNTS)]
     secret: Vec<FileReference>,
-    /// Expose a config: NAME, or source=NAME,target=FILE,uid=N,gid=N,mode=0444
+    /// Mount a config as a file: NAME, or source=NAME,target=FILE,uid=N,gid=N,mode=0444
     #[arg(long, value_name = "CONFIG", value_parser = parse::file_reference, help_heading = heading::MOUNTS)]
     config: Vec<FileReference>,
     /// Add a supplementary group to the container's user
@@ -133,7 +136,7 @@ struct Lists {
     /// Set a kernel parameter (sysctl)
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse::sysctl)]
     sysctl: Vec<(String, String)>,
-    /// Set a ulimit
+    /// Set a ulimit, such as nofile=1024:4096
     #[arg(long, value_name = "NAME=SOFT[:HARD]", value_parser = parse::ulimit)]
     ulimit: Vec<Ulimit>,
 }

@@ -6,17 +6,26 @@ use swarmr_spec::{ServiceSpec, parse};
 use crate::commands::service::heading;
 use crate::output::failure::Failure;
 
+/// Not a doc comment, because clap would join its lines.
+const AUTOSCALE_HELP: &str = "\
+Adjust the number of replicas to the load, such as min=2,max=20,cpu=60%. The keys are:
+min=N: fewest replicas (default 1); with 0, an idle service stops until a client connects.
+max=N: most replicas (required).
+cpu=N%, memory=N%: target usage per task, relative to its limit or else its reservation.
+requests=N/s: target number of new TCP connections per task and second.
+metric=NAME:N: target value per task of a Prometheus metric that the tasks serve.
+metrics=:PORT/PATH: where the tasks serve that metric, such as :9090/metrics.
+scale-down-after=DURATION: how long the load must stay low first (default 5m).
+An update keeps omitted keys. cpu=off removes one target; off alone ends autoscaling";
+
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = heading::AUTOSCALING)]
 pub(super) struct AutoscaleFlags {
-    /// Scale replicas with load: min=2,max=20,cpu=60%,memory=70%,requests=100/s,
-    /// scale-down-after=5m, or metric=queue:30 scraped from metrics=:9090/metrics; min=0 scales to
-    /// zero when idle; omitted settings are kept, cpu=off removes one target, and "off" disables
-    /// autoscaling
-    #[arg(long, value_name = "SETTINGS")]
+    #[arg(long, value_name = "KEY=VALUE,…|off", help = AUTOSCALE_HELP)]
     autoscale: Option<String>,
-    /// Change the replica bounds on a schedule: "0 8 * * mon-fri min=10 zone=Europe/Rome"; replaces
-    /// all existing schedules, and "none" removes them
+    /// Change the min or max of --autoscale at the times of a cron expression, such as "0 8 * *
+    /// mon-fri min=10 zone=Europe/Rome"; may be repeated, and replaces all existing schedules;
+    /// "none" removes them
     #[arg(long, value_name = "CRON BOUNDS")]
     autoscale_schedule: Vec<String>,
 }

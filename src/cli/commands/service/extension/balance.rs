@@ -10,8 +10,8 @@ use crate::commands::values;
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = heading::PLACEMENT)]
 pub(super) struct BalanceFlags {
-    /// Move tasks to nodes that join or return
-    #[arg(long, value_name = "WHEN", value_parser = values::rebalance())]
+    /// With auto, spread the tasks evenly again whenever a node joins or comes back [default: off]
+    #[arg(long, value_name = "MODE", value_parser = values::rebalance())]
     rebalance: Option<Rebalance>,
 }
 

@@ -9,14 +9,15 @@ use crate::commands::service::heading;
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = heading::NETWORKING)]
 pub(super) struct ConnectionFlags {
-    /// Send each client to the same task, as long as the set of tasks does not change
+    /// Send all connections from one client address to the same task, as long as the set of tasks
+    /// does not change
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     sticky: Option<bool>,
-    /// Keep connections on the node where they originate, if a task there is serving
+    /// Send each connection to a task on the node where it arrives or starts, if that node has one
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     prefer_local: Option<bool>,
-    /// Node label that holds the load-balancing weight (1 to 100) of the node's tasks; "none"
-    /// weights all equally
+    /// Node label whose value (1 to 100) sets the share of connections for that node's tasks; a
+    /// node without it counts as 1; "none" removes the setting
     #[arg(long, value_name = "LABEL")]
     weight_label: Option<String>,
 }

@@ -10,7 +10,8 @@ use crate::commands::service::heading;
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = heading::RESOURCES)]
 pub(super) struct DeviceFlags {
-    /// Add a host device to each task; the node must have it; "none" removes all
+    /// Give each task a device of its node, such as /dev/fuse; tasks run only on nodes that have
+    /// it; "none" removes all
     #[arg(long, value_name = "PATH[:TARGET[:PERMISSIONS]]", value_parser = device)]
     device: Vec<Given<DeviceMapping>>,
     /// GPUs for each task: a number, all, or device=ID[,ID]; "none" removes them

@@ -8,27 +8,27 @@ use swarmr_spec::parse::{self, ParseError};
 use crate::commands::service::heading;
 use crate::connect::input;
 
-/// Each flag sets one field and keeps the others. An empty string, 0, `false` or "none" restores
-/// the default.
+/// Flags for the container's `HostConfig`. Each sets one field and keeps the others. An empty
+/// string, 0, `false` or "none" restores the default.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = heading::SECURITY)]
 pub(super) struct HostFlags {
     /// Give containers full root privileges on their node
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     privileged: Option<bool>,
-    /// Size of /dev/shm
+    /// Size of /dev/shm, such as 256m [default: the engine's, usually 64m]
     #[arg(long, value_name = "BYTES", value_parser = parse::bytes, help_heading = heading::RESOURCES)]
     shm_size: Option<i64>,
     /// IPC namespace: none, private, shareable or host
     #[arg(long, value_name = "MODE")]
     ipc: Option<String>,
-    /// PID namespace: host
+    /// Set to "host" to share the node's PID namespace
     #[arg(long, value_name = "MODE")]
     pid: Option<String>,
-    /// User namespace: host
+    /// Set to "host" to turn off the engine's user namespace remapping
     #[arg(long, value_name = "MODE")]
     userns: Option<String>,
-    /// UTS namespace: host
+    /// Set to "host" to share the node's host name (UTS namespace)
     #[arg(long, value_name = "MODE")]
     uts: Option<String>,
     /// Cgroup namespace: private or host
@@ -37,7 +37,7 @@ pub(super) struct HostFlags {
     /// Parent cgroup of the containers
     #[arg(long, value_name = "PATH")]
     cgroup_parent: Option<String>,
-    /// Container runtime to use
+    /// Container runtime that is configured in the engine, such as runc or runsc
     #[arg(long, value_name = "NAME")]
     runtime: Option<String>,
     /// Security option, such as no-new-privileges or seccomp=FILE; "none" removes all
@@ -52,7 +52,7 @@ pub(super) struct HostFlags {
     /// Rule for the cgroup's allowed devices, such as "c 13:* rwm"; "none" removes all
     #[arg(long, value_name = "RULE")]
     device_cgroup_rule: Vec<String>,
-    /// Disable the OOM killer
+    /// Do not kill the container when it runs out of memory
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = heading::RESOURCES)]
     oom_kill_disable: Option<bool>,
     #[command(flatten)]
@@ -62,37 +62,38 @@ pub(super) struct HostFlags {
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = heading::TUNING)]
 struct ShareFlags {
-    /// CPU shares, a relative weight under contention; the engine's default is 1024
+    /// Share of CPU time relative to other containers when the CPUs are busy [default: 1024]
     #[arg(long, value_name = "SHARES")]
     cpu_shares: Option<i64>,
-    /// CPU CFS period, in µs or with a unit
+    /// Length of the period for --cpu-quota, in microseconds or with a unit, such as 100ms
     #[arg(long, value_name = "TIME", value_parser = parse::microseconds)]
     cpu_period: Option<i64>,
-    /// CPU CFS quota per period, in µs or with a unit
+    /// CPU time that a task may use in each --cpu-period, in microseconds or with a unit
     #[arg(long, value_name = "TIME", value_parser = parse::microseconds)]
     cpu_quota: Option<i64>,
-    /// CPU real-time period, in µs or with a unit
+    /// Length of the period for --cpu-rt-runtime, in microseconds or with a unit
     #[arg(long, value_name = "TIME", value_parser = parse::microseconds)]
     cpu_rt_period: Option<i64>,
-    /// CPU real-time runtime per period, in µs or with a unit
+    /// Real-time CPU time that a task may use in each --cpu-rt-period, in microseconds or with a
+    /// unit
     #[arg(long, value_name = "TIME", value_parser = parse::microseconds)]
     cpu_rt_runtime: Option<i64>,
     /// CPUs that tasks may run on, such as 0-2,7
     #[arg(long, value_name = "LIST")]
     cpuset_cpus: Option<String>,
-    /// Memory nodes that tasks may use, such as 0,1
+    /// NUMA memory nodes that tasks may use, such as 0,1
     #[arg(long, value_name = "LIST")]
     cpuset_mems: Option<String>,
     /// Relative block I/O weight, 10 to 1000
     #[arg(long, value_name = "WEIGHT")]
     blkio_weight: Option<u16>,
-    /// Relative block I/O weight for one device
+    /// Relative block I/O weight for one device, such as /dev/sda:200
     #[arg(long, value_name = "PATH:WEIGHT", value_parser = weight)]
     blkio_weight_device: Vec<DeviceWeight>,
-    /// Limit the read rate from a device, in bytes per second
+    /// Limit the read rate from a device, in bytes per second, such as /dev/sda:10m
     #[arg(long, value_name = "PATH:BYTES", value_parser = rate)]
     device_read_bps: Vec<DeviceRate>,
-    /// Limit the write rate to a device, in bytes per second
+    /// Limit the write rate to a device, in bytes per second, such as /dev/sda:10m
     #[arg(long, value_name = "PATH:BYTES", value_parser = rate)]
     device_write_bps: Vec<DeviceRate>,
     /// Limit the read rate from a device, in operations per second

@@ -11,31 +11,34 @@ use crate::commands::values;
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = heading::PLACEMENT)]
 pub(super) struct PlacementFlags {
-    /// Placement strategy: spread prefers the emptiest eligible node, binpack the fullest
+    /// Which node a new task prefers: spread the emptiest, binpack the fullest that still fits
+    /// [default: spread]
     #[arg(long, value_parser = values::strategy())]
     strategy: Option<Strategy>,
-    /// Place tasks on the same node as services with this label, or on nodes that share the topology KEY's value; "preferred" makes the rule optional, "none" removes all rules
+    /// Run tasks on the same nodes as the services that have this label, such as app=cache; with
+    /// topology=node.labels.zone, the same zone is enough; "preferred" makes the rule optional;
+    /// "none" removes all rules
     #[arg(
         long,
         value_name = "LABEL=VALUE[,topology=KEY][,preferred]",
         value_parser = rule
     )]
     affinity: Vec<Given>,
-    /// Place tasks away from the services with this label, which may include this one; "none"
-    /// removes all rules
+    /// Keep tasks off the nodes of the services that have this label, which may include this
+    /// service; same syntax as --affinity
     #[arg(
         long,
         value_name = "LABEL=VALUE[,topology=KEY][,preferred]",
         value_parser = rule
     )]
     anti_affinity: Vec<Given>,
-    /// How long a node may be unreachable before its tasks are replaced [default: 15s for one replica or
-    /// local volumes, otherwise 0s]
+    /// How long a node may be unreachable before this service's tasks on it are replaced [default:
+    /// 15s with one replica or a local volume, otherwise as soon as the node is down]
     #[arg(long, value_name = "DURATION|never|default", value_parser = replace_after)]
     replace_after: Option<Replacement>,
 }
 
-/// `None` restores the default.
+/// The value of `--replace-after`. `None` restores the default.
 #[derive(Debug, Clone, Copy)]
 struct Replacement(Option<ReplaceAfter>);
 

@@ -8,7 +8,7 @@ use crate::commands::service::heading;
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = heading::RESTARTS)]
 pub(super) struct RestartFlags {
-    /// Maximum delay between restarts [default: 5m]
+    /// Upper limit for the restart delay, which grows while a task keeps failing [default: 5m]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     restart_max_delay: Option<Nanos>,
     /// Factor by which the delay grows with each consecutive restart [default: 2, or 1 with

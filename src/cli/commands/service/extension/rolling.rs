@@ -9,21 +9,23 @@ use crate::commands::service::heading;
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = heading::UPDATES)]
 pub(super) struct RollingFlags {
-    /// Time for a new task to start running before it counts as failed; 0 for no limit [default:
-    /// 10m]
+    /// How long a new task may take to be running and healthy before it counts as failed; 0 for no
+    /// limit [default: 10m]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     update_progress_deadline: Option<Nanos>,
-    /// Progress deadline for the tasks of a rollback
+    /// Like --update-progress-deadline, for a rollback [default: 10m]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     rollback_progress_deadline: Option<Nanos>,
-    /// Percentages or task counts at which an update waits for "service promote", or for the given
-    /// time: 10%,50%:5m,100%; "none" removes the steps
+    /// Update in steps, each a percentage or a number of tasks; 10%,50%:5m,100% waits at 10% for
+    /// "swarmr service promote", and at 50% for 5 minutes; "none" removes the steps
     #[arg(long, value_name = "STEP,…", value_parser = steps)]
     update_steps: Option<Steps>,
-    /// Promote steps without a time of their own after this delay; 0 for never
+    /// Continue automatically after this time at each of the --update-steps that has no time of its
+    /// own; 0 waits for "swarmr service promote" [default: 0]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     update_step_delay: Option<Nanos>,
-    /// Number of revisions to keep [default: 10]
+    /// Number of revisions to keep for "swarmr service history" and rollbacks, at most 100
+    /// [default: 10]
     #[arg(long, value_name = "COUNT")]
     revisions_limit: Option<u64>,
 }

@@ -18,13 +18,14 @@ pub(in crate::commands::service) struct ScheduleFlags {
     /// Time zone of the schedule, such as Europe/Rome [default: UTC]
     #[arg(long, value_name = "ZONE")]
     timezone: Option<String>,
-    /// Action when a run is due while another is active [default: forbid]
+    /// What to do if a run is due while the previous one is active: allow runs both, forbid skips
+    /// the new one, replace stops the old one [default: forbid]
     #[arg(long, value_parser = values::concurrency())]
     concurrency: Option<Concurrency>,
-    /// How late a run may start if there was no leader when it was due [default: 10m]
+    /// How late a run may still start if the cluster had no leader when it was due [default: 10m]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     missed_window: Option<Nanos>,
-    /// Number of runs to keep in the history [default: 10]
+    /// Number of runs to keep for "swarmr service runs", at most 100 [default: 10]
     #[arg(long, value_name = "COUNT")]
     history_runs: Option<u64>,
     /// Suspend the schedule until --resume

@@ -11,16 +11,17 @@ use crate::commands::service::heading;
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = heading::STARTUP)]
 pub(super) struct StartFlags {
-    /// Start tasks only after another service is started, healthy or completed; with ",update",
-    /// updates also wait; "none" removes all
+    /// Start tasks only after SERVICE meets CONDITION: started (the default), healthy or completed;
+    /// add ",update" to make updates wait too; may be repeated; "none" removes all
     #[arg(long, value_name = "SERVICE[:CONDITION][,update]", value_parser = dependency)]
     depends_on: Vec<Given<Dependency>>,
-    /// Container that runs to completion before each task starts; several run in order; "none"
-    /// removes all
+    /// Run a container to completion before each task starts, such as migrate=app:1,./migrate; may
+    /// be repeated to run several in order; "none" removes all
     #[arg(long, value_name = "NAME=IMAGE[,ARGUMENT...]", value_parser = init_container)]
     init_container: Vec<Given<InitContainer>>,
-    /// Never run two tasks of a slot at once, even during failures: a node stops its tasks after 10
-    /// s without a leader, and replacements start 15 s after the node is lost
+    /// Never run a task and its replacement at the same time, even if the network splits: a node
+    /// that cannot reach the leader stops the task after 10s, and the replacement starts 15s after
+    /// the node is lost
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     strict_single: Option<bool>,
 }

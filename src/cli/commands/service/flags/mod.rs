@@ -21,10 +21,10 @@ use crate::output::failure::Failure;
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = None)]
 pub(super) struct CommonFlags {
-    /// Number of tasks of a replicated service
+    /// Number of tasks to run; for a replicated job, the number that must complete [default: 1]
     #[arg(long, value_name = "COUNT", value_parser = parse::count)]
     pub(super) replicas: Option<u64>,
-    /// Number of job tasks to run concurrently
+    /// Number of tasks of a replicated job that may run at the same time [default: --replicas]
     #[arg(long, value_name = "COUNT", value_parser = parse::count)]
     pub(super) max_concurrent: Option<u64>,
     /// Maximum number of tasks per node; 0 for no limit
@@ -40,13 +40,14 @@ pub(super) struct CommonFlags {
     policies: PolicyFlags,
     #[command(flatten)]
     pub(super) extension: ExtensionFlags,
-    /// Resolve the service's name to a virtual IP (vip) or to its tasks' addresses (dnsrr)
+    /// Resolve the service's name to one load-balanced virtual IP (vip) or to its tasks' addresses
+    /// (dnsrr) [default: vip]
     #[arg(long, value_parser = values::endpoint_mode(), help_heading = heading::NETWORKING)]
     endpoint_mode: Option<EndpointMode>,
-    /// Logging driver
+    /// Logging driver, such as json-file or journald [default: the engine's]
     #[arg(long, value_name = "DRIVER", help_heading = heading::LOGGING)]
     log_driver: Option<String>,
-    /// Logging driver option
+    /// Set a logging driver option, such as max-size=10m
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse::driver_opt, help_heading = heading::LOGGING)]
     log_opt: Vec<(String, String)>,
     /// Send your registry credentials from "docker login" to the cluster, so that nodes need none
@@ -61,26 +62,29 @@ pub(super) struct CommonFlags {
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = heading::RESOURCES)]
 struct ResourceFlags {
-    /// Limit the CPUs of each task
+    /// Maximum number of CPUs that each task may use, such as 0.5
     #[arg(long, value_name = "CPUS", value_parser = parse::cpus)]
     limit_cpu: Option<i64>,
-    /// Limit the memory of each task
+    /// Maximum memory that each task may use, such as 512m or 2g
     #[arg(long, value_name = "BYTES", value_parser = parse::bytes)]
     limit_memory: Option<i64>,
     /// Limit the number of processes of each task; 0 for no limit
     #[arg(long, value_name = "COUNT")]
     limit_pids: Option<i64>,
-    /// Reserve CPUs for each task
+    /// Number of CPUs to reserve for each task, such as 0.5; a task is placed only where that many
+    /// are unreserved
     #[arg(long, value_name = "CPUS", value_parser = parse::cpus)]
     reserve_cpu: Option<i64>,
-    /// Reserve memory for each task
+    /// Memory to reserve for each task, such as 256m; a task is placed only where that much is
+    /// unreserved
     #[arg(long, value_name = "BYTES", value_parser = parse::bytes)]
     reserve_memory: Option<i64>,
-    /// Swap allowed in addition to the memory limit; -1 for unlimited
+    /// Swap that each task may use in addition to --limit-memory, such as 1g; -1 for unlimited
     #[arg(long, value_name = "BYTES", value_parser = swap, allow_negative_numbers = true)]
     memory_swap: Option<i64>,
-    /// Memory swappiness, 0 to 100; -1 uses the node's setting
-    #[arg(long, value_name = "SHARE", allow_negative_numbers = true)]
+    /// How readily the kernel moves a task's memory to swap, from 0 (avoid swapping) to 100 (swap
+    /// early); -1 uses the node's own setting [default: -1]
+    #[arg(long, value_name = "0-100", allow_negative_numbers = true)]
     memory_swappiness: Option<i64>,
 }
 

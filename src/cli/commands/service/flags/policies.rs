@@ -12,52 +12,55 @@ use crate::output::failure::Failure;
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = heading::UPDATES)]
 pub(super) struct PolicyFlags {
-    /// Condition under which a task is restarted
+    /// When to restart a task that has exited: never (none), after an error (on-failure) or always
+    /// (any) [default: any; on-failure for jobs]
     #[arg(long, value_parser = values::restart_condition(), help_heading = heading::RESTARTS)]
     restart_condition: Option<RestartCondition>,
-    /// Delay before a restart
+    /// Delay before the first restart; --restart-backoff increases it for later ones [default: 5s]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration, help_heading = heading::RESTARTS)]
     restart_delay: Option<Nanos>,
-    /// Maximum number of restarts; 0 for no limit
+    /// Maximum number of restarts of each replica; 0 for no limit [default: 0]
     #[arg(long, value_name = "COUNT", value_parser = parse::count, help_heading = heading::RESTARTS)]
     restart_max_attempts: Option<u64>,
-    /// Window in which restarts are counted; 0 for no limit
+    /// Count only the restarts within this period towards --restart-max-attempts, such as 10m; 0
+    /// counts all [default: 0]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration, help_heading = heading::RESTARTS)]
     restart_window: Option<Nanos>,
-    /// Maximum number of tasks updated simultaneously; 0 for all at once
+    /// Number of tasks to update at a time; 0 for all at once [default: 1]
     #[arg(long, value_name = "COUNT", value_parser = parse::count)]
     update_parallelism: Option<u64>,
-    /// Delay between update batches
+    /// Time to wait after each batch of updated tasks [default: 0s]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     update_delay: Option<Nanos>,
-    /// Time to monitor each updated task for failure
+    /// How long a new task must keep running for its update to count as successful [default: 5s]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     update_monitor: Option<Nanos>,
-    /// Action on update failure
+    /// What to do when more tasks fail than --update-max-failure-ratio allows [default: pause]
     #[arg(long, value_parser = values::update_failure_action())]
     update_failure_action: Option<FailureAction>,
-    /// Fraction of tasks that may fail during an update
+    /// Fraction of tasks that may fail during an update, from 0 to 1 [default: 0]
     #[arg(long, value_name = "RATIO", value_parser = parse::ratio)]
     update_max_failure_ratio: Option<f32>,
-    /// Order of stopping the old task and starting the new one in an update
+    /// Whether an update stops the old task first or starts the new one first [default: stop-first]
     #[arg(long, value_parser = values::update_order())]
     update_order: Option<UpdateOrder>,
-    /// Maximum number of tasks rolled back simultaneously; 0 for all at once
+    /// Number of tasks to roll back at a time; 0 for all at once [default: 1]
     #[arg(long, value_name = "COUNT", value_parser = parse::count)]
     rollback_parallelism: Option<u64>,
-    /// Delay between rollback batches
+    /// Time to wait after each batch of rolled back tasks [default: 0s]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     rollback_delay: Option<Nanos>,
-    /// Time to monitor each rolled back task for failure
+    /// How long a new task must keep running for its rollback to count as successful [default: 5s]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     rollback_monitor: Option<Nanos>,
-    /// Action on rollback failure
+    /// What to do when more tasks fail than --rollback-max-failure-ratio allows [default: pause]
     #[arg(long, value_parser = values::rollback_failure_action())]
     rollback_failure_action: Option<FailureAction>,
-    /// Fraction of tasks that may fail during a rollback
+    /// Fraction of tasks that may fail during a rollback, from 0 to 1 [default: 0]
     #[arg(long, value_name = "RATIO", value_parser = parse::ratio)]
     rollback_max_failure_ratio: Option<f32>,
-    /// Order of stopping the old task and starting the new one in a rollback
+    /// Whether a rollback stops the old task first or starts the new one first [default:
+    /// stop-first]
     #[arg(long, value_parser = values::update_order())]
     rollback_order: Option<UpdateOrder>,
 }

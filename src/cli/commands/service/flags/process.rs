@@ -28,16 +28,17 @@ pub(super) struct ProcessFlags {
     /// Mount the container's root file system read-only
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     read_only: Option<bool>,
-    /// Run an init process inside the container
+    /// Run an init process in the container that forwards signals and reaps zombie processes
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     init: Option<bool>,
-    /// Signal to stop the container
+    /// Signal that stops the container [default: the image's, or SIGTERM]
     #[arg(long, value_name = "SIGNAL")]
     stop_signal: Option<String>,
-    /// Time to wait after the stop signal before sending SIGKILL
+    /// Time to wait after the stop signal before sending SIGKILL [default: 10s]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     stop_grace_period: Option<Nanos>,
-    /// Adjust the OOM killer's score, -1000 to 1000
+    /// How likely the kernel is to kill a task when its node runs out of memory, from -1000 (never)
+    /// to 1000 (first) [default: 0]
     #[arg(long, value_name = "SCORE", allow_negative_numbers = true, help_heading = heading::RESOURCES)]
     oom_score_adj: Option<i64>,
     /// Container isolation mode (Windows only)

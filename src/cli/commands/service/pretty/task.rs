@@ -53,9 +53,12 @@ pub(super) fn write_container(text: &mut String, container: &ContainerSpec) -> R
     if let Some(init) = container.init {
         writeln!(text, " Init:\t\t{init}")?;
     }
+    if !container.capability_add.is_empty() || !container.capability_drop.is_empty() {
+        writeln!(text, " Capabilities:")?;
+    }
     for (heading, names) in [
-        (" Capabilities:\n  Add: ", &container.capability_add),
-        (" Capabilities:\n  Drop: ", &container.capability_drop),
+        ("  Add: ", &container.capability_add),
+        ("  Drop: ", &container.capability_drop),
     ] {
         if !names.is_empty() {
             writeln!(text, "{heading}{}", names.join(", "))?;
@@ -149,4 +152,23 @@ pub(super) fn write_healthcheck(text: &mut String, healthcheck: &Healthcheck) ->
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn added_and_dropped_capabilities_share_one_heading() {
+        let container = ContainerSpec {
+            image: "web:1".to_owned(),
+            capability_add: vec!["CAP_NET_ADMIN".to_owned()],
+            capability_drop: vec!["CAP_CHOWN".to_owned()],
+            ..ContainerSpec::default()
+        };
+        assert_eq!(
+            crate::output::text(|text| write_container(text, &container)),
+            "ContainerSpec:\n Image:\t\tweb:1\n Capabilities:\n  Add: CAP_NET_ADMIN\n  Drop: CAP_CHOWN\n"
+        );
+    }
 }

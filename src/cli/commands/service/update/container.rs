@@ -43,22 +43,23 @@ pub(super) struct ContainerLists {
     /// Remove an environment variable
     #[arg(long, value_name = "NAME")]
     env_rm: Vec<String>,
-    /// Add or update a mount
+    /// Add a mount, or replace the one with the same target: type=volume,source=data,target=/data
     #[arg(long, value_name = "MOUNT", value_parser = parse::mount, help_heading = heading::MOUNTS)]
     mount_add: Vec<Mount>,
     /// Remove a mount by its target path
     #[arg(long, value_name = "TARGET", help_heading = heading::MOUNTS)]
     mount_rm: Vec<String>,
-    /// Set whether a mounted volume binds tasks to its node, without restarting them
+    /// Set whether tasks stay on the node that has this volume's data (true) or may start on any
+    /// node (false); restarts no task
     #[arg(long, value_name = "VOLUME=true|false", value_parser = volume_pin, help_heading = heading::MOUNTS)]
     volume_pin: Vec<(String, bool)>,
-    /// Add or update a secret
+    /// Add or replace a secret: NAME, or source=NAME,target=FILE,uid=N,gid=N,mode=0444
     #[arg(long, value_name = "SECRET", value_parser = parse::file_reference, help_heading = heading::MOUNTS)]
     pub(super) secret_add: Vec<FileReference>,
     /// Remove a secret
     #[arg(long, value_name = "NAME", help_heading = heading::MOUNTS)]
     secret_rm: Vec<String>,
-    /// Add or update a config
+    /// Add or replace a config: NAME, or source=NAME,target=FILE,uid=N,gid=N,mode=0444
     #[arg(long, value_name = "CONFIG", value_parser = parse::file_reference, help_heading = heading::MOUNTS)]
     pub(super) config_add: Vec<FileReference>,
     /// Remove a config

@@ -27,34 +27,36 @@ pub(super) struct Lists {
     /// Remove a container label
     #[arg(long, value_name = "KEY")]
     container_label_rm: Vec<String>,
-    /// Add a placement constraint
+    /// Add a placement constraint, such as node.labels.zone==a
     #[arg(long, value_name = "CONSTRAINT", help_heading = heading::PLACEMENT)]
     constraint_add: Vec<String>,
     /// Remove a placement constraint
     #[arg(long, value_name = "CONSTRAINT", help_heading = heading::PLACEMENT)]
     constraint_rm: Vec<String>,
-    /// Add a placement preference
+    /// Add a placement preference, such as spread=node.labels.zone
     #[arg(long, value_name = "spread=LABEL", value_parser = parse::placement_preference, help_heading = heading::PLACEMENT)]
     placement_pref_add: Vec<PlacementPreference>,
     /// Remove a placement preference
     #[arg(long, value_name = "spread=LABEL", value_parser = parse::placement_preference, help_heading = heading::PLACEMENT)]
     placement_pref_rm: Vec<PlacementPreference>,
-    /// Add or update a generic resource reservation
+    /// Add or update the reservation of a resource that nodes advertise with
+    /// --node-generic-resource, such as ssd=1
     #[arg(long, value_name = "KIND=COUNT|NAME", value_parser = parse::generic_resource, help_heading = heading::RESOURCES)]
     generic_resource_add: Vec<GenericResource>,
     /// Remove a generic resource reservation
     #[arg(long, value_name = "KIND", help_heading = heading::RESOURCES)]
     generic_resource_rm: Vec<String>,
-    /// Attach to a network
+    /// Attach to a network: NAME, or name=NAME,alias=ALIAS
     #[arg(long, value_name = "NETWORK", value_parser = parse::network, help_heading = heading::NETWORKING)]
     pub(super) network_add: Vec<NetworkAttachmentConfig>,
     /// Detach from a network
     #[arg(long, value_name = "NETWORK", help_heading = heading::NETWORKING)]
     pub(super) network_rm: Vec<String>,
-    /// Publish a port, or a range such as 8000-8010:8000-8010/udp
+    /// Publish a port or a range: 8080:80, 8000-8010:8000-8010/udp, or
+    /// published=8080,target=80,mode=host
     #[arg(long, value_name = "PORT", value_parser = parse::port, help_heading = heading::NETWORKING)]
     publish_add: Vec<Ports>,
-    /// Remove a published port by its target port
+    /// Stop publishing a port; specify the container's port, not the published one
     #[arg(long, value_name = "TARGET[/PROTOCOL]", value_parser = parse::ports_to_remove, help_heading = heading::NETWORKING)]
     publish_rm: Vec<PortsToRemove>,
     #[command(flatten)]

@@ -21,7 +21,10 @@ use lists::Lists;
 /// Maximum attempts at an update that conflicts with concurrent updates.
 const ATTEMPTS: usize = 8;
 
-pub(super) const EXAMPLES: &str = "Examples:
+pub(super) const EXAMPLES: &str = "\
+An omitted option keeps its current value. The defaults above apply to settings that were never set.
+
+Examples:
   # Roll out a new image, and roll back if it fails
   swarmr service update --image nginx:1.27 --update-failure-action rollback web
 
@@ -44,7 +47,7 @@ pub(crate) struct UpdateArgs {
     /// The platforms of `image`, once it is resolved.
     #[arg(skip)]
     platforms: Vec<Platform>,
-    /// Arguments of the service's command
+    /// New arguments for the container's command, as one string that is split as in a shell
     #[arg(long, value_name = "COMMAND", value_parser = words, allow_hyphen_values = true)]
     args: Option<Words>,
     /// Replace all tasks even if nothing changed; picks up a rebuilt local image
