@@ -110,7 +110,7 @@ fn tree(arguments: &[&str]) -> String {
         .args(arguments)
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .output()
-        .expect("cargo runs, for it built this test");
+        .expect("cargo is available, because it built this test");
     assert!(
         output.status.success(),
         "{}",
@@ -122,7 +122,7 @@ fn tree(arguments: &[&str]) -> String {
 /// The crates that may use `name` although it is banned.
 fn wrappers_of(name: &str) -> BTreeSet<String> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("deny.toml");
-    let text = std::fs::read_to_string(&path).expect("deny.toml is there");
+    let text = std::fs::read_to_string(&path).expect("deny.toml exists");
     let entry = format!("{{ crate = \"{name}\", wrappers = [");
     let line = text
         .lines()
@@ -135,7 +135,7 @@ fn wrappers_of(name: &str) -> BTreeSet<String> {
 /// holds each of them on a line of its own.
 fn strings_of(table: &str, key: &str) -> BTreeSet<String> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("deny.toml");
-    let text = std::fs::read_to_string(&path).expect("deny.toml is there");
+    let text = std::fs::read_to_string(&path).expect("deny.toml exists");
     text.lines()
         .skip_while(|line| *line != format!("[{table}]"))
         .skip(1)

@@ -1,6 +1,9 @@
 //! The integration tests, in one binary.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on says where")]
+#![expect(
+    clippy::unwrap_used,
+    reason = "a failed unwrap shows where a test failed"
+)]
 
 mod api;
 mod cli;

@@ -218,9 +218,9 @@ async fn main() -> Result<(), Failure> {
     let (begin, busy) = (Instant::now(), processor_time()?);
     tokio::time::sleep(Duration::from_secs(5)).await;
     let share = (processor_time()? - busy) as f64 / begin.elapsed().as_secs_f64() / 3.0;
-    println!("idle: {share:.2} % of a processor per member");
+    println!("idle: {share:.2} % of a CPU per member");
     println!(
-        "elections without need: {}",
+        "unnecessary elections: {}",
         leader(&switch).await.status().term - term
     );
     drop(first);

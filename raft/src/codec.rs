@@ -75,32 +75,34 @@ pub(crate) enum Response {
 /// The reason why a member refused a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub(crate) enum Refusal {
-    #[error("the request is malformed")]
+    #[error("the receiving member cannot decode the Raft request")]
     Malformed,
-    #[error("unsupported protocol version {0}")]
+    #[error("unsupported Raft protocol version {0}: run compatible releases on all members")]
     Version(u8),
-    #[error("the request was sent to the wrong member ({0})")]
+    #[error("the Raft request reached member {0}, but was addressed to another member")]
     WrongMember(MemberId),
     #[error(
-        "temporarily refused: the member may be bound by another leader's lease, or is campaigning"
+        "the member cannot accept the request yet: another leader's lease may still be valid, or an election is in progress"
     )]
     NotNow,
-    #[error("not the leader")]
+    #[error("the receiving member is not the Raft leader")]
     NotLeader { leader: Option<Member> },
-    #[error("no quorum")]
+    #[error("no quorum: the Raft leader cannot reach a majority of members")]
     NoQuorum,
-    #[error("the member has stopped")]
+    #[error(
+        "Raft is no longer running on the receiving member: it is shutting down or has failed; see its log"
+    )]
     Stopped,
-    #[error("the member failed: {0}")]
+    #[error("the receiving member failed to handle the Raft request: {0}")]
     Failed(String),
 }
 
 /// An error encoding or decoding a frame.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CodecError {
-    #[error("unsupported protocol version {0}")]
+    #[error("unsupported Raft protocol version {0}: run compatible releases on all members")]
     Version(u8),
-    #[error("malformed frame: {0}")]
+    #[error("malformed Raft message: {0}")]
     Malformed(String),
 }
 

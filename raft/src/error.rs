@@ -36,9 +36,9 @@ pub enum StartError {
         offset: u64,
         what: String,
     },
-    #[error("invalid configuration: {0}")]
+    #[error("invalid Raft configuration: {0}")]
     Config(String),
-    #[error("stopped while starting: {0}")]
+    #[error("Raft stopped during startup: {0}")]
     Stopped(String),
 }
 
@@ -51,7 +51,7 @@ pub enum InitializeError {
     NotThisMember(MemberId),
     #[error("timed out waiting for the single-member cluster to become writable")]
     TimedOut,
-    #[error("stopped: {0}")]
+    #[error("Raft stopped while the cluster was being initialized: {0}")]
     Stopped(String),
 }
 
@@ -59,36 +59,36 @@ pub enum InitializeError {
 #[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum ProposeError {
     /// Not applied. Retry on `leader` if it is known.
-    #[error("not the leader")]
+    #[error("this member is not the Raft leader")]
     NotLeader { leader: Option<Member> },
     /// Not applied: this leader has no quorum at the moment.
     #[error("no quorum: a majority of members is unreachable")]
     NoQuorum,
     /// Not applied: the queue was too long to accept the proposal in time.
-    #[error("too many pending proposals")]
+    #[error("too many Raft proposals are pending; retry later")]
     Busy,
     /// The entry may have been applied, may be applied later, or may be lost. Read the state to
     /// find out.
-    #[error("the outcome is unknown")]
+    #[error("the outcome is unknown: the change may still be applied, so check before retrying")]
     Unknown,
     /// Not applied.
     #[error("proposal of {size} bytes exceeds the limit of {limit}")]
     TooLarge { size: usize, limit: usize },
     /// Not applied: this member stopped.
-    #[error("stopped")]
+    #[error("Raft has stopped on this member")]
     Stopped,
 }
 
 /// An error establishing a linearizable read.
 #[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum ReadError {
-    #[error("not the leader")]
+    #[error("this member is not the Raft leader")]
     NotLeader { leader: Option<Member> },
     #[error("no quorum: a majority of members is unreachable")]
     NoQuorum,
     #[error("timed out waiting for the state machine to apply the entry")]
     TimedOut,
-    #[error("stopped")]
+    #[error("Raft has stopped on this member")]
     Stopped,
 }
 
@@ -97,36 +97,36 @@ pub enum ReadError {
 pub enum WaitError {
     #[error("timed out waiting for the entry to be applied")]
     TimedOut,
-    #[error("stopped")]
+    #[error("Raft has stopped on this member")]
     Stopped,
 }
 
 /// An error changing the membership.
 #[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum MembershipError {
-    #[error("not the leader")]
+    #[error("this member is not the Raft leader")]
     NotLeader { leader: Option<Member> },
     #[error("no quorum: a majority of members is unreachable")]
     NoQuorum,
-    #[error("unknown member {0}")]
+    #[error("member {0} is not in the Raft group")]
     UnknownMember(MemberId),
     #[error("member {0} exists with another name: ids are never reused")]
     IdInUse(MemberId),
-    #[error("the last voter cannot be removed")]
+    #[error("cannot remove the last voter of the Raft group; add another voter first")]
     LastVoter,
     /// The change would leave the cluster without a quorum, because the `silent` members are
     /// unresponsive.
     #[error("the change would leave no quorum: members {silent:?} are unreachable")]
     WouldLoseQuorum { silent: Vec<MemberId> },
-    #[error("member {0} did not catch up in time")]
+    #[error("timed out waiting for member {0} to catch up with the leader's Raft log")]
     NotCaughtUp(MemberId),
     #[error("leadership transfer timed out")]
     TransferFailed,
     /// The change may have taken effect, or may still do so. Check the membership.
-    #[error("the outcome is unknown")]
+    #[error("the outcome is unknown: the change may still be applied, so check before retrying")]
     Unknown,
-    #[error("refused: {0}")]
+    #[error("the Raft membership change was refused: {0}")]
     Refused(String),
-    #[error("stopped")]
+    #[error("Raft has stopped on this member")]
     Stopped,
 }

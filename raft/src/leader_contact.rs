@@ -307,7 +307,7 @@ mod tests {
         let soon = later - TIMING.heartbeat;
         assert!(
             !heard.begin_self_vote(soon, soon, &TIMING),
-            "a lease rests on it"
+            "a lease depends on it"
         );
         assert!(!heard.may_be_new(soon, &TIMING));
         assert!(heard.begin_self_vote(later, later, &TIMING));
@@ -318,7 +318,7 @@ mod tests {
         let much_later = later + TIMING.lease * 2;
         assert!(
             !heard.begin_self_vote(later, much_later, &TIMING),
-            "a leader has spoken since"
+            "a leader has made contact since"
         );
         assert!(heard.on_leader_message(1, much_later));
     }

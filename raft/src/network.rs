@@ -62,7 +62,7 @@ pub(crate) enum CallError {
     Transport(#[from] crate::transport::TransportError),
     #[error(transparent)]
     Codec(#[from] codec::CodecError),
-    #[error("refused: {0}")]
+    #[error("the Raft request was refused: {0}")]
     Refused(codec::Refusal),
     #[error("the response does not match the request")]
     Mismatch,

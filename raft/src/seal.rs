@@ -142,7 +142,7 @@ mod tests {
     fn sealed_data_opens_only_intact_in_place_and_with_its_key() {
         let (seal, other) = (Seal::new(&[1; 32]), Seal::new(&[2; 32]));
         let bytes = sealed(&seal, b"here");
-        assert_ne!(bytes, sealed(&seal, b"here"), "a nonce came twice");
+        assert_ne!(bytes, sealed(&seal, b"here"), "a nonce was reused");
         assert_eq!(seal.open(b"here", &bytes).unwrap(), b"body");
         assert_eq!(seal.open(b"there", &bytes), Err(Unopened));
         assert_eq!(other.open(b"here", &bytes), Err(Unopened));

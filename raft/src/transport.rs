@@ -25,9 +25,9 @@ pub enum CallKind {
 /// A call that got no response. The request may or may not have been received.
 #[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum TransportError {
-    #[error("no response before the deadline")]
+    #[error("the member did not respond before the deadline")]
     TimedOut,
-    #[error("unreachable: {0}")]
+    #[error("the member is unreachable: {0}")]
     Unreachable(String),
 }
 

@@ -147,7 +147,7 @@ mod tests {
     #[test]
     fn names_follow_prometheus_conventions() {
         let names: BTreeSet<_> = METRICS.iter().map(|metric| metric.name).collect();
-        assert_eq!(names.len(), METRICS.len(), "a name is there twice");
+        assert_eq!(names.len(), METRICS.len(), "a name is duplicated");
         for metric in METRICS {
             let Metric { name, kind, .. } = metric;
             assert!(name.starts_with("swarmr_"), "{name}");

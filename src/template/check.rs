@@ -3,7 +3,8 @@
 use crate::parse::{Base, Node, Pipeline};
 use crate::{Error, Fault};
 
-/// Checks the fields that are selected from the data itself. `with` and `range` change the dot, so their bodies are skipped.
+/// Checks that each field selected from the top-level data is in `known`. The bodies of `with` and
+/// `range` are skipped, because `.` refers to another value there.
 pub(crate) fn fields(nodes: &[Node], known: &[&str]) -> Result<(), Error> {
     for node in nodes {
         match node {

@@ -25,7 +25,7 @@ pub(crate) fn render(
     }
 }
 
-/// How a list of nodes ended.
+/// The control flow after a list of nodes: proceed, or `break` or `continue` the enclosing loop.
 #[derive(PartialEq, Eq)]
 enum Flow {
     Next,
@@ -38,9 +38,9 @@ struct Evaluator<'a> {
     environment: Environment<'a>,
     left: Limits,
     output: String,
-    /// The first is `$`.
+    /// The variables in scope, innermost last. The first is `$`, the template's top-level data.
     variables: Vec<(&'a str, Value)>,
-    /// The action that was started last.
+    /// Byte range of the action being evaluated, for error positions.
     action: Range<usize>,
     depth: usize,
 }
@@ -83,9 +83,9 @@ impl<'a> Evaluator<'a> {
         Ok(())
     }
 
-    /// Runs `inner` one level deeper. The variables that it declares end with it.
+    /// Runs `inner` in a nested scope, and drops the variables that it declared afterwards.
     fn scoped<T>(&mut self, inner: impl FnOnce(&mut Self) -> Result<T, Fault>) -> Result<T, Fault> {
-        // Only templates that call each other get deeper than the parser allows.
+        // The parser limits nested blocks, but not recursion through `{{template}}` calls.
         if self.depth > 2 * MAX_DEPTH {
             return Err(FaultKind::Limit.with("template calls are nested too deeply"));
         }
@@ -219,7 +219,7 @@ impl<'a> Evaluator<'a> {
         dot: &Value,
         piped: Option<Value>,
     ) -> Result<Value, Fault> {
-        // `and` and `or` stop at the first argument that decides them, so later ones may depend on it.
+        // `and` and `or` short-circuit, so `and .A .A.B` does not evaluate `.A.B` if `.A` is nil.
         let decides = match &command.head.base {
             Base::Function(name) if name == "and" || name == "or" => Some(name == "or"),
             _ => None,
@@ -236,7 +236,8 @@ impl<'a> Evaluator<'a> {
         self.operand(&command.head, dot, &arguments)
     }
 
-    /// `arguments` go to the function or the last field, which must then be a method.
+    /// Evaluates an operand such as `.A.B`. Any `arguments` are passed to its last element, which
+    /// must be a function or a method.
     fn operand(
         &mut self,
         operand: &'a Operand,
@@ -272,7 +273,7 @@ impl<'a> Evaluator<'a> {
     }
 
     fn call(&mut self, name: &str, arguments: &[Value]) -> Result<Value, Fault> {
-        // These only select from their arguments, however large those are.
+        // These functions do not copy or scan their arguments, so they use none of `work_bytes`.
         let selects = matches!(name, "and" | "or" | "not" | "len" | "index");
         for argument in arguments.iter().filter(|_| !selects) {
             self.work(argument.size())?;

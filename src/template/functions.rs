@@ -1,4 +1,4 @@
-//! The functions of Go's templates, and those that Docker adds.
+//! Built-in functions: those of Go's `text/template`, and those that Docker adds.
 
 use std::cmp::Ordering;
 
@@ -10,10 +10,11 @@ pub(crate) const NAMES: &[&str] = &[
     "upper", "urlquery",
 ];
 
-/// Functions whose result can be far larger than their arguments stop at `max_bytes`.
+/// Calls the built-in function `name`. Functions whose result can be far larger than their
+/// arguments fail if it would exceed `max_bytes`.
 pub(crate) fn call(name: &str, arguments: &[Value], max_bytes: usize) -> Result<Value, Fault> {
     Ok(match (name, arguments) {
-        // The evaluator has returned any earlier argument that decides the result.
+        // The evaluator short-circuits on the earlier arguments, so the last one is the result.
         ("and" | "or", [.., last]) => last.clone(),
         ("not", [value]) => (!value.is_true()).into(),
         ("eq", [first, others @ ..]) if !others.is_empty() => {
@@ -43,7 +44,7 @@ pub(crate) fn call(name: &str, arguments: &[Value], max_bytes: usize) -> Result<
         ("upper", [text]) => text.to_string().to_uppercase().into(),
         ("lower", [text]) => text.to_string().to_lowercase().into(),
         ("title", [text]) => title(&text.to_string()).into(),
-        // Swarm's `join` takes the separator first; that of Docker's client takes a list first.
+        // Both forms are supported: Swarm's `join SEP A B` and the Docker CLI's `join LIST SEP`.
         ("join", [Value::Text(separator), parts @ ..]) => {
             join(&texts(parts), separator, max_bytes)?
         }
@@ -85,7 +86,7 @@ fn compare(left: &Value, right: &Value) -> Result<Ordering, Fault> {
         (Value::Int(left), Value::Int(right)) => Some(left.cmp(right)),
         (Value::Text(left), Value::Text(right)) => Some(left.cmp(right)),
         (Value::Float(left), Value::Float(right)) => left.partial_cmp(right),
-        // JSON does not distinguish 1.0 from 1.
+        // Integers and floats are comparable, because JSON data does not distinguish 1.0 from 1.
         (Value::Int(left), Value::Float(right)) => (*left as f64).partial_cmp(right),
         (Value::Float(left), Value::Int(right)) => left.partial_cmp(&(*right as f64)),
         _ => None,
@@ -108,7 +109,7 @@ fn length(value: &Value) -> Result<usize, Fault> {
     }
 }
 
-/// `value` as an integer from 0 to `max`.
+/// Converts `value` to an index. Fails unless it is an integer from 0 to `max`.
 fn position(value: &Value, max: usize) -> Result<usize, Fault> {
     let Value::Int(number) = value.plain() else {
         return Err(value.is_not("int"));
@@ -129,7 +130,7 @@ fn index(value: Value, key: &Value) -> Result<Value, Fault> {
             .as_bytes()
             .get(position(key, usize::MAX)?)
             .map(|it| Value::Int((*it).into())),
-        // Docker's client gets there by rendering the object's JSON.
+        // Go cannot index a struct, but the Docker CLI then retries on the object's JSON, where it works.
         Value::Struct(_) => Some(value.field(key.as_text()?).unwrap_or(Value::Missing)),
         Value::Missing => Some(Value::Missing),
         other => return Err(other.is_not("string, slice or map")),
@@ -156,7 +157,7 @@ fn texts(values: &[Value]) -> Vec<String> {
     values.iter().map(printf::default_format).collect()
 }
 
-/// Puts a space between two operands if neither is a string.
+/// Go's `print`: concatenates the values, with a space between two of them if neither is a string.
 fn print(values: &[Value]) -> String {
     let mut printed = String::new();
     let mut follows_text = true;
@@ -194,7 +195,7 @@ fn join(parts: &[String], separator: &str, max_bytes: usize) -> Result<Value, Fa
 
 fn split(text: &str, separator: &str) -> Value {
     let parts = text.split(separator);
-    // An empty separator splits between characters, not around them.
+    // With an empty separator, Rust yields an empty first and last part, but Go does not.
     let parts = parts.filter(|part| !separator.is_empty() || !part.is_empty());
     Value::List(parts.map(Value::from).collect())
 }

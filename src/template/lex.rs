@@ -1,4 +1,4 @@
-//! Splits a template into text and the tokens of its actions.
+//! The lexer: splits a template into literal text and actions (`{{ … }}`), and each action into tokens.
 
 use std::ops::Range;
 
@@ -10,7 +10,7 @@ const SPACE: [char; 4] = [' ', '\t', '\r', '\n'];
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Piece {
     Text(String),
-    /// With the bytes between its braces.
+    /// An action's tokens, and its byte range in the template, excluding the braces.
     Action(Vec<Token>, Range<usize>),
 }
 
@@ -18,14 +18,14 @@ pub(crate) enum Piece {
 pub(crate) enum Token {
     /// `.` alone.
     Dot,
-    /// `.Name`; `is_chained` if no space separates it from the token before.
+    /// `.Name`. `is_chained` is true if it directly follows the previous token, as `.B` does in `.A.B`.
     Field {
         name: String,
         is_chained: bool,
     },
-    /// `$` or `$name`, without the sign.
+    /// `$` or `$name`. The string excludes the `$`.
     Variable(String),
-    /// A function or a keyword.
+    /// A function name or a keyword.
     Word(String),
     Literal(Literal),
     Pipe,
@@ -72,7 +72,7 @@ pub(crate) fn lex(text: &str, syntax: Syntax<'_>) -> Result<Vec<Piece>, Error> {
     }
 }
 
-/// Whether `text` starts with `}}` or with ` -}}`, which trims the space after it.
+/// Returns whether `text` starts with a closing delimiter: `}}`, or the whitespace-trimming ` -}}`.
 fn closes(text: &str) -> bool {
     text.starts_with("}}")
         || text
@@ -80,7 +80,8 @@ fn closes(text: &str) -> bool {
             .is_some_and(|it| it.starts_with("-}}"))
 }
 
-/// The tokens of an action, or `None` for a comment, and the text from its closing delimiter on.
+/// Tokenizes one action. Returns its tokens (`None` for a comment) and the remaining text, which
+/// starts at the closing delimiter.
 fn lex_action<'t>(
     action: &'t str,
     syntax: Syntax<'_>,
@@ -122,7 +123,8 @@ fn lex_action<'t>(
     Ok((Some(tokens), rest))
 }
 
-/// The fields of `path` and the key after it, if `text` starts with them, and the rest.
+/// Reads a map key that may contain dots and dashes, if `text` starts with `path`. Returns the field
+/// names and the remaining text: with the path `.Labels.`, `.Labels.a.b` gives `Labels` and `a.b`.
 fn free_key<'t>(text: &'t str, path: &str) -> Option<(Vec<&'t str>, &'t str)> {
     let after = text.strip_prefix(path)?;
     let end = after.find(|it: char| it.is_whitespace() || "{}()|".contains(it))?;

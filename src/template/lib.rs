@@ -1,6 +1,8 @@
 //! Go's template language (`text/template`) with Docker's functions. It serves `--format` and the
 //! placeholders in host names, environment variables, mounts, configs and secrets.
 //!
+//! As in Go, an *action* is the code between `{{` and `}}`, and *dot* (`.`) is the current value.
+//!
 //! Templates come from users and run on managers, so time and memory are bounded by [`Limits`].
 
 #![expect(
@@ -30,21 +32,22 @@ pub struct Template(parse::Tree);
 /// Additions to Go's syntax.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Syntax<'a> {
-    /// Functions that [`Environment::call`] provides.
+    /// Names of the custom functions that [`Environment::call`] implements.
     pub functions: &'a [&'a str],
-    /// `\t` and `\n` outside actions stand for a tab and a newline.
+    /// Whether `\t` and `\n` outside actions are replaced with a tab and a newline.
     pub has_text_escapes: bool,
-    /// After this path, such as `.Labels.`, a key may contain dots and dashes.
+    /// A field path, such as `.Labels.`, after which the rest is one map key that may contain dots
+    /// and dashes, as in `.Labels.com.example.my-key`.
     pub free_keys_after: Option<&'a str>,
 }
 
 /// Resource limits for one rendering.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
-    /// Operands evaluated, and iterations of loops.
+    /// Maximum number of evaluated operands and loop iterations.
     pub steps: usize,
     pub output_bytes: usize,
-    /// Bytes that functions read and produce.
+    /// Maximum total size, in bytes, of literals and of the arguments and results of functions.
     pub work_bytes: usize,
 }
 
@@ -58,11 +61,11 @@ pub struct Environment<'a> {
     pub call: Call<'a>,
 }
 
-/// Why a template cannot be parsed or rendered.
+/// An error from parsing or rendering a template, with its position.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{}", fault.message)]
 pub struct Error {
-    /// The bytes of the action, without its braces.
+    /// Byte range of the failed action in the template, excluding the braces.
     pub action: Range<usize>,
     pub fault: Fault,
 }
@@ -71,7 +74,7 @@ pub struct Error {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fault {
     pub kind: FaultKind,
-    /// May quote the template and its data.
+    /// The error text. It may quote the template and its data, which can be secret.
     pub message: String,
 }
 
@@ -81,9 +84,9 @@ pub enum FaultKind {
     Syntax,
     /// A field, variable or function that does not exist.
     Unknown,
-    /// The number or the types of arguments.
+    /// A call with the wrong number or types of arguments.
     Arguments,
-    /// An index outside its string or list, which other data may avoid.
+    /// An index outside its string or list. The same template may succeed with other data.
     OutOfRange,
     Limit,
 }
@@ -117,7 +120,8 @@ impl Template {
         parse::parse(&lex::lex(text, syntax)?, syntax).map(Self)
     }
 
-    /// Checks the fields that it takes from its data, before there is any data.
+    /// Checks that the template selects only `known` fields from its top-level data. This finds
+    /// misspelled names without rendering.
     pub fn check_fields(&self, known: &[&str]) -> Result<(), Error> {
         check::fields(&self.0.main, known)
     }

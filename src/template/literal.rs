@@ -1,4 +1,4 @@
-//! Go's constants: numbers, characters and quoted strings.
+//! Parsing of Go literals: numbers, characters and quoted strings.
 
 use std::str::Chars;
 
@@ -25,7 +25,7 @@ impl From<&Literal> for Value {
     }
 }
 
-/// Reads the number at the start of `text`, and returns it with the rest.
+/// Parses the number at the start of `text`, and returns it with the remaining text.
 pub(crate) fn number(text: &str) -> Result<(Literal, &str), Fault> {
     let mut previous = 'e';
     let continues = |next: char| {
@@ -59,7 +59,8 @@ pub(crate) fn number(text: &str) -> Result<(Literal, &str), Fault> {
     Ok((literal, rest))
 }
 
-/// Reads up to the closing `quote`; `text` starts after the opening one.
+/// Parses a string or character literal, and returns it with the remaining text. `text` must start
+/// just after the opening `quote`.
 pub(crate) fn quoted(text: &str, quote: char) -> Result<(Literal, &str), Fault> {
     let mut bytes = Vec::new();
     let mut rest = text.chars();

@@ -9,22 +9,23 @@ use crate::lex::{Piece, Token};
 use crate::literal::Literal;
 use crate::{Error, Fault, FaultKind, Syntax, functions};
 
-/// Parsing and evaluation recurse, so nesting is bounded.
+/// Maximum nesting of blocks and parentheses. It keeps the recursive parser and evaluator from
+/// overflowing the stack.
 pub(crate) const MAX_DEPTH: usize = 64;
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Tree {
     pub(crate) main: Vec<Node>,
-    /// By `define` and `block`.
+    /// The templates declared with `define` or `block`, by name.
     pub(crate) named: BTreeMap<String, Vec<Node>>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Node {
     Text(String),
-    /// Prints its value, unless it sets a variable.
+    /// An action that prints the value of its pipeline, unless the pipeline sets a variable.
     Print(Pipeline),
-    /// `if` with each `else if`, or the same for `with`.
+    /// An `if` or `with` block, with one branch for it and one for each `else if` or `else with`.
     Choice {
         branches: Vec<Branch>,
         otherwise: Vec<Self>,
@@ -45,17 +46,17 @@ pub(crate) enum Node {
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Branch {
     pub(crate) condition: Pipeline,
-    /// True for `with`.
+    /// Whether `.` is the condition's value inside the body, as it is for `with`.
     pub(crate) sets_dot: bool,
     pub(crate) body: Vec<Node>,
 }
 
-/// Each command gets the result of the one before as its last argument.
+/// Commands joined by `|`. Each receives the result of the previous one as its last argument.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Pipeline {
-    /// Two only in `range`.
+    /// The variables that receive the result. Only `range` can have two: the key and the element.
     pub(crate) variables: Vec<String>,
-    /// Whether the variables are new (`:=`).
+    /// Whether the variables are declared (`:=`) rather than assigned (`=`).
     pub(crate) declares: bool,
     pub(crate) commands: Vec<Command>,
     pub(crate) action: Range<usize>,
@@ -108,7 +109,7 @@ fn invalid(message: impl Into<String>) -> Fault {
     FaultKind::Syntax.with(message)
 }
 
-/// What ended a list of nodes.
+/// The terminator of a list of nodes.
 enum End<'a> {
     Text,
     Keyword,
@@ -122,7 +123,7 @@ struct Parser<'a> {
     pieces: Iter<'a, Piece>,
     syntax: Syntax<'a>,
     named: BTreeMap<String, Vec<Node>>,
-    /// The action that was read last.
+    /// Byte range of the action being parsed, for error positions.
     action: Range<usize>,
     depth: usize,
     /// How many `range` bodies enclose the current action.
@@ -216,7 +217,7 @@ impl<'a> Parser<'a> {
         })
     }
 
-    /// The `else` part of a block whose body ended with `end`.
+    /// Parses the `else` part of a block, if it has one. `end` is the terminator of the block's body.
     fn otherwise(&mut self, keyword: &str, end: &End<'_>) -> Result<Vec<Node>, Fault> {
         match end {
             End::Keyword => Ok(Vec::new()),
@@ -233,7 +234,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// `define` only defines a template, `template` only runs one, and `block` does both.
+    /// Parses `define` (declares a named template), `template` (calls one) or `block` (does both).
     fn named(&mut self, keyword: &str, head: &[Token]) -> Result<Option<Node>, Fault> {
         let [Token::Literal(Literal::Text(name)), rest @ ..] = head else {
             return Err(invalid(format!("{keyword} needs a name in quotes")));
@@ -252,7 +253,7 @@ impl<'a> Parser<'a> {
         Ok((keyword != "define").then_some(Node::Template { name, data }))
     }
 
-    /// A pipeline that takes all of `tokens`.
+    /// Parses `tokens` as one pipeline. Fails if any tokens are left over.
     fn whole(&mut self, tokens: &[Token], max_variables: usize) -> Result<Pipeline, Fault> {
         let mut tokens = tokens.iter().peekable();
         let pipeline = self.pipeline(&mut tokens, max_variables)?;
@@ -306,7 +307,7 @@ impl<'a> Parser<'a> {
         Ok(Command { head, arguments })
     }
 
-    /// `None` where no operand begins.
+    /// Parses the next operand, or returns `None` if the next token does not start one.
     fn operand(&mut self, tokens: &mut Tokens<'_>) -> Result<Option<Operand>, Fault> {
         let mut fields = Vec::new();
         let base = match tokens.peek() {

@@ -1,13 +1,14 @@
-//! Formatting as Go's `fmt` package does it, including its `%!verb(…)` notes for mistakes.
+//! Go's `printf` formatting, including the `%!verb(…)` markers that Go prints for bad arguments.
 
 use crate::{Fault, FaultKind, Value};
 
-/// As in Go.
+/// The largest width or precision that is accepted. Go has the same limit.
 const MAX_WIDTH: usize = 1_000_000;
-/// Rust's formatting takes no more, and no `f64` has as many digits.
+/// Caps the precision passed to Rust's formatter, which panics on very large values. No `f64` has
+/// this many digits.
 const MAX_FLOAT_PRECISION: usize = 2_000;
 
-/// One verb with its flags, width and precision.
+/// One formatting directive, such as `%-8.2f`: a verb with its flags, width and precision.
 #[derive(Debug, Clone, Copy, Default)]
 struct Directive<'a> {
     flags: &'a str,
@@ -25,7 +26,7 @@ pub(crate) fn width(wanted: usize) -> Result<usize, Fault> {
     }
 }
 
-/// `%v`.
+/// Formats a value as Go's `%v` does.
 pub(crate) fn default_format(value: &Value) -> String {
     Directive {
         verb: 'v',
@@ -71,7 +72,7 @@ pub(crate) fn format(format: &str, values: &[Value], max_bytes: usize) -> Result
             output.push_str(&format!("%!{verb}({why})"));
             continue;
         };
-        // Each element of a collection is padded.
+        // Check the size before formatting. The width applies to each element of a collection.
         let padded = if matches!(value, Value::Text(_)) {
             1
         } else {
@@ -113,7 +114,7 @@ impl<'a> Arguments<'a> {
         Some(value)
     }
 
-    /// Reads an explicit index such as `[2]`.
+    /// Reads an explicit argument index, as in `%[2]d`, and makes that argument the next one.
     fn select(&mut self, rest: &mut &str) {
         let mut inside = rest.strip_prefix('[').unwrap_or_default();
         let index = digits(&mut inside);
@@ -219,7 +220,7 @@ impl Directive<'_> {
         }
     }
 
-    /// Zeros go between the sign and the digits.
+    /// Adds the sign and pads a number to the width. Zero padding goes between the sign and the digits.
     fn pad_number(self, is_negative: bool, digits: &str) -> String {
         let sign = match is_negative {
             true => "-",
@@ -300,7 +301,8 @@ fn scientific(text: &str) -> Option<String> {
     Some(format!("{mantissa}e{:+03}", exponent.parse::<i32>().ok()?))
 }
 
-/// `%g`: as few digits as needed, up to `precision`, with an exponent if it is large.
+/// Formats a number as `%g` does: at most `precision` significant digits, with an exponent if the
+/// number is very large or very small.
 fn general(size: f64, precision: Option<usize>) -> Option<String> {
     let rounded: f64 = match precision {
         Some(digits) => format!("{size:.*e}", digits.saturating_sub(1))

@@ -1,4 +1,4 @@
-//! The values that templates work with. They mirror the Go types whose differences a template can see.
+//! Template values. They model Go's types as far as a template can observe the differences.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use crate::{Fault, FaultKind, printf};
 
-/// Cheap to clone.
+/// A value in a template. Cloning is cheap, because strings and collections are reference-counted.
 #[derive(Clone)]
 pub enum Value {
     /// The result of looking up a key that a map does not have.
@@ -19,11 +19,11 @@ pub enum Value {
     Text(Rc<str>),
     List(Rc<[Self]>),
     Map(Rc<Map>),
-    /// Unlike a map, it is true when empty, and an unknown field is an error.
+    /// A Go struct. Unlike a map, it is true even when empty, and selecting an unknown field fails.
     Struct(Rc<[Field]>),
-    /// A value that differs from its plain form in some respects.
+    /// A value with extra behaviour of its Go type: custom text or JSON, methods, or being a pointer.
     Typed(Rc<Typed>),
-    /// Called when it is selected as a field.
+    /// A Go method. Selecting it like a field (`.Name`) calls it.
     Method(Rc<Method>),
 }
 
@@ -31,12 +31,12 @@ pub(crate) type Method = dyn Fn(&[Value]) -> Result<Value, Fault>;
 
 pub struct Map {
     pub entries: BTreeMap<String, Value>,
-    /// What `index` returns for a missing key.
+    /// The zero value of the element type, which `index` returns for a missing key.
     pub(crate) zero: Value,
     missing: MissingKey,
 }
 
-/// What `.key` gives on a map without that key.
+/// The result of `.key` on a map that lacks the key, like Go's `missingkey` option.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MissingKey {
     NoValue,
@@ -48,7 +48,7 @@ pub enum MissingKey {
 pub struct Field {
     pub name: String,
     pub value: Value,
-    /// `None` if JSON omits the field.
+    /// The field's key in JSON output, or `None` if it is omitted there.
     pub json_key: Option<String>,
 }
 
@@ -61,7 +61,7 @@ impl Field {
         }
     }
 
-    /// A field that only a template can see.
+    /// Creates a field that templates can select, but that JSON output omits.
     pub fn hidden(name: &str, value: Value) -> Self {
         Self {
             json_key: None,
@@ -72,10 +72,10 @@ impl Field {
 
 pub struct Typed {
     plain: Value,
-    /// The result of its `String` method, or the content of a `[]byte`.
+    /// The text form: the result of the type's `String` method, or the content of a `[]byte`.
     pub text: Option<String>,
     json: Option<Value>,
-    /// A pointer is true even if it points to a zero value.
+    /// Whether this is a non-nil pointer, which is true in a condition even if its target is zero.
     is_pointer: bool,
     methods: Vec<Field>,
 }
@@ -93,14 +93,14 @@ impl Value {
         Self::Method(Rc::new(method))
     }
 
-    /// A `[]byte`: a list of numbers, which `%s` prints as text.
+    /// Creates a Go `[]byte`: a list of numbers that `%s` prints as text.
     pub fn bytes(bytes: &[u8]) -> Self {
         let list = Self::List(bytes.iter().map(|byte| Self::Int((*byte).into())).collect());
         let text = Some(String::from_utf8_lossy(bytes).into_owned());
         list.typed(|typed| Typed { text, ..typed })
     }
 
-    /// The same value with a `String` method and further `methods`, such as a duration.
+    /// Adds a `String` method that returns `text`, and other `methods`, as Go's `time.Duration` has.
     pub fn printed_as(self, text: String, mut methods: Vec<Field>) -> Self {
         methods.push(Field::new("String", text.as_str()));
         self.typed(|typed| Typed {
@@ -110,7 +110,7 @@ impl Value {
         })
     }
 
-    /// The same value with another JSON form, such as `null` for a nil slice.
+    /// Overrides the value's JSON form, for example with `null` for a nil slice.
     pub fn encoded_as(self, json: Self) -> Self {
         self.typed(|typed| Typed {
             json: Some(json),
@@ -152,7 +152,7 @@ impl Value {
         }
     }
 
-    /// The string that a function's argument must be.
+    /// Returns the value as a string, or an argument error if it has another type.
     pub fn as_text(&self) -> Result<&str, Fault> {
         match self.plain() {
             Self::Text(text) => Ok(text),
@@ -227,7 +227,7 @@ impl Value {
         }
     }
 
-    /// About the number of bytes that printing it takes.
+    /// Estimates the size of the printed value in bytes, for enforcing limits.
     pub fn size(&self) -> usize {
         1 + match self {
             Self::Text(text) => text.len(),
@@ -279,7 +279,7 @@ impl Value {
     }
 }
 
-/// As an action prints it.
+/// Formats the value as `{{.}}` prints it.
 impl fmt::Display for Value {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -25,7 +25,7 @@ pub enum Error {
     #[error("{0}")]
     Unsupported(String),
     /// The copy differs from the source. Another round repairs it.
-    #[error("verification failed: {0}")]
+    #[error("the volume's copy failed verification: {0}")]
     Mismatch(String),
     /// The source node of a transfer reported an error.
     #[error("{message}")]

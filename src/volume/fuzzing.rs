@@ -19,7 +19,7 @@ pub fn archive(bytes: &[u8]) -> Option<()> {
         let read = reader.content(&member, &mut |offset, bytes| {
             assert!(
                 offset + bytes.len() as u64 <= size,
-                "data is beyond the file"
+                "received data beyond the end of the file"
             );
             Ok(())
         });
@@ -73,7 +73,7 @@ fn assert_inside(path: &TreePath) {
     for name in path.names() {
         assert!(
             name != b".." && !name.contains(&b'/'),
-            "{path} leaves the tree"
+            "{path} points outside the volume"
         );
     }
 }

@@ -281,7 +281,7 @@ async fn task_events_are_sent_on_request() {
     while let Some(event) = docker.next().await {
         assert_ne!(
             event["Type"], "task",
-            "Docker's clients know no such events"
+            "Docker's clients do not support these events"
         );
     }
 }

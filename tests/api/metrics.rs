@@ -82,7 +82,10 @@ fn the_manual_lists_every_metric_and_alert() {
     if std::env::var_os("SWARMR_BLESS").is_some() {
         std::fs::write(&path, format!("{said}{lists}")).unwrap();
     } else {
-        assert_eq!(listed, lists, "bless it if that is right");
+        assert_eq!(
+            listed, lists,
+            "if that is intended, regenerate it with SWARMR_BLESS=1"
+        );
     }
 }
 

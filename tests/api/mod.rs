@@ -2,7 +2,7 @@
 
 #![expect(
     clippy::unwrap_used,
-    reason = "helpers of tests end the test where they cannot go on, as the tests do"
+    reason = "test helpers panic on failure, as tests do"
 )]
 
 mod bad_input;

@@ -34,7 +34,7 @@ async fn engine_requests_use_a_supported_version() {
         assert_eq!(answer.message(), "page not found");
         assert_eq!(
             answer.headers["api-version"], "1.53",
-            "the client talks to us"
+            "the client is connected to swarmr"
         );
     }
     assert_eq!(

@@ -26,7 +26,7 @@ pub(crate) fn plan(server: &Server) {
         }
         server.control.apply(Op::Plan(plan.changes));
     }
-    panic!("the leader finds no rest");
+    panic!("the leader does not converge");
 }
 
 #[tokio::test]

@@ -43,7 +43,7 @@ fn permanently_lost_manager_is_replaced() {
     let left: Vec<&LocalNode> = left.map(|place| &local[place]).collect();
     let wanted: Result<BTreeSet<String>> = left.iter().map(|node| id(node)).collect();
     let wanted = wanted.unwrap();
-    eventually("the node that is left takes its place", SOON, || {
+    eventually("the remaining node replaces it", SOON, || {
         for node in &left {
             let managers = managers(node)?;
             ensure!(managers == wanted, "{} sees {managers:?}", node.name());

@@ -50,7 +50,7 @@ fn idle_service_scales_to_zero() -> Result<()> {
     converged(node, "web", 0)?;
     let told = run(node, "service explain web");
     ensure!(told.contains("1 to 0, no connections for 2s"), "{told}");
-    eventually("an event says so, too", SOON, || {
+    eventually("an event reports the scaling", SOON, || {
         let events = run(node, "events --since 10m --until 1s --filter type=service");
         ensure!(events.contains("no connections for 2s"), "{events}");
         Ok(())

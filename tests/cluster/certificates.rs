@@ -42,7 +42,7 @@ fn certificates_are_renewed_in_time_and_after_it() {
         .collect();
     let first = local.iter().map(|node| identity(node).unwrap().not_after());
     let first = first.max().unwrap();
-    eventually("all certificates are others", SOON, || {
+    eventually("all certificates are replaced", SOON, || {
         for node in local.iter() {
             let identity = identity(node)?;
             ensure!(
@@ -113,7 +113,7 @@ fn a_removed_node_is_cut_off_everywhere() {
         // The removed node's own daemon is notified too, even after a restart.
         local[removed].kill().unwrap();
         local[removed].start().unwrap();
-        eventually("it hears that it was removed", SOON, || {
+        eventually("the node learns that it was removed", SOON, || {
             let log = local[removed].log(50);
             ensure!(
                 log.contains("this node was removed from the cluster"),

@@ -61,7 +61,7 @@ fn disks_of_previous_releases_are_loaded() {
         assert!(run(node, "node inspect self").contains("\"zone\": \"a\""));
 
         // A single manager raises the level without waiting for others.
-        eventually("it is as any other cluster", SOON, || {
+        eventually("it behaves like a normal cluster", SOON, || {
             let key = ["update", "--autolock"];
             node.swarmr(&key).and_then(Output::ok)?;
             let version = fs::read_to_string(node.state_dir().join("VERSION"))?;

@@ -39,7 +39,7 @@ fn a_stolen_root_goes_at_once_and_who_was_off_comes_back_by_one_command() {
     assert_ne!(run(node, "ca"), root);
     let secret = |token: &str| token.rsplit('-').next().map(str::to_owned);
     let now = run(node, "join-token -q worker");
-    assert_ne!(secret(&now), secret(&token), "a thief may know it");
+    assert_ne!(secret(&now), secret(&token), "it may be compromised");
     stolen.ended(&connection).unwrap();
     let error = stolen.connect(node).unwrap_err();
     // Neither side trusts the other's root, and either may notice first.
@@ -65,7 +65,7 @@ fn a_stolen_root_goes_at_once_and_who_was_off_comes_back_by_one_command() {
         assert_eq!(id(node).unwrap(), *was);
     }
     settled(&[&local[0], &local[1], &local[2]], 5).unwrap();
-    eventually("nobody is cut off", SOON, || {
+    eventually("no node is locked out", SOON, || {
         let status = node.swarmr(&["status"])?.stdout;
         ensure!(!status.contains("trusts no manager"), "{status}");
         Ok(())

@@ -21,9 +21,9 @@ pub(crate) fn signal(node: &LocalNode, signal: Signal) -> Result<()> {
         return Ok(());
     }
     // The other threads keep responding until the one that receives the signal is scheduled.
-    eventually("the daemon stands still", SOON, || {
+    eventually("the daemon is suspended", SOON, || {
         let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-        ensure!(status.contains("(stopped)"), "it goes on");
+        ensure!(status.contains("(stopped)"), "it is still running");
         Ok(())
     })
 }
@@ -83,7 +83,10 @@ fn update_continues_under_the_next_leader() {
         Ok(new)
     })
     .unwrap();
-    assert!(begun.len() < 6, "over before the leader could die");
+    assert!(
+        begun.len() < 6,
+        "finished before the leader could be killed"
+    );
     let led = leader(&local).unwrap();
     local[led].kill().unwrap();
     let rest = others(&local, led);
@@ -146,7 +149,7 @@ fn stopping_leader_hands_over_and_exits() {
     let led = leader(&local).unwrap();
     signal(&local[led], Signal::SIGTERM).unwrap();
     create_config_soon(others(&local, led)[0], "after").unwrap();
-    eventually("the daemon ends", SOON, || {
+    eventually("the daemon exits", SOON, || {
         ensure!(!local[led].is_running(), "it runs");
         Ok(())
     })
@@ -175,7 +178,7 @@ fn a_leader_that_was_stopped_for_a_while_never_shows_an_old_state() {
         // resumes and still believes that it leads.
         thread::scope(|scope| {
             let asking = scope.spawn(|| config_names(&local[led]));
-            eventually("the question is asked", SOON, || {
+            eventually("the request is sent", SOON, || {
                 ensure!(asks(&local[led])?, "not yet");
                 Ok(())
             })
@@ -210,7 +213,7 @@ fn a_killed_leader_that_ran_tasks_loses_them_to_the_others_and_comes_back() {
     converged(&local[0], "web", 6).unwrap();
     local[led].kill().unwrap();
     let rest = others(&local, led);
-    eventually("the tasks run elsewhere", SOON, || {
+    eventually("the tasks run on other nodes", SOON, || {
         let tasks = running(&rest[0].api().within(BOUNDED), "web")?;
         let elsewhere = tasks
             .iter()
@@ -223,7 +226,7 @@ fn a_killed_leader_that_ran_tasks_loses_them_to_the_others_and_comes_back() {
     local[led].start().unwrap();
     settled(&local.iter().collect::<Vec<_>>(), 3).unwrap();
     converged(&local[led], "web", 6).unwrap();
-    eventually("nothing of it is left on the node", SOON, || {
+    eventually("its containers are removed from the node", SOON, || {
         let left = super::look::containers(&local[led])?;
         let tasks = running(&rest[0].api().within(BOUNDED), "web")?;
         let own = |task: &Value| text(task, "/NodeID") == node_id;

@@ -249,7 +249,7 @@ fn addresses_that_are_none_are_refused_with_what_this_machine_has() {
         refused(&free.swarmr(&words)?, *code, says)?;
         anyhow::ensure!(
             local_state(free)? == "inactive",
-            "a cluster was made with {flag} {value}"
+            "a cluster was created with {flag} {value}"
         );
         Ok(())
     }))

@@ -34,7 +34,7 @@ fn every_manager_reports_all_task_usage_and_unresponsive_nodes() -> Result<()> {
         })?;
     }
     local[2].kill()?;
-    eventually("two who tell and one who does not", SOON, || {
+    eventually("two nodes report usage and one does not", SOON, || {
         let report = load(&local[0])?;
         let told = ["Nodes", "Tasks", "Errors"].map(|kind| count(&report, kind));
         ensure!(told == [2, 2, 1], "{report}");

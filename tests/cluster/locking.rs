@@ -182,7 +182,11 @@ fn a_managers_disk_shows_nothing_and_locked_managers_want_their_key() {
     );
     let (unlocked, said) = swarmr(first, "unlock", "let-me-in");
     assert!(!unlocked && said.contains("expected the prefix"), "{said}");
-    assert_eq!(containers(first).unwrap(), engine, "what runs goes on");
+    assert_eq!(
+        containers(first).unwrap(),
+        engine,
+        "running containers are not affected"
+    );
     unlock(first, &key);
     is_all_there(first, &tasks);
     assert_eq!(containers(first).unwrap(), engine);

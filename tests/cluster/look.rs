@@ -363,7 +363,7 @@ pub(crate) fn list(api: &Api, path: &str) -> Result<Vec<Value>> {
     match api.get(path)? {
         Value::Array(all) => Ok(all),
         Value::Null => Ok(Vec::new()),
-        other => Err(anyhow!("{path} is no list: {other}")),
+        other => Err(anyhow!("{path} is not a list: {other}")),
     }
 }
 

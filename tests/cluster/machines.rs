@@ -31,7 +31,7 @@ fn form(hosts: &Hosts) -> Result<()> {
         let token = run(first, &format!("join-token -q {role}"))?;
         run(host, &format!("join --token {token} {}", first.address()))?;
     }
-    eventually("the cluster is at rest", SOON, || {
+    eventually("the cluster is stable", SOON, || {
         first.swarmr_api()?.at_rest(MANAGERS + 1, MANAGERS)
     })
 }
@@ -44,7 +44,7 @@ fn run(host: &Host, words: &str) -> Result<String> {
 }
 
 fn status_says(host: &Host, words: &str) -> Result<()> {
-    eventually(&format!("the status says {words:?}"), SOON, || {
+    eventually(&format!("the status contains {words:?}"), SOON, || {
         let status = host.swarmr(&["status"])?.stdout;
         ensure!(status.contains(words), "{status}");
         Ok(())
@@ -60,18 +60,22 @@ fn leader(hosts: &Hosts) -> Result<&Host> {
     let leader = hosts[0].swarmr_api()?.leader()?;
     hosts
         .by_address(&leader.to_string())
-        .context("the leader is no host")
+        .context("the leader is not a test host")
 }
 
 /// Shrinks the leader's disk and waits until it has transferred leadership.
 fn crowd_leader(hosts: &Hosts) -> Result<&Host> {
-    let crowded = eventually("somebody leads", SOON, || leader(hosts))?;
+    let crowded = eventually("a leader is elected", SOON, || leader(hosts))?;
     resize_disk(crowded, 200)?;
-    eventually("one with more room leads", SOON, || {
-        let leads = leader(hosts)?.name();
-        ensure!(leads != crowded.name(), "{leads} does");
-        Ok(crowded)
-    })
+    eventually(
+        "a manager with more free disk space is the leader",
+        SOON,
+        || {
+            let leads = leader(hosts)?.name();
+            ensure!(leads != crowded.name(), "{leads} does");
+            Ok(crowded)
+        },
+    )
 }
 
 #[test]

@@ -147,7 +147,7 @@ fn audit_log_is_on_every_manager_and_reveals_tampering() {
     node.kill().unwrap();
     node.start().unwrap();
     create_config(&node.api().within(BOUNDED), "fourth", "x").unwrap();
-    eventually("the next record is there", SOON, || {
+    eventually("the next record exists", SOON, || {
         let lines = fs::read_to_string(&path)?;
         ensure!(lines.lines().count() == 5, "{lines}");
         Ok(())

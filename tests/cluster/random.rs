@@ -16,7 +16,7 @@ impl Random {
     /// printing.
     pub(crate) fn seeded() -> Result<(Self, u64)> {
         let seed = match std::env::var("SWARMR_TEST_SEED") {
-            Ok(text) => text.parse().context("SWARMR_TEST_SEED is no number")?,
+            Ok(text) => text.parse().context("SWARMR_TEST_SEED is not a number")?,
             Err(_) => {
                 let mut bytes = [0; 8];
                 File::open("/dev/urandom")?.read_exact(&mut bytes)?;

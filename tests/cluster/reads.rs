@@ -90,7 +90,7 @@ fn of_two_updates_that_read_the_same_version_one_wins() {
             running.map(|thread| thread.join().unwrap()).into()
         });
         let winner = statuses.iter().position(|status| *status == 200);
-        let winner = winner.unwrap_or_else(|| panic!("nobody won: {statuses:?}"));
+        let winner = winner.unwrap_or_else(|| panic!("no request succeeded: {statuses:?}"));
         let losers = statuses.iter().filter(|status| **status == 409).count();
         assert_eq!(losers, 2, "{statuses:?}");
         let now = local[(round + 1) % 3]

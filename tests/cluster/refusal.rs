@@ -118,12 +118,12 @@ impl BadRequest<'_> {
 pub(crate) fn refused(output: &Output, code: i32, says: &[&str]) -> Result<()> {
     ensure!(
         output.code == Some(code),
-        "wanted exit code {code}: {output}"
+        "expected exit code {code}: {output}"
     );
     // `inspect` prints the list of what it found, as Docker's does.
     ensure!(
         ["", "[]\n"].contains(&output.stdout.as_str()),
-        "talk belongs on standard error: {output}"
+        "diagnostics belong on standard error: {output}"
     );
     ensure!(!output.stderr.contains("panicked"), "{output}");
     mentions(&output.command, &output.stderr, says)
@@ -137,11 +137,7 @@ pub(crate) fn judge_all(verdicts: impl IntoIterator<Item = Result<()>>) -> Resul
         .map(|error| format!("{error:#}"))
         .collect();
     if !wrong.is_empty() {
-        bail!(
-            "{} are not as they should be:\n{}",
-            wrong.len(),
-            wrong.join("\n")
-        );
+        bail!("{} failed:\n{}", wrong.len(), wrong.join("\n"));
     }
     Ok(())
 }

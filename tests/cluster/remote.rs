@@ -50,7 +50,11 @@ fn every_manager_lets_a_client_in_and_locks_it_out() {
         "client", "create", "alice", "--role", "viewer", "--output", folder,
     ];
     let refused = first.swarmr(&create).unwrap();
-    assert_eq!(refused.code, Some(4), "nobody listens yet: {refused:?}");
+    assert_eq!(
+        refused.code,
+        Some(4),
+        "the port is not open yet: {refused:?}"
+    );
     first
         .swarmr(&["swarm", "update", "--api-port", &port])
         .unwrap()
@@ -85,7 +89,7 @@ fn every_manager_lets_a_client_in_and_locks_it_out() {
         .unwrap()
         .ok()
         .unwrap();
-    eventually("nobody listens", SOON, || {
+    eventually("the port is closed", SOON, || {
         let open = std::net::TcpStream::connect(managers[0].as_str());
         let is_refused =
             matches!(&open, Err(error) if error.kind() == std::io::ErrorKind::ConnectionRefused);

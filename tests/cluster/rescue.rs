@@ -36,7 +36,7 @@ fn one_manager_recovers_alone_and_the_others_rejoin() {
         local[place].kill().unwrap();
     }
     let without = ["would continue without", "127.0.0.1", "recover --yes"];
-    eventually("the quorum is missed", SOON, || {
+    eventually("the lost quorum is reported", SOON, || {
         command("recover", 6, &without).judge(survivor)
     })
     .unwrap();
@@ -54,7 +54,10 @@ fn one_manager_recovers_alone_and_the_others_rejoin() {
         let (was, is) = (containers_on(&node, &before), containers_on(&node, &after));
         assert!(!was.is_empty());
         let stayed = was.iter().all(|(task, at)| is.get(task) == Some(at));
-        assert!(stayed, "what ran on {node} goes on: {was:?}, now {is:?}");
+        assert!(
+            stayed,
+            "the containers on {node} keep running: {was:?}, now {is:?}"
+        );
     }
 
     // The recovered cluster survives a restart.
@@ -159,7 +162,10 @@ fn a_backup_brings_a_cluster_back_whose_only_manager_lost_its_disk() {
     let words = ["--advertise-addr", &address, "--listen-addr", &address];
     let words = [&["restore", "--key-file", &key, &file][..], &words].concat();
     let said = manager.swarmr(&words).and_then(Output::ok).unwrap();
-    assert!(said.contains(&was), "it takes its own place: {said}");
+    assert!(
+        said.contains(&was),
+        "the node replaces its previous entry: {said}"
+    );
 
     settled(&[manager], 2).unwrap();
     let names = config_names(manager).unwrap();
@@ -168,7 +174,7 @@ fn a_backup_brings_a_cluster_back_whose_only_manager_lost_its_disk() {
     for node in [manager, worker] {
         let node = id(node).unwrap();
         let (was, is) = (containers_on(&node, &before), containers_on(&node, &after));
-        assert_eq!(was, is, "what ran on {node} goes on");
+        assert_eq!(was, is, "the containers on {node} keep running");
     }
 }
 

@@ -98,7 +98,7 @@ fn a_cluster_whose_daemons_all_die_comes_back_as_it_was() {
             assert_eq!(identity(manager, &services), before);
             assert!(config_names(manager).unwrap().contains("kept"));
         }
-        assert_eq!(held(), engines, "containers were made or lost");
+        assert_eq!(held(), engines, "containers were created or lost");
     }
     // A complete change shows that the cluster still schedules and runs tasks, and keeps the
     // existing ones.

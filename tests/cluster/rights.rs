@@ -248,7 +248,7 @@ fn a_worker_gets_what_its_own_tasks_need_and_nothing_else() {
     let lies = thief.lies(victim, &tasks).unwrap();
     // On a busy host this may take so long that the leader changes.
     let lie = || thief.visitor.report(&local[leader(&local)?], &lies);
-    let heard = eventually("a leader has heard the lies", SOON, lie).unwrap();
+    let heard = eventually("a leader has received the false reports", SOON, lie).unwrap();
     let canary = b"canary-in-a-";
     let is_told = |frame: &[u8]| frame.windows(canary.len()).any(|part| part == canary);
     assert!(!heard.iter().any(|frame| is_told(frame)));
@@ -342,7 +342,7 @@ fn demoted_manager_credentials_grant_only_worker_rights() {
     }
     eventually("it is out of the Raft group", SOON, || {
         for to in &rest {
-            ensure!(!thief.may(to, Request::Raft)?, "{} hears it", to.name());
+            ensure!(!thief.may(to, Request::Raft)?, "{} receives it", to.name());
         }
         Ok(())
     })

@@ -95,11 +95,15 @@ fn a_manager_that_was_demoted_while_it_was_away_comes_back_as_a_worker() {
         .unwrap()
         .ok()
         .unwrap();
-    eventually("it is no manager for the others", SOON, || {
-        let seen = node_seen(rest[0], &node_id)?;
-        ensure!(seen.get("ManagerStatus").is_none(), "{seen}");
-        Ok(())
-    })
+    eventually(
+        "the other nodes no longer list it as a manager",
+        SOON,
+        || {
+            let seen = node_seen(rest[0], &node_id)?;
+            ensure!(seen.get("ManagerStatus").is_none(), "{seen}");
+            Ok(())
+        },
+    )
     .unwrap();
     local[away].start().unwrap();
     becomes(&local[away], false);
@@ -107,7 +111,7 @@ fn a_manager_that_was_demoted_while_it_was_away_comes_back_as_a_worker() {
     create_config(&rest[1].api(), "undisturbed", "x").unwrap();
     eventually("a worker keeps no log", SOON, || {
         let left = std::fs::read_dir(local[away].state_dir().join("raft"))?.count();
-        ensure!(left == 0, "{left} files of it");
+        ensure!(left == 0, "{left} of its files remain");
         Ok(())
     })
     .unwrap();

@@ -226,7 +226,7 @@ fn tasks_of_a_dead_node_are_rescheduled_and_it_returns_clean() {
     let dead = id(&local[2]).unwrap();
     assert_eq!(spread(&six).get(&dead), Some(&2));
     local[2].kill().unwrap();
-    let moved = eventually("all run elsewhere", SOON, || {
+    let moved = eventually("all tasks run on other nodes", SOON, || {
         let tasks = running(&node.api().within(BOUNDED), "web")?;
         let alive: Vec<Value> = tasks
             .into_iter()

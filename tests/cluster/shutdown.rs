@@ -32,7 +32,7 @@ fn systemd_says(node: &LocalNode, job: &str) -> Result<()> {
 /// Stops the daemon as systemd does.
 fn stop(node: &LocalNode) -> Result<()> {
     signal(node, Signal::SIGTERM)?;
-    eventually("the daemon ends", SOON, || {
+    eventually("the daemon exits", SOON, || {
         ensure!(!node.is_running(), "it runs");
         Ok(())
     })?;

@@ -107,7 +107,7 @@ fn missing_image_is_reported_and_does_not_block_others() {
     );
     run(node, "service create -d --name web --replicas 2 web:1");
     converged(node, "web", 2).unwrap();
-    eventually("the missing image is told", SOON, || {
+    eventually("the missing image is reported", SOON, || {
         let tasks = tasks(&node.api().within(BOUNDED), "nowhere")?;
         let rejected = tasks
             .iter()

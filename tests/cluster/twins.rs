@@ -40,7 +40,7 @@ fn remark(by: &LocalNode, node: &str) -> String {
 }
 
 fn stands_aside(twin: &LocalNode) {
-    eventually("the copy takes part in nothing", SOON, || {
+    eventually("the clone does not participate", SOON, || {
         let state = local_state(twin)?;
         ensure!(state == "error", "it is {state}");
         let containers = containers(twin)?;
@@ -84,7 +84,7 @@ fn cloned_worker_is_rejected_with_advice() {
     let listed = manager.swarmr(&["node", "ls"]).unwrap().stderr;
     assert!(named(&listed), "{listed}");
     for told in [manager, original, twin] {
-        eventually("its log says so", SOON, || {
+        eventually("the clone is logged", SOON, || {
             let log = told.log(200);
             ensure!(
                 log.contains("runs with a copy of"),
@@ -111,7 +111,7 @@ fn cloned_worker_is_rejected_with_advice() {
         .unwrap();
     assert_ne!(id(twin).unwrap(), node);
     settled(&[manager], 4).unwrap();
-    eventually("nothing is said of them any more", SOON, || {
+    eventually("the clone warnings are cleared", SOON, || {
         let said = remark(manager, &node);
         ensure!(said.is_empty(), "{said:?}");
         Ok(())

@@ -40,7 +40,7 @@ pub(crate) fn this() -> &'static Path {
 
 pub(crate) fn former() -> PathBuf {
     let path = std::env::var_os("SWARMR_FORMER");
-    path.expect("scripts/test-upgrade says where it is").into()
+    path.expect("scripts/test-upgrade sets the path").into()
 }
 
 fn managers(local: &Local) -> [&LocalNode; 3] {
@@ -89,7 +89,7 @@ fn write_until(end: &AtomicBool, local: &Local) -> BTreeSet<String> {
 }
 
 #[test]
-#[ignore = "wants the previous release: scripts/test-upgrade"]
+#[ignore = "needs the previous release: scripts/test-upgrade"]
 fn managers_go_to_this_release_and_back_in_every_order_and_nothing_is_lost() {
     let former = former();
     let local = Local::new(&former, 4).unwrap();
@@ -129,18 +129,18 @@ fn managers_go_to_this_release_and_back_in_every_order_and_nothing_is_lost() {
 
     let held = ["is held", "--hold-level=false"];
     // A manager reports its level in its session, shortly after it starts responding.
-    eventually("only the hold is in the way", SOON, || {
+    eventually("only the hold blocks the new level", SOON, || {
         command(NEW_FEATURE, 4, &held).judge(&local[1])
     })
     .unwrap();
     run(&local[1], "update --hold-level=false");
-    eventually("what is new can be used", SOON, || {
+    eventually("the new features are available", SOON, || {
         local[2]
             .swarmr(&NEW_FEATURE.split(' ').collect::<Vec<_>>())
             .and_then(Output::ok)
     })
     .unwrap();
-    eventually("all disks say so", SOON, || {
+    eventually("all state directories record the new level", SOON, || {
         for node in local.iter() {
             let version = fs::read_to_string(node.state_dir().join("VERSION"))?;
             ensure!(
@@ -176,7 +176,7 @@ fn managers_go_to_this_release_and_back_in_every_order_and_nothing_is_lost() {
 }
 
 #[test]
-#[ignore = "wants the previous release: scripts/test-upgrade"]
+#[ignore = "needs the previous release: scripts/test-upgrade"]
 fn the_previous_release_may_work_for_this_one_but_not_manage_with_it() {
     let local = Local::new(this(), 2).unwrap();
     let (manager, other) = (&local[0], &local[1]);
@@ -212,5 +212,5 @@ fn the_previous_release_may_work_for_this_one_but_not_manage_with_it() {
     .unwrap();
     settled(&[manager, other], 2).unwrap();
     let now = containers(&converged(manager, "every", 2).unwrap());
-    assert_eq!(now, tasks, "what ran goes on");
+    assert_eq!(now, tasks, "the tasks keep running");
 }

@@ -119,6 +119,6 @@ impl Visitor {
     pub(super) fn ended(&self, connection: &Connection) -> Result<ConnectionLost> {
         let ended = async { timeout(SOON, connection.closed()).await };
         let ended = self.runtime.block_on(ended);
-        ended.context("the connection goes on")
+        ended.context("the connection is still open")
     }
 }

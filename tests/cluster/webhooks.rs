@@ -18,14 +18,14 @@ fn undelivered_event_survives_its_leader() {
     );
     let key = run(&local[led], &create);
     create_config(&local[led].api(), "c", "x").unwrap();
-    let refused = eventually("it is told of", SOON, || {
-        receiver.got().pop().context("nothing came")
+    let refused = eventually("the event is delivered", SOON, || {
+        receiver.got().pop().context("nothing was received")
     });
     let refused = refused.unwrap();
 
     local[led].kill().unwrap();
     receiver.refuse(false);
-    let taken = eventually("the next leader tells it", SOON, || {
+    let taken = eventually("the next leader delivers the event", SOON, || {
         receiver.taken("config").context("nothing was taken")
     });
     let taken = taken.unwrap();
@@ -34,7 +34,7 @@ fn undelivered_event_survives_its_leader() {
     assert!(taken.is_signed_with(&key), "{taken:?}");
 
     let left = others(&local, led);
-    eventually("it is known to be well", SOON, || {
+    eventually("it is reported as healthy", SOON, || {
         let listed = run(left[0], "webhook ls");
         let is_well = listed.contains("ok") && !listed.contains("failing");
         is_well.then_some(()).context(listed)

@@ -144,7 +144,7 @@ async fn hostile_names_stay_text() {
         assert!(!page.contains("<script>alert"), "{path}: {page}");
         told += usize::from(page.contains("&quot;&gt;&lt;script&gt;alert(1)"));
     }
-    assert!(told > 5, "it was told on {told} pages only");
+    assert!(told > 5, "it was shown on only {told} pages");
 }
 
 #[tokio::test]

@@ -65,9 +65,12 @@ fn at_hand(hosts: &Hosts) -> Result<()> {
         &["exec", "-i", name.trim_start_matches('/'), "cat"],
         "to and fro",
     )?;
-    ensure!(said == "to and fro", "cat said {said:?}");
+    ensure!(said == "to and fro", "cat printed {said:?}");
     let said = docker(&["exec", "-t", &theirs, "sh", "-c", "[ -t 1 ] && hostname"])?;
-    ensure!(said.trim() == on_worker, "a terminal there said {said:?}");
+    ensure!(
+        said.trim() == on_worker,
+        "the remote terminal printed {said:?}"
+    );
     let failed = manager.docker_on_swarmr(&["exec", &theirs, "sh", "-c", "exit 7"])?;
     ensure!(failed.code == Some(7), "{failed:?}");
     with_input(
@@ -88,7 +91,7 @@ fn at_hand(hosts: &Hosts) -> Result<()> {
     );
     ensure!(
         docker(&["top", &theirs])?.contains("tick"),
-        "no process of it"
+        "its process is not listed"
     );
     let stats = docker(&["stats", "--no-stream", "--format", "{{.Name}}", &theirs])?;
     ensure!(
@@ -99,7 +102,7 @@ fn at_hand(hosts: &Hosts) -> Result<()> {
     let refused = manager.docker_on_swarmr(&["inspect", private.trim()])?;
     ensure!(
         !refused.succeeded(),
-        "a container that is no task's was shown"
+        "a container that belongs to no task was shown"
     );
 
     from_elsewhere(manager, &theirs)?;
@@ -246,7 +249,7 @@ fn lives(hosts: &Hosts, container: &str) -> Result<()> {
     let next = |former: &str| {
         eventually("another container", PATIENCE, || {
             let now = only(worker)?;
-            ensure!(now != former, "still the former one");
+            ensure!(now != former, "still the previous container");
             Ok(now)
         })
     };

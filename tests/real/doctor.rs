@@ -33,7 +33,7 @@ fn external_changes_are_detected_and_repaired() {
 
 fn mended(hosts: &Hosts) -> Result<()> {
     serve(hosts, 4)?;
-    eventually("everything is as wanted", PATIENCE, || {
+    eventually("the network matches the desired state", PATIENCE, || {
         let reports = doctor(&hosts[0], true)?;
         ensure!(parts(&reports, "Remaining").is_empty(), "{reports}");
         Ok(())

@@ -69,7 +69,9 @@ fn service(network: &str, name: &str, command: &[&'static str]) -> Vec<&'static 
 /// Makes a container of `host` send the canary to every task.
 fn talk(host: &Host, network: &str) -> Result<()> {
     let tools = host.service_containers(&format!("{network}-tools"))?;
-    let tools = tools.first().context("no container to ask from")?;
+    let tools = tools
+        .first()
+        .context("no container to send requests from")?;
     let script = format!(
         "set -e; found=$(getent ahostsv4 tasks.{network}-web | cut -d' ' -f1 | sort -u); \
          test $(echo \"$found\" | wc -l) = 2; \

@@ -88,7 +88,7 @@ fn go_over(hosts: &Hosts) -> Result<()> {
 
     hosts.each(|host| host.docker(&["swarm", "leave", "--force"])?.ok())?;
     ensure!(theirs(hosts, "other")?.is_empty());
-    ensure!(ours(hosts, "shop_web")? == web, "Docker took it along");
+    ensure!(ours(hosts, "shop_web")? == web, "Docker removed it");
     Ok(())
 }
 

@@ -124,7 +124,7 @@ fn nothing_is_left(hosts: &Hosts) -> Result<()> {
         ] {
             ensure!(
                 now[name] != before[name],
-                "{name} show nothing of what is there"
+                "{name} do not list the existing objects"
             );
         }
     }

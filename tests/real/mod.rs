@@ -128,7 +128,7 @@ fn dense_stream(hosts: &Hosts, wanted: impl Fn(&Host) -> bool) -> Result<Probe> 
 /// What was asked since the last look, none of which may have failed.
 fn all_answered(probe: &Probe) -> Result<Window> {
     let window = probe.take()?;
-    ensure!(window.sent > 0, "nothing was asked");
+    ensure!(window.sent > 0, "no request was sent");
     ensure!(window.failed == 0, "{window}");
     Ok(window)
 }

@@ -216,7 +216,7 @@ fn sees(browser: &Browser, text: &str, happens: impl FnOnce() -> Result<()>) -> 
     happens()?;
     browser.shows(text)?;
     let stays = browser.run("return window.stays")?;
-    ensure!(stays == true, "the page was loaded anew");
+    ensure!(stays == true, "the page was reloaded");
     let complaints = browser.complaints()?;
     ensure!(complaints.is_empty(), "{complaints:#?}");
     Ok(())

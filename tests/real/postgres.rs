@@ -211,7 +211,7 @@ impl Scene<'_> {
                 "committed rows are missing: {missing:?}"
             );
             println!(
-                "after {after}: all {} committed rows are there",
+                "after {after}: all {} committed rows are present",
                 committed.len()
             );
             Ok(server)

@@ -91,7 +91,10 @@ fn search(hosts: &Hosts) -> Result<()> {
     fs::remove_file(&written)?;
     ensure!(in_memory(manager)?, "the search of memory finds nothing");
 
-    ensure!(!in_memory(idle)?, "a node without the task was told");
+    ensure!(
+        !in_memory(idle)?,
+        "a node without the task received the secret"
+    );
     ensure!(!idle.path("/var/lib/swarmr/memory")?.exists());
     for host in [worker, idle] {
         ensure!(on_disk(host)?.is_empty(), "{:?}", on_disk(host)?);
@@ -100,7 +103,7 @@ fn search(hosts: &Hosts) -> Result<()> {
     // The file survives a daemon restart, as its container does.
     worker.kill_daemon()?;
     worker.start_daemon(&[])?;
-    ensure!(has_it(worker)? == container, "the container is another");
+    ensure!(has_it(worker)? == container, "the container is replaced");
 
     manager.docker_on_swarmr(&["service", "rm", "app"])?.ok()?;
     eventually("it is gone with the task", PATIENCE, || {

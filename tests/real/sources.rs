@@ -178,7 +178,7 @@ fn by_a_header(hosts: &Hosts) -> Result<()> {
         ];
         for (to, (family, from)) in addresses(host).into_iter().zip(families) {
             let begin = format!("PROXY {family} {from} {to} ");
-            eventually("the server is told of the client", PATIENCE, || {
+            eventually("the server receives the client's address", PATIENCE, || {
                 let said = client.get(SocketAddr::new(to, HEADER), "/", PATIENCE)?;
                 let said = said.text();
                 ensure!(said.starts_with(&begin), "{said:?} instead of {begin:?}");

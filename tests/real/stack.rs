@@ -105,7 +105,7 @@ fn is_privileged(host: &Host) -> Result<()> {
     let create = "service create --detach --no-resolve-image --name root --privileged tools";
     let words: Vec<&str> = create.split(' ').collect();
     host.swarmr(&words)?.ok()?;
-    eventually("the engine was asked for it", PATIENCE, || {
+    eventually("the engine received the setting", PATIENCE, || {
         let filter = "--filter=label=com.docker.swarm.service.name=root";
         let containers = host.docker(&["ps", "-aq", filter])?.ok()?;
         let container = containers.lines().next().context("no container yet")?;

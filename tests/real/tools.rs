@@ -134,11 +134,15 @@ fn traefik(hosts: &Hosts) -> Result<()> {
 
     host.stop_daemon()?;
     // Traefik must keep its routes when it polls in vain.
-    eventually("Traefik misses the daemon", PATIENCE, || {
-        let log = host.docker(&["logs", &proxy[0]])?.ok()?;
-        ensure!(log.contains("Cannot connect to the Docker daemon"), "{log}");
-        Ok(())
-    })?;
+    eventually(
+        "Traefik reports that the daemon is unreachable",
+        PATIENCE,
+        || {
+            let log = host.docker(&["logs", &proxy[0]])?.ok()?;
+            ensure!(log.contains("Cannot connect to the Docker daemon"), "{log}");
+            Ok(())
+        },
+    )?;
     host.start_daemon(&[])?;
     docker(
         host,

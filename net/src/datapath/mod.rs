@@ -59,7 +59,7 @@ pub enum StartError {
 
 /// The data path was closed, or its task died.
 #[derive(Debug, Error)]
-#[error("the data path is closed")]
+#[error("cannot configure container networking: this node's data path has been shut down")]
 pub struct Closed;
 
 /// The data path of this host. Dropping it stops the task and closes its sockets. The kernel's

@@ -32,7 +32,10 @@ pub(super) fn start(generation: u32, folder: &Path) -> (JoinHandle<()>, Cancella
 async fn until(what: &str, ready: impl Fn() -> bool) {
     let start = std::time::Instant::now();
     while !ready() {
-        assert!(start.elapsed() < PATIENCE, "not in time: {what}");
+        assert!(
+            start.elapsed() < PATIENCE,
+            "timed out waiting until: {what}"
+        );
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
 }
@@ -235,7 +238,7 @@ async fn a_process_of_another_generation_hands_over() {
     assert!(socket_in(folder.path(), older).exists());
     daemon.name(&Table::default()).await.unwrap();
     // The old process is retired, and waits for its last connection.
-    until("the old one is out of sight", || {
+    until("the old entry is no longer visible", || {
         !socket_in(folder.path(), older).exists()
     })
     .await;

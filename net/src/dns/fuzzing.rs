@@ -56,11 +56,15 @@ static HANDLER: LazyLock<Handler> = LazyLock::new(|| {
 /// Handles any message. If the fast path responds, checks that both responses parse and agree.
 pub fn question(bytes: &[u8]) -> Option<()> {
     let answering = HANDLER.answer(bytes.to_vec(), CALLER, Protocol::Udp);
-    let long = answering.now_or_never().expect("nobody else is asked");
+    let long = answering
+        .now_or_never()
+        .expect("no upstream server is queried");
     let mut buffer = [0xff; ANSWER_BYTES];
     if let Reply::Written(length) = HANDLER.answer_fast(CALLER, bytes, &mut buffer) {
-        let short = buffer.get(..length).expect("it is within its room");
-        let long = long.as_deref().expect("the long way answers too");
+        let short = buffer
+            .get(..length)
+            .expect("the response fits its size limit");
+        let long = long.as_deref().expect("the slow path also responds");
         let [short, long] = [short, long].map(|it| Message::from_vec(it).expect("a message"));
         assert_eq!(short.metadata.response_code, long.metadata.response_code);
         assert_eq!(short.answers.len(), long.answers.len());

@@ -243,7 +243,7 @@ proptest! {
         let handler = handler();
         let long = the_long_way(&handler, CALLER, &bytes, Protocol::Udp);
         if let Some(answer) = long.or(answer_fast(&handler, CALLER, &bytes)) {
-            prop_assert!(answer[2] & 0x80 != 0, "answers are no questions");
+            prop_assert!(answer[2] & 0x80 != 0, "responses are not treated as queries");
         }
     }
 }

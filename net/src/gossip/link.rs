@@ -206,7 +206,7 @@ mod tests {
         let least = Duration::from_millis(1);
         assert_eq!(link.round(least), Duration::from_millis(4));
         let number = link.ping(now);
-        assert!(!link.pong(number + 1, now), "it was no answer");
+        assert!(!link.pong(number + 1, now), "it was not a response");
         assert!(!link.pong(number, now));
     }
 }

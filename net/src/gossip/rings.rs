@@ -194,7 +194,7 @@ mod tests {
                 let shared = theirs
                     .iter()
                     .any(|it| around.iter().any(|mine| mine.seat == it.seat));
-                assert!(shared, "{} stands alone beside {seat}", watcher.seat);
+                assert!(shared, "{} shares no neighbour with {seat}", watcher.seat);
             }
         }
     }

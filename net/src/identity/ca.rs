@@ -48,7 +48,7 @@ pub enum IssueError {
     Name(#[from] NameError),
     #[error("invalid certificate signing request: {reason}")]
     Request { reason: String },
-    #[error("signing failed: {reason}")]
+    #[error("cannot sign the certificate: {reason}")]
     Sign { reason: String },
 }
 

@@ -11,7 +11,7 @@ use super::sha256;
 
 /// A key could not be generated, parsed or used.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("node key: {reason}; expected a P-256 private key in PKCS #8 PEM")]
+#[error("cannot use the node's key: {reason}; expected a P-256 private key in PKCS #8 PEM")]
 pub struct KeyError {
     pub reason: String,
 }

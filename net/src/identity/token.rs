@@ -286,7 +286,10 @@ mod tests {
             all += 1;
             sound += usize::from(slip.is_sound());
         }
-        assert!(all > 20 && sound < 3, "{sound} of {all} pass for sound");
+        assert!(
+            all > 20 && sound < 3,
+            "{sound} of {all} are accepted as valid"
+        );
     }
 
     #[test]

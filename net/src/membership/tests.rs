@@ -120,7 +120,11 @@ impl Node {
     async fn believes(&self, what: &str, mut holds: impl FnMut(&View) -> bool) {
         let mut view = self.view.clone();
         let believed = tokio::time::timeout(PATIENCE, view.wait_for(|view| holds(view))).await;
-        assert!(believed.is_ok(), "{:?} does not believe: {what}", self.id);
+        assert!(
+            believed.is_ok(),
+            "{:?} did not reach the expected state: {what}",
+            self.id
+        );
     }
 }
 
@@ -140,11 +144,11 @@ async fn task_reports_reach_all_nodes_and_are_withdrawn() {
     nodes[3].told.send_replace(Arc::default());
     for node in nodes.iter().filter(|node| node.id != said.0) {
         let gone = |view: &View| view.tasks.is_empty();
-        node.believes("nothing is said any more", gone).await;
+        node.believes("the gossip facts are withdrawn", gone).await;
     }
     // Check before the first node stops, because the others would soon suspect it.
     for node in &nodes {
-        node.believes("all are there", |view| view.absent.is_empty())
+        node.believes("all members are present", |view| view.absent.is_empty())
             .await;
     }
     for node in nodes {
@@ -160,7 +164,7 @@ async fn stopped_node_is_suspected_declared_dead_and_rejoins() {
     let lost = nodes.remove(2);
     let id = lost.id;
     for node in &nodes {
-        node.believes("all are there", |view| view.absent.is_empty())
+        node.believes("all members are present", |view| view.absent.is_empty())
             .await;
     }
     let address = lost.end().await;
@@ -182,6 +186,6 @@ async fn stopped_node_is_suspected_declared_dead_and_rejoins() {
             .await;
     }
     again
-        .believes("all are there", |view| view.absent.is_empty())
+        .believes("all members are present", |view| view.absent.is_empty())
         .await;
 }

@@ -28,7 +28,7 @@ pub enum NetlinkError {
     #[error("{}", .0.desc())]
     Refused(Errno),
     /// A device that the step names does not exist.
-    #[error("device {0} not found")]
+    #[error("network device {0} not found")]
     NoDevice(String),
     /// The kernel did not respond.
     #[error("netlink request timed out after {} s", DEADLINE.as_secs())]
@@ -37,7 +37,7 @@ pub enum NetlinkError {
     #[error("cannot open a netlink socket")]
     Socket(#[source] io::Error),
     /// Communication with the kernel failed.
-    #[error("netlink: {0}")]
+    #[error("a netlink request to the kernel failed: {0}")]
     Broken(String),
 }
 

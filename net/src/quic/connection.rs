@@ -60,7 +60,7 @@ pub struct Sent {
 pub enum ConnectionLost {
     #[error("closed by the peer: {0}")]
     ByPeer(Refusal),
-    #[error("closed locally")]
+    #[error("this node closed the connection")]
     Here,
     #[error("timed out waiting for the peer")]
     Silent,

@@ -25,9 +25,14 @@ use crate::identity::{PeerIdentity, shown_key};
 pub enum DialError {
     #[error("cannot reach {address}: {reason}")]
     Unreachable { address: String, reason: String },
-    #[error("{address} responded, but did not accept or refuse the connection within {deadline:?}")]
+    #[error(
+        "cannot connect to {address}: the TLS handshake succeeded, but the node did not confirm \
+         the connection within {deadline:?}; it may be overloaded, so try again"
+    )]
     Timeout { address: String, deadline: Duration },
-    #[error("{address} is node {got}, not {expected}")]
+    #[error(
+        "expected node {expected} at {address}, but node {got} responded; the address may have been reassigned"
+    )]
     WrongNode {
         address: String,
         expected: String,

@@ -42,7 +42,7 @@ pub enum CallError {
     #[error("response of {got} bytes exceeds the limit of {allowed}")]
     AnswerTooLarge { got: usize, allowed: usize },
     /// The peer's handler failed. The request may have been carried out.
-    #[error("the peer aborted the request")]
+    #[error("the other node aborted the request without sending a response")]
     GivenUp,
     /// Dialling failed, so nothing was sent. Only [`super::Pool::call`] returns this error.
     #[error("there is no connection to the node")]

@@ -175,7 +175,7 @@ mod tests {
         assert_eq!(
             fold(add(&sealed[..IP])),
             0xffff,
-            "the header's sum is right"
+            "the header checksum is correct"
         );
         assert_eq!(sealed[HEADERS..][100..200], [2; 100]);
     }

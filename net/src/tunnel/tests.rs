@@ -208,7 +208,10 @@ fn a_flood_of_first_messages_is_answered_by_a_demand_for_proof() {
         if matches!(sorted, Demuxed::For(..)) {
             return;
         }
-        assert!(Instant::now() < until, "proof is asked for without a flood");
+        assert!(
+            Instant::now() < until,
+            "a cookie is required although there is no flood"
+        );
         std::thread::sleep(Duration::from_millis(20));
     }
 }

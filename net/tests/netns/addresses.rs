@@ -26,7 +26,7 @@ fn apply_again(site: &mut Site, vips: &[DesiredVip], port: &DesiredPort) {
         let want = site.want(host, vips, from_ref(port));
         let start = Instant::now();
         while !site.lab.hosts[host].try_apply(want.clone()).is_empty() {
-            assert!(start.elapsed() < PATIENCE, "the port stays taken");
+            assert!(start.elapsed() < PATIENCE, "the port is still in use");
         }
     }
 }

@@ -44,7 +44,9 @@ fn callers_wait_for_a_task_and_are_reported() {
     });
     for host in [0, 2] {
         let host = &site.lab.hosts[host];
-        eventually("a caller is heard of", || host.called() == [service].into());
+        eventually("the waiting connection is reported", || {
+            host.called() == [service].into()
+        });
     }
     assert_eq!(site.lab.hosts[1].called(), BTreeSet::new());
     let error = Datagrams::new(&container, service, 8080).ask().unwrap_err();
@@ -58,7 +60,7 @@ fn callers_wait_for_a_task_and_are_reported() {
         assert!(heard.starts_with("c "), "{heard}");
     }
     for host in &site.lab.hosts {
-        eventually("nobody waits", || host.called().is_empty());
+        eventually("no connection is waiting", || host.called().is_empty());
     }
     // From now on the kernel balances, and servers see the client's address.
     assert_eq!(hear(&container, service, 8080), "c 10.0.1.11");

@@ -227,7 +227,7 @@ fn a_port_that_another_process_has_stays_its_own_and_is_named() {
     // The port may already be held before this apply, because the data path retries by itself.
     let start = Instant::now();
     while !site.lab.hosts[0].try_apply(want.clone()).is_empty() {
-        assert!(start.elapsed() < PATIENCE, "port 80 stays taken");
+        assert!(start.elapsed() < PATIENCE, "port 80 is still in use");
     }
     assert_eq!(hear(&outside, host, 80), format!("a {CLIENT}"));
 }

@@ -39,7 +39,7 @@ fn an_idle_connection_is_known_for_days_on_every_host_that_it_passes() {
     let outside = site.lab.outside();
     let mut balanced = open(&outside, receiver.address, 80);
     for (space, port) in [(&receiver.space, 80), (serving, 8080)] {
-        eventually("the connection is known for days", || {
+        eventually("the conntrack entry has a timeout of days", || {
             let left = remembered(space, port);
             !left.is_empty() && left.iter().all(|left| *left > DAY_S)
         });
@@ -47,7 +47,7 @@ fn an_idle_connection_is_known_for_days_on_every_host_that_it_passes() {
     // The host relays this one as two connections, both with keepalives.
     let mut relayed = open(&outside, receiver.address, 81);
     for port in [81, 8080] {
-        eventually("both halves are known for days", || {
+        eventually("both conntrack entries have a timeout of days", || {
             let left = remembered(&receiver.space, port);
             !left.is_empty() && left.iter().all(|left| *left > DAY_S)
         });

@@ -342,7 +342,10 @@ pub(crate) fn inside<T: Send>(space: &str, work: impl FnOnce() -> T + Send) -> T
 pub(crate) fn eventually(what: &str, mut ready: impl FnMut() -> bool) {
     let start = Instant::now();
     while !ready() {
-        assert!(start.elapsed() < PATIENCE, "not in time: {what}");
+        assert!(
+            start.elapsed() < PATIENCE,
+            "timed out waiting until: {what}"
+        );
         thread::sleep(Duration::from_millis(5));
     }
 }

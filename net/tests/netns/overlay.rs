@@ -103,7 +103,7 @@ fn check_without_repair_changes_nothing() {
     let lost = ["set /proc/sys/net/ipv4/ip_forward to 1"];
     // Late events from the new devices occasionally trigger a repair. A comparison that repaired
     // would do so every time.
-    eventually("a second look finds what the first has found", || {
+    eventually("a second check finds the same drift", || {
         exec(&host.space, "sysctl", "-qw net.ipv4.ip_forward=0");
         [host.compare(), host.compare()] == [lost, lost]
     });
@@ -179,7 +179,7 @@ fn tunnel_packets_from_unknown_hosts_are_dropped() {
     );
     assert_unreachable(&stranger, overlay.ip(11), 8080);
     let reached = exec(&first, "ip", "neigh show 10.0.1.200");
-    assert_eq!(reached, "", "a stranger's frame came in");
+    assert_eq!(reached, "", "a frame from an unknown host was accepted");
 }
 
 #[test]

@@ -248,11 +248,11 @@ fn without_its_device_nothing_leaves_and_it_is_made_again() {
         format!("{CANARY} 10.0.1.11")
     );
     ip(&lab.hosts[0].space, &format!("link del {DEVICE}"));
-    eventually("the tunnel is there again", || {
+    eventually("the tunnel is restored", || {
         crate::containers::call(&first, overlay.ip(21), 8080).is_ok()
     });
     let packets = capture.end();
-    assert!(!holds(&packets, CANARY), "it left in the clear");
+    assert!(!holds(&packets, CANARY), "traffic was sent unencrypted");
     assert_eq!(to_port(&packets, 4789), 0);
     assert!(to_port(&packets, 2378) > 0);
 }
@@ -269,13 +269,17 @@ fn kernel_tunnel_needs_no_process_and_leaves_nothing_behind() {
     let before = device(&lab.hosts[0].space);
     assert!(before.contains("wireguard"), "{before}");
     lab.hosts[0].stop();
-    assert!(call().is_ok(), "it went with its process");
+    assert!(call().is_ok(), "it was removed when its process exited");
     lab.hosts[0].apply(want(from_ref(&overlay), 0, 2));
-    assert_eq!(device(&lab.hosts[0].space), before, "it was made anew");
+    assert_eq!(
+        device(&lab.hosts[0].space),
+        before,
+        "the device was recreated"
+    );
     assert!(call().is_ok());
 
     ip(&lab.hosts[0].space, &format!("link del {DEVICE}"));
-    eventually("the tunnel is there again", || call().is_ok());
+    eventually("the tunnel is restored", || call().is_ok());
 
     // Switch to user space and back, as after a change of kernel.
     for (in_user_space, kind) in [(&[0][..], "tun"), (&[], "wireguard")] {
@@ -285,7 +289,10 @@ fn kernel_tunnel_needs_no_process_and_leaves_nothing_behind() {
         lab.hosts[0].apply(want(from_ref(&other), 0, 2));
         let device = device(&lab.hosts[0].space);
         assert!(device.contains(kind), "{device}");
-        eventually("it goes on the other way", || call().is_ok());
+        eventually(
+            "traffic resumes over the other tunnel implementation",
+            || call().is_ok(),
+        );
     }
     lab.hosts[0].remove();
     assert!(!exec(&lab.hosts[0].space, "ip", "-o link").contains(DEVICE));

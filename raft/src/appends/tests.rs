@@ -45,7 +45,7 @@ impl Transport for Held {
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         let RequestBody::Append(request) = codec::decode::<codec::Request>(&request).unwrap().ask
         else {
-            panic!("only entries and news are sent");
+            panic!("only entries and commit updates are sent");
         };
         let (answer, answered) = oneshot::channel();
         assert!(self.0.send(Call { request, answer }).is_ok());

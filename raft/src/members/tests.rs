@@ -47,7 +47,7 @@ impl Transport for Switch {
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         let target = self.0.lock().unwrap().get(&to.id).cloned();
         async move {
-            let nobody = || TransportError::Unreachable("nobody is there".into());
+            let nobody = || TransportError::Unreachable("connection refused".into());
             Ok(target.ok_or_else(nobody)?.serve(request).await)
         }
         .boxed()
@@ -89,7 +89,7 @@ async fn until(raft: &Raft, condition: impl FnMut(&Status) -> bool) {
     let mut status = raft.watch();
     let seen = tokio::time::timeout(PATIENCE, status.wait_for(condition)).await;
     let seen = seen.map(|seen| seen.map(|_| ()));
-    seen.unwrap_or_else(|_| panic!("did not come: {:#?}", raft.status()))
+    seen.unwrap_or_else(|_| panic!("timed out: {:#?}", raft.status()))
         .expect("stopped");
 }
 

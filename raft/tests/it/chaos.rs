@@ -104,7 +104,7 @@ async fn await_progress(witness: &Witness) {
     };
     tokio::time::timeout(PATIENCE, progress)
         .await
-        .expect("no write went through");
+        .expect("no write succeeded");
 }
 
 async fn torment(seed: u64) {

@@ -131,7 +131,11 @@ async fn an_isolated_leader_refuses_reads_and_writes_while_a_new_one_takes_them(
     tokio::time::timeout(PATIENCE, lost).await.unwrap();
     let write = raft.propose(encode(1, 666)).await.unwrap_err();
     assert!(was_refused(&write), "{write}");
-    assert_eq!(raft.status().role, Role::Leader, "it cannot know better");
+    assert_eq!(
+        raft.status().role,
+        Role::Leader,
+        "it has no newer information"
+    );
     let applied = cluster.set(1, 2).await;
     assert_ne!(cluster.leader().await, old);
     let error = raft.read_barrier().await.unwrap_err();
@@ -163,7 +167,7 @@ async fn a_read_waits_for_no_leader_that_was_replaced() {
             Err(ReadError::NotLeader { leader: Some(next) }) => return assert_ne!(next.id, old),
             // No new leader was elected before the call's deadline.
             Err(ReadError::NoQuorum) => {}
-            read => panic!("who leads now was to be named: {read:?}"),
+            read => panic!("expected the error to name the current leader: {read:?}"),
         }
     }
     panic!("five reads waited for a leader that was gone");

@@ -118,7 +118,10 @@ fn acknowledged_writes_survive_kill_9_of_all_members() {
             }
         }
         child.wait().unwrap();
-        assert!(count >= 400, "the victim ended by itself in round {round}");
+        assert!(
+            count >= 400,
+            "the victim exited before it was killed in round {round}"
+        );
         writes += count;
     }
     println!("checked {checked} keys after {writes} acknowledged writes and {rounds} kills");

@@ -2,7 +2,7 @@
 
 #![expect(
     clippy::unwrap_used,
-    reason = "helpers of tests panic as tests do; the lint only knows the tests themselves"
+    reason = "test helpers panic as tests do, but the lint exempts only test functions"
 )]
 
 mod chaos;

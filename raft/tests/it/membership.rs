@@ -52,7 +52,7 @@ async fn an_id_is_not_given_to_another_member() {
     let leader = cluster.leader().await;
     let raft = &cluster.nodes[&leader].raft;
     let mut other = member(2);
-    other.label = "somebody else".into();
+    other.label = "another member".into();
     let error = raft.add_member(other.clone(), PATIENCE).await.unwrap_err();
     assert_eq!(error, MembershipError::IdInUse(2));
     let error = raft.update_member_addr(other).await.unwrap_err();

@@ -37,7 +37,7 @@ async fn requests_to_a_stopping_member_get_a_response() {
         for (nth, asker) in askers.into_iter().enumerate() {
             let answered = tokio::time::timeout(PATIENCE, asker).await;
             let answered =
-                answered.unwrap_or_else(|_| panic!("asker {nth} waits in round {round}"));
+                answered.unwrap_or_else(|_| panic!("reader {nth} waits in round {round}"));
             answered.unwrap();
         }
     }

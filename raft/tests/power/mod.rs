@@ -49,7 +49,7 @@ impl Draft {
 fn drafts() -> Vec<Draft> {
     let seed: u64 = said("PROPTEST_RNG_SEED").unwrap_or_else(rand::random);
     let count: u64 = said("SWARMR_TEST_POWER_CUTS").unwrap_or(50);
-    println!("lives of PROPTEST_RNG_SEED={seed}");
+    println!("runs of PROPTEST_RNG_SEED={seed}");
     let append = |count, bytes| Step::Append { count, bytes };
     let build = |behind| Step::Snapshot { bytes: 900, behind };
     let install = |ahead| Step::Install { bytes: 900, ahead };

@@ -62,7 +62,7 @@ impl Cluster {
     /// Forms a cluster of `size` voters, numbered from 1.
     pub(super) async fn form(self: &Arc<Self>, size: u64) -> Result<(), String> {
         self.add(1).await;
-        let first = self.network.find(1).ok_or("member 1 is not there")?;
+        let first = self.network.find(1).ok_or("member 1 does not exist")?;
         let raft = first.raft.clone();
         let begun = steps::within(
             first.process,

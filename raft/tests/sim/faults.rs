@@ -50,10 +50,10 @@ impl Fault {
         (Self::AllCrashed, "crashes of all members at once"),
         (Self::DiskSlow, "slow disks"),
         (Self::DiskFailed, "writes and syncs that failed"),
-        (Self::StoodStill, "processes that stood still"),
+        (Self::StoodStill, "paused processes"),
         (
             Self::ClockStopped,
-            "machines that stood still with their clocks",
+            "suspended hosts, with their clocks stopped",
         ),
         (Self::Restarted, "orderly restarts"),
         (Self::LeaderMoved, "leaders moved"),

@@ -201,7 +201,9 @@ impl Network {
     ) {
         let Some(up) = self.find(to) else {
             self.carry(to, from, move || {
-                answered.tell(Err(TransportError::Unreachable("nobody listens".into())));
+                answered.tell(Err(TransportError::Unreachable(
+                    "connection refused".into(),
+                )));
             });
             return;
         };

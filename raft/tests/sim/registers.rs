@@ -35,7 +35,7 @@ impl Change {
 
     fn decode(data: &[u8]) -> io::Result<Self> {
         let [register, is_replacement, from, to] = numbers(data)?[..] else {
-            return Err(io::Error::other("this is no change of a register"));
+            return Err(io::Error::other("not a register operation"));
         };
         Ok(Self {
             register,
@@ -120,7 +120,7 @@ impl Machine for Registers {
 fn numbers(bytes: &[u8]) -> io::Result<Vec<u64>> {
     let (numbers, rest) = bytes.as_chunks::<8>();
     if !rest.is_empty() {
-        return Err(io::Error::other("a number is cut off"));
+        return Err(io::Error::other("a number is truncated"));
     }
     Ok(numbers.iter().copied().map(u64::from_le_bytes).collect())
 }

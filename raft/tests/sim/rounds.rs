@@ -60,7 +60,7 @@ pub(super) fn play(usual: u64) {
     });
     let total = total.into_inner().unwrap();
     if let Some((seed, why)) = &total.wrong {
-        panic!("{why}\nto see how it came to that:\n  {}", command(*seed));
+        panic!("{why}\nto reproduce it:\n  {}", command(*seed));
     }
     // Write to stderr directly to bypass the test harness's output capture.
     let _ = write!(io::stderr(), "{total}  in {:.0?}\n\n", begin.elapsed());
@@ -111,7 +111,10 @@ fn command(seed: u64) -> String {
 pub(crate) fn said<T: FromStr>(variable: &str) -> Option<T> {
     let text = env::var(variable).ok()?;
     let number = text.parse().ok();
-    assert!(number.is_some(), "{variable} is {text}, which is no number");
+    assert!(
+        number.is_some(),
+        "{variable} is {text}, which is not a number"
+    );
     number
 }
 
@@ -139,7 +142,7 @@ impl Display for Total {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let hours = self.took.as_secs_f64() / 3600.0;
         writeln!(f, "\n{:>12} clusters simulated", self.clusters)?;
-        writeln!(f, "{hours:>12.1} hours of their time")?;
+        writeln!(f, "{hours:>12.1} simulated hours")?;
         writeln!(f, "{:>12} operations of clients", self.operations)?;
         for (fault, name) in Fault::ALL {
             let times = self.faults.get(&fault).copied().unwrap_or(0);

@@ -104,7 +104,7 @@ async fn heal(cluster: &Cluster) -> Result<(), String> {
 async fn settle(cluster: &Cluster) -> Result<(), String> {
     let up = cluster.network.up();
     let leads = up.into_iter().find(|(_, up)| up.raft.status().is_leader());
-    let (id, leader) = leads.ok_or("nobody leads")?;
+    let (id, leader) = leads.ok_or("there is no leader")?;
     let change = Change {
         register: REGISTERS,
         from: None,
@@ -114,11 +114,11 @@ async fn settle(cluster: &Cluster) -> Result<(), String> {
     let write = async move { raft.propose(change.encode()).await };
     let written = timeout(Duration::from_secs(2), steps::within(leader.process, write)).await;
     let Ok(Some(Ok(applied))) = written else {
-        return Err(format!("leader {id} takes no write: {written:?}"));
+        return Err(format!("leader {id} accepts no write: {written:?}"));
     };
     let status = leader.raft.status();
     if status.changing {
-        return Err("a change of the members is half done".into());
+        return Err("a membership change is incomplete".into());
     }
     for member in status.members.iter().chain(&status.learners) {
         let id = member.id;

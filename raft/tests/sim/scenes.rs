@@ -118,7 +118,7 @@ fn a_member_whose_disk_went_back_has_soon_what_it_lost_and_the_leader_leads_on()
         reached.await.map_err(|error| error.to_string())?;
         match leader.raft.status() {
             status if status.is_leader() => Ok(()),
-            status => Err(format!("it leads no more: {status:#?}")),
+            status => Err(format!("it is no longer the leader: {status:#?}")),
         }
     });
 }
@@ -143,7 +143,9 @@ fn member_with_a_rolled_back_disk_elects_no_leader_missing_its_entries() {
         }
         match would_vote(&again, left).await? {
             false => Ok(()),
-            true => Err(format!("it would vote for who has no more than {left:?}")),
+            true => Err(format!(
+                "it would vote for a candidate that has only {left:?}"
+            )),
         }
     });
 }
@@ -216,7 +218,7 @@ fn proposals_wait_for_the_batch_before_them_but_not_for_long() {
         pause(10..=10).await;
         match (at_first, appended()) {
             (Some(1), Some(3)) => Ok(()),
-            seen => Err(format!("appended at first, and in the end: {seen:?}")),
+            seen => Err(format!("appended at first, and finally: {seen:?}")),
         }
     });
 }

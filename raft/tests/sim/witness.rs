@@ -15,7 +15,7 @@ use crate::{CallKind, MemberId};
 pub(super) type Ballot = (u64, MemberId);
 
 /// A simulation event. Entries and machine states are represented by their hashes.
-#[allow(dead_code, reason = "some of it is only told in words")]
+#[allow(dead_code, reason = "some fields are read only by Debug")]
 #[derive(Debug)]
 pub(super) enum Event<'a> {
     /// A member's process starts. `life` counts its incarnations from 1.

@@ -128,13 +128,17 @@ mod tests {
         assert_eq!(
             rank(None, told(false)),
             Rank::Member,
-            "it has yet to come in"
+            "it has not been admitted yet"
         );
         for old in [HEARD_AT - 1, HEARD_AT] {
             assert_eq!(rank(Some(old), told(false)), Rank::Member, "demoted since");
         }
         let again = rank(Some(HEARD_AT + 1), told(false));
-        assert_eq!(again, Rank::Manager, "promoted since this node heard of it");
+        assert_eq!(
+            again,
+            Rank::Manager,
+            "promoted after this node's last update"
+        );
     }
 
     #[test]

@@ -330,7 +330,11 @@ mod tests {
     fn only_control_calls_are_authorized_individually() {
         for rule in TABLE.iter().filter(|rule| rule.protocol != CONTROL) {
             let opened = least(rule.protocol);
-            assert_eq!(rule.least, opened, "{:?}: nobody would ask", rule.request);
+            assert_eq!(
+                rule.least, opened,
+                "{:?}: the rule's minimum rank differs from the protocol's",
+                rule.request
+            );
         }
     }
 

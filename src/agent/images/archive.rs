@@ -31,9 +31,9 @@ pub(super) type Files = BTreeMap<String, ArchiveEntry>;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ArchiveError {
-    #[error("the engine's archive has no {0}")]
+    #[error("the engine's image archive has no {0}")]
     Missing(String),
-    #[error("the engine's archive has {got} images, expected one")]
+    #[error("the engine's image archive has {got} images, expected one")]
     Images { got: usize },
     #[error("cannot read {what}: {why}")]
     Unreadable { what: &'static str, why: String },

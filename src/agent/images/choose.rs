@@ -58,7 +58,7 @@ mod tests {
         assert_eq!(
             source(&[had, behind], 0, &[2]),
             Some(1),
-            "not from who had nothing more"
+            "a source with no more layers is not chosen"
         );
     }
 }

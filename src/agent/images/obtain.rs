@@ -410,7 +410,7 @@ impl Attempt<'_> {
         self.images.records.update(&local.view, |_| {}).await;
         let reference = format!("{}@{digest}", self.repository);
         if let Err(error) = self.images.engine.remove(&reference).await {
-            tracing::debug!(reference, %error, "cannot release the digest");
+            tracing::debug!(reference, %error, "cannot remove the image's digest reference");
         }
     }
 

@@ -35,7 +35,10 @@ pub(crate) async fn eventually<T>(what: &str, mut look: impl AsyncFnMut() -> Opt
         if let Some(found) = look().await {
             return found;
         }
-        assert!(start.elapsed() < PATIENCE, "waited in vain: {what}");
+        assert!(
+            start.elapsed() < PATIENCE,
+            "timed out waiting until: {what}"
+        );
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

@@ -216,6 +216,6 @@ fn every_metric_of_the_list_can_be_seen() {
     ];
     for metric in METRICS.iter().filter(|it| !elsewhere.contains(&it.name)) {
         let line = format!("# TYPE {} ", metric.name);
-        assert!(text.contains(&line), "{} is never told", metric.name);
+        assert!(text.contains(&line), "{} is never exported", metric.name);
     }
 }

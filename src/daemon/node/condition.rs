@@ -167,7 +167,7 @@ mod tests {
         let root = folder.path().join("state");
         fs::create_dir_all(root.join("node")).unwrap();
         fs::write(root.join("VERSION"), "2\n").unwrap();
-        fs::write(root.join("node/keys"), "not looked at").unwrap();
+        fs::write(root.join("node/keys"), "not inspected").unwrap();
         fs::write(folder.path().join("notes"), "SWMKEY-1- is how it begins").unwrap();
         assert_eq!(exposed_keys(&root), Vec::<String>::new());
 

@@ -35,7 +35,7 @@ fn no_entry_is_without_a_route() {
         assert_ne!(
             request.route(),
             Route::Unknown,
-            "{} {} is nobody's",
+            "{} {} matches no route",
             request.method,
             request.template()
         );
@@ -52,7 +52,7 @@ fn ids_are_unique_and_references_lead_somewhere() {
         .flat_map(|path| path.as_object().unwrap().values())
     {
         let id = operation["operationId"].as_str().unwrap();
-        assert!(ids.insert(id), "{id} is there twice");
+        assert!(ids.insert(id), "{id} is duplicated");
     }
     assert_eq!(ids.len(), requests().len());
     let mut references = BTreeSet::new();
@@ -62,7 +62,7 @@ fn ids_are_unique_and_references_lead_somewhere() {
         let pointer = reference.strip_prefix('#').unwrap();
         assert!(
             document.pointer(pointer).is_some(),
-            "{reference} leads nowhere"
+            "{reference} does not resolve"
         );
     }
 }

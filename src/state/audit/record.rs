@@ -107,7 +107,11 @@ mod tests {
         let link = Link::START.next(written);
         assert_eq!(link.number, 1);
         assert_eq!(link, Link::START.next(&record.json()));
-        assert_ne!(link.hash, link.next(written).hash, "it hangs on the former");
+        assert_ne!(
+            link.hash,
+            link.next(written).hash,
+            "the hash depends on the previous record"
+        );
         let last = Link {
             number: u64::MAX,
             ..link

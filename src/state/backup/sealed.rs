@@ -28,7 +28,7 @@ pub enum SealedError {
     WrongKey,
     #[error("the file is damaged or truncated within 1 MiB after byte {0}")]
     Damaged(usize),
-    #[error("the cryptographic library failed")]
+    #[error("cannot encrypt or decrypt the backup: internal error in the cryptographic library")]
     Library,
 }
 

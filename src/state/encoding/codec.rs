@@ -13,11 +13,11 @@ const LEVELS_MAX: usize = 192;
 /// An error from decoding.
 #[derive(Debug, thiserror::Error)]
 pub enum DecodeError {
-    #[error("the input is empty")]
+    #[error("the message or file to decode is empty; it may have been truncated")]
     Empty,
     #[error("unsupported format version {got} (expected {VERSION}): upgrade this node")]
     Version { got: u8 },
-    #[error("malformed")]
+    #[error("the data is corrupt, or was written by an incompatible version of swarmr")]
     Malformed(#[from] rmp_serde::decode::Error),
 }
 

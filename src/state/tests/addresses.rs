@@ -24,10 +24,13 @@ fn a_task_has_its_addresses_from_its_placement_to_its_end() {
     assert_eq!(held(&log), 4, "reserved, service, task, node");
     let first = log.state.task(task(1)).unwrap().attachments[0].address;
     log.report(task(1), TaskState::Failed);
-    assert_eq!(held(&log), 2, "the node takes no part any more");
+    assert_eq!(held(&log), 2, "the node no longer participates");
     log.running(2, 1, 1);
     let second = log.state.task(task(2)).unwrap().attachments[0].address;
-    assert_ne!(first, second, "an address rests before it is used again");
+    assert_ne!(
+        first, second,
+        "a released address is not reused immediately"
+    );
 }
 
 #[test]
@@ -48,7 +51,11 @@ fn a_full_network_holds_a_task_back_once() {
         log.state.task(task(4)).unwrap().waiting,
         Some(Box::new(Waiting::AddressesExhausted(network(2))))
     );
-    assert_eq!(log.plan(vec![assign.clone()]), 0, "nothing new to say");
+    assert_eq!(
+        log.plan(vec![assign.clone()]),
+        0,
+        "a repeated assignment changes nothing"
+    );
     log.report(task(1), TaskState::Complete);
     assert_eq!(log.plan(vec![assign]), 1);
     assert_eq!(log.state.task(task(4)).unwrap().node, Some(node(1)));

@@ -100,7 +100,11 @@ fn a_root_goes_when_every_node_has_a_certificate_under_the_next() {
     log.apply(Op::CreateToken(Box::new(token(1, None))));
     log.change_root(root("B"));
     let since = log.cluster().certificates_since;
-    assert_eq!(log.trusts(2).since, since, "nodes are asked to move");
+    assert_eq!(
+        log.trusts(2).since,
+        since,
+        "nodes must renew their certificates"
+    );
     log.certified(1);
     log.news(2, Some((NodeState::Down, String::new())), None);
     log.end_rotation();
@@ -127,7 +131,7 @@ fn a_root_goes_when_every_node_has_a_certificate_under_the_next() {
     assert_eq!(cluster.tokens[0].text, "SWMTKN-1-new-t");
     assert!(
         cluster.certificates_since > since,
-        "nodes forget the former root"
+        "nodes stop trusting the previous root"
     );
     let again = State::from_snapshot(&log.state.to_snapshot().unwrap()).unwrap();
     assert_eq!(again.cluster(), log.state.cluster());
@@ -153,7 +157,7 @@ fn in_an_emergency_the_root_goes_without_nodes_that_are_down() {
     log.apply(Op::CreateToken(Box::new(token(1, None))));
     log.news(2, Some((NodeState::Down, String::new())), None);
     supplant(&mut log);
-    assert_eq!(log.cluster().tokens.len(), 0, "the thief may know them");
+    assert_eq!(log.cluster().tokens.len(), 0, "they may be compromised");
     log.certified(1);
     log.end_rotation();
     assert_eq!(log.cluster().authority.root_pem, "root", "node 3 is there");
@@ -162,7 +166,10 @@ fn in_an_emergency_the_root_goes_without_nodes_that_are_down() {
 
     let cluster = log.cluster();
     assert_eq!(cluster.authority.root_pem, "B");
-    assert_eq!(cluster.former, None, "nobody is shown the way from it");
+    assert_eq!(
+        cluster.former, None,
+        "no cross-signed chain from the previous root remains"
+    );
     assert_eq!(cluster.join_tokens.worker, "SWMTKN-1-new-fresh");
     assert!(log.trusts(3).former_is_lost);
     let cut_off = |log: &Log| -> Vec<u128> {
@@ -262,7 +269,7 @@ fn a_rotation_is_called_off_or_overtaken() {
     assert_eq!(
         log.cluster().authority.root_pem,
         "root",
-        "nobody has moved to C"
+        "no node has a certificate from root C"
     );
     let since = log.cluster().certificates_since;
     log.change_root(RootChange::Keep);
@@ -339,7 +346,7 @@ fn node_removed_during_rotation_is_rejected_under_the_new_root() {
     assert_eq!(
         log.trusts(5).revoked,
         [node(4), node(3)],
-        "the certificate of node 2 was under the former root alone"
+        "the certificate of node 2 was issued only under the previous root"
     );
 }
 

@@ -37,7 +37,7 @@ fn node_is_fenced_only_for_the_measured_outage() {
     let first = since(&log);
     log.observe(2, NodeState::Ready);
     log.observe(2, NodeState::Down);
-    assert!(!fence(&mut log, first), "it was heard since");
+    assert!(!fence(&mut log, first), "the node has responded since");
     let second = since(&log);
     assert!(fence(&mut log, second));
     log.observe(2, NodeState::Ready);

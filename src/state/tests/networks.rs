@@ -194,5 +194,8 @@ fn task_weight_comes_from_its_node_label() {
         drain_limit: None,
     });
     assert_eq!(assigned(&log), (3, true, false));
-    assert!(log.state.touched().assignments() > before, "nobody is told");
+    assert!(
+        log.state.touched().assignments() > before,
+        "assignments were not marked as changed"
+    );
 }

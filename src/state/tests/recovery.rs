@@ -55,7 +55,7 @@ fn survivor_is_the_only_member_and_the_others_are_notified_individually() {
         assert_eq!(
             other.spec.role,
             Role::Manager,
-            "it comes back as what it was"
+            "it returns with its previous role"
         );
     }
     log.apply(Op::FormerManagerTold { node: node(2) });

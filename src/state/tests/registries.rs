@@ -52,7 +52,10 @@ fn a_service_without_a_login_has_the_clusters() {
     log.apply(known("c.d", "other"));
     let before = log.state.touched().assignments();
     log.apply(known("a.b", "first"));
-    assert!(log.state.touched().assignments() > before, "nobody is told");
+    assert!(
+        log.state.touched().assignments() > before,
+        "assignments were not marked as changed"
+    );
     assert_eq!(assigned(&log), [login(1, Some("first"), None), own.clone()]);
     log.apply(Op::SetRegistry {
         name: "a.b".to_owned(),

@@ -72,7 +72,11 @@ fn manager_that_is_merely_down_blocks_no_writes() {
     let mut log = Log::with_managers(3);
     log.observe(2, NodeState::Down);
     log.observe(3, NodeState::Down);
-    assert_eq!(log.state.no_room(), None, "that is for the quorum to say");
+    assert_eq!(
+        log.state.no_room(),
+        None,
+        "unreachable managers are not disk pressure"
+    );
 }
 
 #[test]

@@ -130,7 +130,11 @@ fn a_rollback_gives_tasks_their_own_version_back() {
     let found = log.state.service(service(1)).unwrap();
     assert_eq!(found.spec_version, first);
     assert_eq!(found.spec.task_template.container_spec.image, "a");
-    assert_eq!(found.specs.len(), 1, "the spec that nobody runs is dropped");
+    assert_eq!(
+        found.specs.len(),
+        1,
+        "the spec that no task uses is dropped"
+    );
     // As in Docker, the rollback swapped the two specs.
     update(&mut log, 1, ServiceChange::RollBack);
     let found = log.state.service(service(1)).unwrap();

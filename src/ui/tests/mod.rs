@@ -60,7 +60,7 @@ fn ctx(state: State) -> ViewContext {
                     problem(WAITS, ""),
                     problem("node n9 is down", "start it again"),
                 ],
-                warnings: vec!["a manager has no company".to_owned()],
+                warnings: vec!["the cluster has only one manager".to_owned()],
                 alerts: vec![Alert {
                     id: "tasks-pending".to_owned(),
                     severity: Severity::Warning,

@@ -189,7 +189,7 @@ async fn joining_and_initialising_badly_is_refused() {
             "/swarm/join",
             json!({"RemoteAddrs": ["a:1"], "JoinToken": token}),
             503,
-            "nobody answers at a:1",
+            "no response from a:1",
         ),
         (
             "/swarm/join",

@@ -72,7 +72,7 @@ fn compare(got: &Value, wanted: &Value, path: &str, key: &str, differences: &mut
             }
             for name in got.keys().filter(|name| !wanted.contains_key(*name)) {
                 if !MAY_BE_MORE.contains(&name.as_str()) {
-                    differences.push(format!("{path}.{name} is too much"));
+                    differences.push(format!("{path}.{name} is unexpected"));
                 }
             }
         }

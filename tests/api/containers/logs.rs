@@ -52,7 +52,7 @@ async fn logs_of_all_nodes_are_one_in_the_order_of_their_times() {
     );
     let refused = server.get(&of_task).await.expect(503);
     assert!(
-        refused.message().contains("nobody answers"),
+        refused.message().contains("peer is offline"),
         "{}",
         refused.message()
     );
@@ -83,7 +83,11 @@ async fn a_followed_log_takes_in_tasks_that_come_later() {
     let mut until = async |wanted: &str| {
         let read = async {
             while !said.contains(wanted) {
-                let piece = pieces.next().await.expect("it goes on").unwrap();
+                let piece = pieces
+                    .next()
+                    .await
+                    .expect("the stream is still open")
+                    .unwrap();
                 said.push_str(&String::from_utf8_lossy(&piece));
             }
         };

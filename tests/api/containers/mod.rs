@@ -109,7 +109,7 @@ async fn a_list_has_the_containers_of_every_node() {
     let asked = cluster.there.asked().join("\n");
     assert!(
         asked.contains("io.swarmr.cluster"),
-        "only tasks' containers are asked for: {asked}"
+        "only tasks' containers are requested: {asked}"
     );
     let relative = async |key: &str, to: &str| {
         let mut listed = cluster
@@ -233,7 +233,7 @@ async fn a_request_becomes_a_connection_to_a_port_of_a_container_on_another_node
     assert_eq!(
         ask(&theirs, port).await.status().as_u16(),
         502,
-        "nobody listens"
+        "nothing listens on the port"
     );
     assert_eq!(ask(&theirs, 0).await.status().as_u16(), 400);
     let path = format!("/swarmr/v1/containers/{theirs}/connect?port=80");

@@ -39,7 +39,7 @@ impl Control for FakeControl {
 
     async fn reach_engine(&self, node: NodeId, _addr: &str) -> Result<Pipe, String> {
         let proxy = lock(&self.proxies).get(&node).cloned();
-        let proxy = proxy.ok_or("nobody answers")?;
+        let proxy = proxy.ok_or("peer is offline")?;
         let (ours, theirs) = tokio::io::duplex(4096);
         tokio::spawn(async move { proxy.serve(theirs).await });
         Ok(Box::new(ours))
@@ -158,7 +158,10 @@ impl Control for FakeControl {
     }
 
     async fn read(&self) -> Result<Arc<State>, Unavailable> {
-        assert!(!self.faults.panics.load(Ordering::Relaxed), "told to panic");
+        assert!(
+            !self.faults.panics.load(Ordering::Relaxed),
+            "injected panic"
+        );
         match self.standing() {
             LocalNodeState::Member {
                 role: Role::Worker, ..
@@ -226,7 +229,7 @@ impl Control for FakeControl {
             ));
         }
         Err(LifecycleError::Unreachable(format!(
-            "nobody answers at {}",
+            "no response from {}",
             request.remote_addrs.join(", ")
         )))
     }

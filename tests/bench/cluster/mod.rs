@@ -217,7 +217,7 @@ impl Cluster {
             let mut counts: BTreeMap<NodeId, u64> = wanted.iter().map(|node| (*node, 0)).collect();
             for task in self.state.tasks_of(service.id) {
                 let node = task.node.expect("a node");
-                *counts.get_mut(&node).expect("a node that is wanted") += 1;
+                *counts.get_mut(&node).expect("a required node") += 1;
             }
             let (most, least) = (counts.values().max(), counts.values().min());
             let apart = most.zip(least).map_or(0, |(most, least)| most - least);

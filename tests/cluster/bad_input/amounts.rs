@@ -17,7 +17,7 @@ fn limit(name: &str, amount: Value, says: &'static [&'static str]) -> BadRequest
 pub(super) fn mistakes() -> Vec<Mistake<'static>> {
     vec![
         mistake(
-            "a thousand million replicas",
+            "a billion replicas",
             command(
                 "service create --replicas 1000000000 web:1",
                 1,
@@ -61,7 +61,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
             ),
         ),
         mistake(
-            "more memory than there can be",
+            "a memory size that overflows",
             command(
                 "service create --limit-memory 8192p web:1",
                 2,
@@ -97,7 +97,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
             None,
         ),
         mistake(
-            "a duration that no clock counts",
+            "a duration that overflows",
             command(
                 "service create --update-delay 9999999999h web:1",
                 2,

@@ -27,7 +27,7 @@ fn unusable_backup_is_explained() {
         ("cut off", &whole[..whole.len() - 7], damaged),
         ("one bit flipped", &flipped, damaged),
         (
-            "cut off in its head",
+            "truncated in its header",
             &whole[..20],
             &["not a swarmr backup"],
         ),

@@ -7,7 +7,7 @@ use super::super::refusal::{Mistake, command, mistake, request};
 pub(super) fn mistakes() -> Vec<Mistake<'static>> {
     vec![
         mistake(
-            "a secret of nothing",
+            "an empty secret",
             command(
                 "secret create none /dev/null",
                 1,
@@ -27,7 +27,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
             None,
         ),
         mistake(
-            "other labels for a config that there is not",
+            "new labels for a missing config",
             command(
                 "config update nobody --label-add a=b",
                 3,

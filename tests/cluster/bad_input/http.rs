@@ -51,7 +51,7 @@ fn requests_that_no_proper_client_sends_are_answered() {
         ("a header of 5 MB", with_header(5_000_000), 431, "Too Large"),
         ("a negative length", negative.into(), 400, "Bad Request"),
         (
-            "letters that are none",
+            "invalid characters",
             create(b"{\"Name\":\"\xff\xfe\"}"),
             400,
             "invalid JSON",

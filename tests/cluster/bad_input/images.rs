@@ -41,7 +41,7 @@ fn unavailable_image_gives_advice_and_the_old_one_keeps_serving() -> Result<()> 
         "service update -d --image reg.example/private-hunter2:1 web",
     );
     let api = node.api().within(BOUNDED);
-    eventually("the refusal is told", SOON, || {
+    eventually("the rejection is reported", SOON, || {
         let all = tasks(&api, "web")?;
         let told = all.iter().any(|task| {
             let why = text(task, "/Status/Err");

@@ -14,7 +14,7 @@ fn every_bad_input_is_tried_somewhere() {
     for line in LIST.lines() {
         let parts: Vec<&str> = line.split(" | ").collect();
         let [number, what, file, words] = parts.as_slice() else {
-            panic!("want four parts: {line}");
+            panic!("expected four parts: {line}");
         };
         numbers += 1;
         assert_eq!(number.parse(), Ok(numbers), "{line}");

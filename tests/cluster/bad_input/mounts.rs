@@ -5,7 +5,7 @@ use super::super::refusal::{Mistake, command, mistake};
 pub(super) fn mistakes() -> Vec<Mistake<'static>> {
     vec![
         mistake(
-            "a bind of a path without a beginning",
+            "a bind mount of a relative path",
             command(
                 "service create --mount type=bind,source=data,target=/x web:1",
                 2,
@@ -14,7 +14,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
             None,
         ),
         mistake(
-            "a bind of nothing",
+            "a bind mount without a source",
             command(
                 "service create --mount type=bind,target=/x web:1",
                 2,
@@ -23,7 +23,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
             None,
         ),
         mistake(
-            "less than no memory",
+            "negative memory",
             command(
                 "service create --mount type=tmpfs,target=/x,tmpfs-size=-1 web:1",
                 2,

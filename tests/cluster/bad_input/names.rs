@@ -92,7 +92,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
             ),
         ),
         mistake(
-            "commands to a terminal",
+            "terminal escape sequences",
             command(
                 "network create -d overlay \u{1b}[31mred",
                 1,
@@ -107,7 +107,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
             ),
         ),
         mistake(
-            "commands to a terminal in a name that nothing has",
+            "terminal escape sequences in an unknown name",
             command("service rm \u{1b}[2J", 3, &[r"\u{1b}[2J", "not found"]),
             None,
         ),
@@ -117,7 +117,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
             bad_service("/Name", json!("../web"), 400, &["../web", "'.' at 1"]),
         ),
         mistake(
-            "a name that every node has taken",
+            "a name that is reserved on every node",
             command("network create -d overlay host", 1, &["host", "every node"]),
             request(
                 "POST",

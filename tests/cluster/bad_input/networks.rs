@@ -28,7 +28,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
             ),
         ),
         mistake(
-            "all addresses that there are",
+            "the whole address space",
             command(
                 "network create -d overlay --subnet 0.0.0.0/0 odd",
                 1,

@@ -64,7 +64,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
             ),
         ),
         mistake(
-            "a node's own port that the mesh has",
+            "a host port that the routing mesh uses",
             command(
                 "service create --publish mode=host,published=18081,target=80 web:1",
                 4,
@@ -76,7 +76,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
             ),
         ),
         mistake(
-            "a port that nodes talk to each other at",
+            "a port that is reserved for cluster traffic",
             command(
                 "service create --publish 4789:80/udp web:1",
                 1,
@@ -88,7 +88,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
             ),
         ),
         mistake(
-            "an address of IPv6 without brackets",
+            "an IPv6 address without brackets",
             command(
                 "service create --publish ::1:80:80 web:1",
                 2,

@@ -20,7 +20,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
     let deaf = &["Autoscale.Min", "cannot be woken", "min=1"];
     vec![
         mistake(
-            "a share of what has no limit",
+            "a percentage target without a limit",
             command(
                 "service create --autoscale max=5,cpu=60% web:1",
                 1,
@@ -29,7 +29,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
             autoscale(json!({"Max": 5, "CpuPercent": 60}), of_nothing),
         ),
         mistake(
-            "more tasks at least than at most",
+            "a minimum above the maximum",
             command(
                 "service create --autoscale min=6,max=5,requests=9/s web:1",
                 1,
@@ -43,12 +43,12 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
             autoscale(json!({"Max": 5}), aimless),
         ),
         mistake(
-            "a service that sleeps where nobody can call it",
+            "a service that scales to zero but cannot be woken",
             command("service create --autoscale min=0,max=5 web:1", 1, deaf),
             autoscale(json!({"Min": 0, "Max": 5}), deaf),
         ),
         mistake(
-            "a setting that there is not",
+            "an unknown setting",
             command(
                 "service create --autoscale most=5 web:1",
                 2,
@@ -60,7 +60,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
             ),
         ),
         mistake(
-            "a time that is none",
+            "an invalid time",
             command(
                 "service create --autoscale-schedule @often web:1",
                 2,

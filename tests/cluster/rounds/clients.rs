@@ -154,10 +154,10 @@ impl Clients {
             if name.starts_with(COMMON) {
                 continue;
             }
-            ensure!(own.tried.contains(&name), "nobody wrote {name}");
+            ensure!(own.tried.contains(&name), "no client wrote {name}");
             let whole = spec["Data"] == config(&name, &name)["Data"];
             ensure!(whole, "{name} is not as it was written: {spec}");
-            ensure!(names.insert(name.clone()), "{name} is there twice");
+            ensure!(names.insert(name.clone()), "{name} is duplicated");
         }
         let lost: Vec<&String> = own.acknowledged.difference(&names).collect();
         let count = own.acknowledged.len();
@@ -258,7 +258,7 @@ impl Clients {
 
 /// Creates a shared object, whose history starts with that write.
 fn make_common(api: &Api, begin: Instant, values: &AtomicU64) -> Result<Common> {
-    eventually("an object is made", SOON, || {
+    eventually("an object is created", SOON, || {
         let value = values.fetch_add(1, Ordering::Relaxed);
         let name = format!("{COMMON}{value}");
         let began = micros(begin);

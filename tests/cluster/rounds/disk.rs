@@ -51,7 +51,7 @@ impl Scene<'_> {
     pub(super) fn fail_flushes(&self, victim: usize) -> Result<()> {
         let daemon = self.site.daemon(victim)?;
         let tracer = Tracer::harm_flushes(&daemon, "error=EIO")?;
-        eventually("the daemon ends", SOON, || {
+        eventually("the daemon exits", SOON, || {
             ensure!(!daemon.is_alive(), "it runs");
             Ok(())
         })?;
@@ -70,7 +70,7 @@ impl Scene<'_> {
         bytes[middle] ^= 0x10;
         fs::write(&log, bytes)?;
         let started = self.site.start(victim);
-        ensure!(started.is_err(), "it takes part with a damaged log");
+        ensure!(started.is_err(), "it participates with a damaged log");
         self.follow_advice(victim, &former, &log)
     }
 
@@ -104,7 +104,7 @@ impl Scene<'_> {
         let name = log.file_name().context("a log without a name")?;
         let name = name.to_string_lossy();
         for word in [&*name, "damaged", "remove", "join"] {
-            ensure!(said.contains(word), "no word of {word:?}: {said}");
+            ensure!(said.contains(word), "no mention of {word:?}: {said}");
         }
         self.site.replace(victim, former)
     }

@@ -61,7 +61,7 @@ impl Fault {
             Self::DiskSlow => "leader's disk slow",
             Self::FlushFails => "a log cannot be flushed",
             Self::LogDamaged => "a log damaged",
-            Self::LogCutShort => "former leader's log cut short",
+            Self::LogCutShort => "previous leader's log truncated",
             Self::ClockBehind => "a follower's clock behind",
         }
     }

@@ -87,7 +87,7 @@ impl Site {
 
     /// Returns the leader's index.
     pub(super) fn leader(&self) -> Result<usize> {
-        eventually("somebody leads", SOON, || {
+        eventually("a leader is elected", SOON, || {
             let leader = self.api(0)?.leader()?;
             let found = self.hosts.iter().position(|host| host.address() == leader);
             found.with_context(|| format!("the leader's address {leader} is no host's"))
@@ -134,7 +134,7 @@ impl Site {
 
     /// Waits until every manager sees all nodes ready, all managers reachable, and one leader.
     pub(super) fn rest(&self) -> Result<()> {
-        eventually("the cluster is at rest", SOON, || {
+        eventually("the cluster is stable", SOON, || {
             for place in 0..MANAGERS {
                 let rests = self.api(place)?.at_rest(NODES, MANAGERS);
                 rests.with_context(|| format!("as {} sees it", self.hosts[place].name()))?;

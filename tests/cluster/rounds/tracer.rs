@@ -40,7 +40,7 @@ impl Tracer {
             .spawn()
             .context("start strace")?;
         let tracer = Self { strace, told };
-        eventually("a flush is harmed", SOON, || {
+        eventually("a flush fails", SOON, || {
             let told = fs::read_to_string(tracer.told.path())?;
             ensure!(told.contains(FLUSH), "none was seen: {told:?}");
             Ok(())
@@ -57,7 +57,7 @@ impl Drop for Tracer {
         }
         // If the process has died, `strace` may wait forever for one of its threads.
         let ended = eventually("strace ends", LAST_WORDS, || {
-            ensure!(self.strace.try_wait()?.is_some(), "it goes on");
+            ensure!(self.strace.try_wait()?.is_some(), "it is still running");
             Ok(())
         });
         if ended.is_err() {

@@ -11,8 +11,8 @@ static TARGET: OnceLock<Target> = OnceLock::new();
 
 libfuzzer_sys::fuzz_target!(
     init: {
-        let name = std::env::var("SWARMR_FUZZ_TARGET").expect("scripts/fuzz says which");
-        TARGET.get_or_init(|| find(&name).expect("scripts/fuzz knows the targets"));
+        let name = std::env::var("SWARMR_FUZZ_TARGET").expect("scripts/fuzz sets the target");
+        TARGET.get_or_init(|| find(&name).expect("scripts/fuzz passes a valid target"));
     },
     |input: &[u8]| {
         let target = TARGET.get().expect("it was chosen before any input");

@@ -46,7 +46,7 @@ pub fn find(name: &str) -> anyhow::Result<Target> {
     found.ok_or_else(|| {
         let names: Vec<&str> = targets().iter().map(|target| target.name).collect();
         anyhow::anyhow!(
-            "there is no target {name:?}: want one of {}",
+            "there is no target {name:?}: expected one of {}",
             names.join(" ")
         )
     })

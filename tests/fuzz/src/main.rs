@@ -80,7 +80,7 @@ fn take_cases(target: &Target) -> anyhow::Result<()> {
         let taken = (target.take)(&cases.input(number));
         ensure!(
             taken.is_some() || number >= samples,
-            "sample {number} is not understood any more"
+            "sample {number} can no longer be decoded"
         );
     }
     Ok(())

@@ -243,8 +243,8 @@ fn archives() -> Vec<Vec<u8>> {
     let added = add("manifest.json", tar::EntryType::Regular, "", b"[]")
         .and_then(|()| add(&long, tar::EntryType::Regular, "", &[7; 700]))
         .and_then(|()| add("layer.tar", tar::EntryType::Symlink, &long, b""));
-    added.expect("memory takes everything");
-    vec![archive.into_inner().expect("memory takes everything")]
+    added.expect("writing to memory cannot fail");
+    vec![archive.into_inner().expect("writing to memory cannot fail")]
 }
 
 /// Returns entries with pax records: attributes, ACLs and each sparse format.

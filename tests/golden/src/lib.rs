@@ -78,7 +78,7 @@ impl Group {
             };
             let problem = match again(known) {
                 Err(error) => Some(format!("cannot be read any more: {error}")),
-                Ok(read) if read != written => Some("means something else today".to_owned()),
+                Ok(read) if read != written => Some("now decodes to a different value".to_owned()),
                 Ok(_) => self.form.loss(known, &written),
             };
             let place = format!("{}/{sample} of {release}", self.name);
@@ -86,7 +86,7 @@ impl Group {
                 .extend(problem.map(|it| format!("{place}: {it}")));
         }
         let former = self.written.insert(sample.to_owned(), written);
-        assert!(former.is_none(), "{sample} is there twice");
+        assert!(former.is_none(), "{sample} is duplicated");
     }
 
     /// Fails the test if anything differs. With `SWARMR_BLESS`, writes `next`.
@@ -119,7 +119,7 @@ impl Group {
             let names: Vec<&String> = differ.map(|(name, _)| name).chain(gone).collect();
             let name = self.name;
             self.problems.push(format!(
-                "{name}: {names:?} are not as in formats/{NEXT}: where that is meant, SWARMR_BLESS=1 writes them anew"
+                "{name}: {names:?} differ from formats/{NEXT}: if that is intended, regenerate them with SWARMR_BLESS=1"
             ));
         }
         let problems = self.problems.join("\n");
@@ -132,7 +132,7 @@ impl Form {
     fn loss(self, known: &[u8], written: &[u8]) -> Option<String> {
         match self {
             _ if known == written => None,
-            Self::Exact => Some("is written otherwise today".to_owned()),
+            Self::Exact => Some("is now encoded differently".to_owned()),
             Self::Named if known.first() != written.first() => {
                 Some("has another version".to_owned())
             }

@@ -55,7 +55,7 @@ impl Doors {
             .accepted
             .recv()
             .await
-            .context("the other door closed")?;
+            .context("the other endpoint closed")?;
         Ok([here, there])
     }
 

@@ -37,7 +37,7 @@ fn every_crash_is_known_to_all_soon() {
     for (loss, seed) in [(0.0, 1), (0.0, 2), (0.05, 3), (0.05, 4), (0.2, 5)] {
         let found = crashes::<Swarmr>(120, loss, seed, 8, SECOND, 6 * SECOND);
         for detection in found {
-            let all = detection.all.expect("everybody knows in the end");
+            let all = detection.all.expect("all nodes eventually learn of it");
             // A node that loses every copy of an update learns of it only when it compares views.
             let limit = if loss < 0.1 {
                 5 * SECOND / 2
@@ -118,7 +118,7 @@ fn doubted_node_is_probed_at_once_and_survives_if_alive() {
             });
             world.run_for(SECOND / 2);
             let given_up = dead(&world).len();
-            assert_eq!(given_up, if crashes { 59 } else { 0 }, "doubted by {by}");
+            assert_eq!(given_up, if crashes { 59 } else { 0 }, "suspected by {by}");
         }
     }
 }
@@ -163,7 +163,7 @@ fn the_halves_of_a_divided_network_find_each_other() {
         world.divide(|node| (node % 2) as u8);
         world.run_for(25 * SECOND);
         let beliefs = views(&world);
-        assert!(beliefs >= 2, "nobody noticed");
+        assert!(beliefs >= 2, "no node detected it");
         world.told.clear();
         world.heal();
         world.run_for(15 * SECOND);
@@ -204,7 +204,7 @@ fn changes_reach_all_nodes_quickly_even_under_heavy_loss() {
         (0.2, 3 * SECOND),
     ] {
         for time in spreads::<Swarmr>(120, loss, 1, 15, 10 * SECOND) {
-            let time = time.expect("everybody knows in the end");
+            let time = time.expect("all nodes eventually learn of it");
             assert!(time < limit, "{time} µs at {loss} loss");
         }
     }

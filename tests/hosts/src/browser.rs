@@ -214,7 +214,7 @@ impl Driver {
         while driver.port == 0 {
             line.clear();
             let length = driver.said.read_line(&mut line)?;
-            ensure!(length > 0, "chromedriver ended at once");
+            ensure!(length > 0, "chromedriver exited immediately");
             let port = line.split_once("successfully on port ");
             let port = port.map(|(_, port)| port.trim().trim_end_matches('.'));
             driver.port = port.map_or(Ok(0), str::parse)?;

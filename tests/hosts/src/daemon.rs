@@ -86,7 +86,7 @@ impl Host {
             Ok(true)
         })
         .with_context(|| self.logs(30))?;
-        ensure!(answers, "swarmr ended at once:\n{}", self.logs(30));
+        ensure!(answers, "swarmr exited immediately:\n{}", self.logs(30));
         Ok(())
     }
 
@@ -97,7 +97,7 @@ impl Host {
         };
         daemon.kill();
         eventually("swarmr is gone", Duration::from_secs(10), || {
-            ensure!(!daemon.is_alive(), "process {} is there", daemon.pid);
+            ensure!(!daemon.is_alive(), "process {} still exists", daemon.pid);
             Ok(())
         })
     }
@@ -106,8 +106,8 @@ impl Host {
     pub fn stop_daemon(&self) -> Result<()> {
         let daemon = self.daemon().context("no daemon")?;
         daemon.signal(Signal::SIGTERM);
-        eventually("the daemon ends", STOP_LIMIT, || {
-            ensure!(!daemon.is_alive(), "it goes on");
+        eventually("the daemon exits", STOP_LIMIT, || {
+            ensure!(!daemon.is_alive(), "it is still running");
             Ok(())
         })
     }

@@ -115,7 +115,7 @@ impl Host {
         engine.iter().for_each(Process::kill);
         eventually("the engine is gone", Duration::from_secs(30), || {
             let left = self.engine_processes().len();
-            ensure!(left == 0, "{left} processes of it are there");
+            ensure!(left == 0, "{left} of its processes remain");
             Ok(())
         })?;
         // A kill leaves these files behind, and they would block the next start.

@@ -91,7 +91,7 @@ impl Hosts {
         if let Some(swarmr) = &setup.swarmr {
             ensure!(
                 swarmr.is_file(),
-                "{} is not there: build swarmr first",
+                "{} does not exist: build swarmr first",
                 swarmr.display()
             );
         }

@@ -161,7 +161,10 @@ impl<S: Read> Connection<S> {
         if self.stream.read_line(&mut line).context("receive answer")? == 0 {
             bail!("the connection was closed without an answer");
         }
-        ensure!(line.ends_with('\n'), "the answer broke off after {line:?}");
+        ensure!(
+            line.ends_with('\n'),
+            "the response was truncated after {line:?}"
+        );
         Ok(line.trim_end().to_owned())
     }
 }

@@ -26,7 +26,7 @@ pub fn image_archive() -> Result<PathBuf> {
     let path = PathBuf::from(path);
     ensure!(
         path.is_file(),
-        "{} said {} but it is not there",
+        "{} printed {}, which does not exist",
         script.display(),
         path.display()
     );

@@ -110,7 +110,7 @@ impl<'a> End<'a> {
         let said: Value = serde_json::from_str(&said).context("iperf3's report")?;
         let bits = said["end"]["sum_received"]["bits_per_second"].as_f64();
         let bits = bits.with_context(|| format!("no rate in {said}"))?;
-        ensure!(bits > 0.0, "nothing came through");
+        ensure!(bits > 0.0, "no data was received");
         Ok(Link {
             gigabits: bits / 1e9,
             ping_us,

@@ -54,7 +54,7 @@ impl Machines {
 
     fn start(mut command: Command) -> Result<Self> {
         let output = command.output().context("start scripts/vm-cluster")?;
-        ensure!(output.status.success(), "no virtual machines were made");
+        ensure!(output.status.success(), "no virtual machines were created");
         // From here on, every error path must shut the machines down.
         let mut machines = Self {
             machines: Vec::new(),
@@ -103,7 +103,7 @@ impl Machine {
     fn listed(line: &str) -> Result<Self> {
         let words: Vec<_> = line.split_whitespace().collect();
         let [name, address, folder] = words[..] else {
-            bail!("scripts/vm-cluster tells of no machine: {line:?}");
+            bail!("scripts/vm-cluster printed an invalid machine description: {line:?}");
         };
         Ok(Self {
             name: name.to_owned(),

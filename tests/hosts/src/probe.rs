@@ -82,7 +82,7 @@ impl Probe {
         let (paces, ended) = oneshot::channel::<()>();
         let pid = client.network_pid();
         let asking = thread::spawn(move || ask_until(ended, pid, &tell));
-        let asker = told.recv().context("the asking thread ended")??;
+        let asker = told.recv().context("the request thread exited")??;
         let pace = Arc::clone(&shared);
         let pacing = thread::spawn(move || {
             ahead();
@@ -116,12 +116,12 @@ impl Probe {
     pub fn take(&self) -> Result<Window> {
         let until = Instant::now();
         let limit = self.shared.deadline * 5;
-        eventually("requests under way end", limit, || {
+        eventually("requests in flight finish", limit, || {
             let requests = lock(&self.shared.requests);
             let pending = requests.under_way.values().filter(|due| **due <= until);
             match pending.count() {
                 0 => Ok(()),
-                pending => Err(anyhow!("{pending} under way")),
+                pending => Err(anyhow!("{pending} in flight")),
             }
         })?;
         let ended = &mut lock(&self.shared.requests).ended;

@@ -39,7 +39,7 @@ impl Sleepers {
             groups,
         };
         let there = sleepers.pids().len();
-        ensure!(there == count, "{there} of {count} processes are there");
+        ensure!(there == count, "{there} of {count} processes exist");
         Ok(sleepers)
     }
 

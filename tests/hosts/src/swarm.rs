@@ -17,7 +17,7 @@ impl Api {
         let nodes = self.get("/nodes")?;
         let mut managers = managers(&nodes);
         let leader = managers.find(|manager| manager["Leader"] == true);
-        let address = leader.context("nobody leads")?["Addr"].as_str();
+        let address = leader.context("there is no leader")?["Addr"].as_str();
         let address = address.unwrap_or_default();
         let parsed = address.parse::<SocketAddr>();
         let parsed = parsed.with_context(|| format!("the leader's address {address:?}"))?;

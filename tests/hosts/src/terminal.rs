@@ -83,7 +83,7 @@ impl Terminal {
     pub fn wait_for(&self, text: &str, limit: Duration) -> Result<()> {
         eventually(&format!("{text:?} at the terminal"), limit, || {
             let said = self.said();
-            ensure!(said.contains(text), "it says {said:?}");
+            ensure!(said.contains(text), "the output is {said:?}");
             Ok(())
         })
     }
@@ -92,7 +92,7 @@ impl Terminal {
     pub fn code(&mut self, limit: Duration) -> Result<Option<i32>> {
         let status = eventually("the end of a command at a terminal", limit, || {
             let status = self.command.try_wait()?;
-            status.with_context(|| format!("it says {:?}", self.said()))
+            status.with_context(|| format!("the output is {:?}", self.said()))
         })?;
         Ok(status.code())
     }

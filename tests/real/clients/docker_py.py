@@ -18,7 +18,7 @@ PATIENCE_S = 60
 def eventually(what, look):
     until = time.monotonic() + PATIENCE_S
     while not look():
-        assert time.monotonic() < until, f"not in time: {what}"
+        assert time.monotonic() < until, f"timed out waiting until: {what}"
         time.sleep(0.1)
 
 

@@ -28,8 +28,8 @@ pub(super) const NAT: &[Check] = &[
 
 /// These leave the worker at another address than [`Host::address`], so they run last.
 pub(super) const CHANGES: &[Check] = &[
-    ("a changed host name is taken up", changed_hostname),
-    ("a changed address is taken up", changed_address),
+    ("a changed host name is detected", changed_hostname),
+    ("a changed address is detected", changed_address),
 ];
 
 /// A cluster whose nodes advertise, and can reach each other only by, addresses that they do not have.

@@ -13,7 +13,7 @@ use crate::real::{all_answered, published};
 pub(super) const RULES: [Rule; 4] = [
     ("steps: promote, pause, resume", steps),
     ("steps: promoted to the end at once", to_the_end),
-    ("steps go on by themselves after their time", timed_steps),
+    ("steps advance automatically after their delay", timed_steps),
     ("steps outlive the leader", leader_lost),
 ];
 
@@ -33,7 +33,10 @@ pub(super) fn rests(stage: &Stage, wanted: (usize, usize)) -> Result<()> {
     })?;
     stage.stays(Duration::from_millis(500), || {
         let now = versions(stage)?;
-        ensure!(now == wanted, "it went on: {now:?} run, not {wanted:?}");
+        ensure!(
+            now == wanted,
+            "the update advanced: {now:?} are running, expected {wanted:?}"
+        );
         Ok(())
     })
 }
@@ -91,7 +94,7 @@ fn timed_steps(stage: &Stage) -> Result<String> {
         Ok(())
     })?;
     let all = stage.all_of_image("web", IMAGE_WEB_2, 4)?;
-    Ok(format!("3+1, then unasked {all:?} of web:2"))
+    Ok(format!("3+1, then automatically {all:?} of web:2"))
 }
 
 /// An update's progress is in the replicated state, so it survives the leader's death.

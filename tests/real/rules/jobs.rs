@@ -11,7 +11,7 @@ use super::stage::{Container, Stage};
 
 pub(super) const RULES: [Rule; 5] = [
     (
-        "a job completes as often as asked, so many at a time",
+        "a job reaches its completions within its concurrency limit",
         replicated,
     ),
     ("a job that fails", failing),
@@ -87,12 +87,12 @@ fn replicated(stage: &Stage) -> Result<String> {
     })?;
     let counts = ended(stage, "import", 0)?;
     let sum: usize = counts.iter().sum();
-    ensure!(sum == 6, "{counts:?} containers have ended");
+    ensure!(sum == 6, "{counts:?} containers have exited");
     let containers = stage.containers("import")?;
     let most = most_at_once(stage, &containers)?;
     ensure!(most == 2, "{most} ran at a time");
     Ok(format!(
-        "{counts:?} have ended with 0, {most} at a time by the engines' clock; runs: {runs:?}"
+        "{counts:?} have exited with 0, {most} at a time by the engines' clock; runs: {runs:?}"
     ))
 }
 
@@ -122,14 +122,14 @@ fn failing(stage: &Stage) -> Result<String> {
     ensure!(failed.code == Some(10), "{failed}");
     let counts = ended(stage, "wrong", 7)?;
     let sum: usize = counts.iter().sum();
-    ensure!(sum == 2, "{counts:?} containers have ended");
+    ensure!(sum == 2, "{counts:?} containers have exited");
     let runs = runs(stage, "wrong")?;
     ensure!(
         runs.len() == 1 && runs[0].starts_with("0 failed"),
         "{runs:?}"
     );
     Ok(format!(
-        "exit 10, {sum} containers have ended with 7: one attempt and one more; runs: {runs:?}"
+        "exit 10, {sum} containers have exited with 7: one attempt and one more; runs: {runs:?}"
     ))
 }
 
@@ -139,15 +139,15 @@ fn global(stage: &Stage) -> Result<String> {
         "service create --quiet --name scrub --mode global-job tools:latest sh -c 'exit 0'",
     )?;
     let two = ended(stage, "scrub", 0)?;
-    ensure!(two == [1, 0, 1], "{two:?} have ended");
+    ensure!(two == [1, 0, 1], "{two:?} have exited");
     stage.swarmr("node activate h2")?;
-    let three = stage.until("one has ended on each", || {
+    let three = stage.until("one has exited on each node", || {
         let counts = ended(stage, "scrub", 0)?;
         ensure!(counts == [1, 1, 1], "{counts:?}");
         Ok(counts)
     })?;
     Ok(format!(
-        "h2 paused: {two:?} have ended with 0; activated: {three:?}"
+        "h2 paused: {two:?} have exited with 0; activated: {three:?}"
     ))
 }
 
@@ -163,7 +163,7 @@ fn another_run(stage: &Stage) -> Result<String> {
     let third: usize = ended(stage, "again", 0)?.iter().sum();
     ensure!(
         (first, second, third) == (2, 4, 6),
-        "{first}, {second}, {third} have ended"
+        "{first}, {second}, {third} have exited"
     );
     let runs = runs(stage, "again")?;
     ensure!(
@@ -175,7 +175,7 @@ fn another_run(stage: &Stage) -> Result<String> {
         "{runs:?}"
     );
     Ok(format!(
-        "{first}, {second}, {third} containers have ended; runs: {runs:?}"
+        "{first}, {second}, {third} containers have exited; runs: {runs:?}"
     ))
 }
 
@@ -211,7 +211,7 @@ fn by_hand(stage: &Stage) -> Result<String> {
     let runs = runs(stage, "backup")?;
     ensure!(none == 0 && runs.len() == 3, "{none} at first; {runs:?}");
     Ok(format!(
-        "{none} until it is asked for, then {one:?}, a second is refused; with allow {both:?}; with replace only another: {other:?}; runs: {runs:?}"
+        "{none} until it is requested, then {one:?}, a second is refused; with allow {both:?}; with replace only another: {other:?}; runs: {runs:?}"
     ))
 }
 
@@ -238,12 +238,12 @@ fn scheduled(stage: &Stage) -> Result<String> {
         // The next minute's run may be half finished.
         let counts = ended(stage, "tick", 0)?;
         let sum: usize = counts.iter().sum();
-        ensure!(sum >= 2 && sum.is_multiple_of(2), "{counts:?} have ended");
+        ensure!(sum >= 2 && sum.is_multiple_of(2), "{counts:?} have exited");
         Ok((counts, runs))
     })?;
     let first = stage.containers("tick")?;
     let (started, _) = stage.lifetime(&first[0])?;
     Ok(format!(
-        "{counts:?} have ended with 0, the first began at {started}; runs: {runs:?}"
+        "{counts:?} have exited with 0, the first began at {started}; runs: {runs:?}"
     ))
 }

@@ -16,7 +16,7 @@ const RULES: [Rule; 5] = [
     ("a drain is a rolling move, start-first", start_first),
     ("a global service's task leaves last", global_last),
     ("pause, activate, rebalance", rebalance),
-    ("a drain that has no other place", blocked),
+    ("a drain when no other node can run the task", blocked),
 ];
 /// Rules that take a minute start first and are checked last. h3 stays active throughout.
 const BEGIN: [Rule; 2] = [
@@ -26,7 +26,10 @@ const BEGIN: [Rule; 2] = [
         begin_auto,
     ),
 ];
-const END: [Rule; 2] = [jobs::END, ("automatic rebalancing evens out", auto)];
+const END: [Rule; 2] = [
+    jobs::END,
+    ("automatic rebalancing spreads the tasks evenly", auto),
+];
 /// Timeout for automatic rebalancing, which needs a node that has been up for a minute, and two
 /// moves.
 const REBALANCED_WITHIN: Duration = Duration::from_secs(150);
@@ -113,7 +116,7 @@ fn rebalance(stage: &Stage) -> Result<String> {
     stage.swarmr("node activate h2")?;
     let ids = stage.ids("web")?;
     stage.stays(Duration::from_secs(1), || {
-        ensure!(stage.ids("web")? == ids, "it moved unasked");
+        ensure!(stage.ids("web")? == ids, "a task moved without a request");
         Ok(())
     })?;
     // Tasks on a paused node stay there.
@@ -142,7 +145,7 @@ fn blocked(stage: &Stage) -> Result<String> {
     let ids = stage.ids("only")?;
     stage.swarmr("node drain h2")?;
     let reason = stage.says("only", "cannot leave its node")?;
-    ensure!(stage.ids("only")? == ids, "it was stopped all the same");
+    ensure!(stage.ids("only")? == ids, "it was stopped anyway");
     let listed = stage.swarmr("node drain --wait --timeout 1s --quiet h2")?;
     ensure!(listed == "h2", "{listed}");
     let after = stage.counts("only")?;
@@ -182,6 +185,6 @@ fn auto(stage: &Stage) -> Result<String> {
     })?;
     // Each move leaves an exited container behind.
     let moves = stage.containers("auto")?.len() - 4;
-    ensure!(moves == 2, "{moves} moves were made");
+    ensure!(moves == 2, "{moves} tasks were moved");
     Ok(format!("{even:?} after {moves} moves"))
 }

@@ -56,7 +56,7 @@ fn cpus(stage: &Stage) -> Result<String> {
         counts.iter().sum::<usize>() == 4 && counts.iter().all(|count| *count <= 2)
     })?;
     Ok(format!(
-        "four of {large} CPUs on nodes of {cpus}: {three:?}, the fourth says {reason:?}; of {small}: {four:?}"
+        "four of {large} CPUs on nodes of {cpus}: {three:?}, the fourth reports {reason:?}; of {small}: {four:?}"
     ))
 }
 
@@ -81,7 +81,7 @@ fn counted(stage: &Stage) -> Result<String> {
     stage.says("store", reason)?;
     for container in stage.running("store")? {
         let told = variable(stage, &container, "DOCKER_RESOURCE_SSD")?;
-        ensure!(told == "1", "a task is told of {told}");
+        ensure!(told == "1", "a task was given {told}");
     }
     let fewer = FLAGS.map(|flag| {
         if flag.ends_with("ssd=2") {
@@ -187,7 +187,7 @@ fn device(stage: &Stage) -> Result<String> {
     stage.swarmr("service rm modem")?;
     let then = stage.spread("other", [0, 0, 1])?;
     Ok(format!(
-        "written to in its container on h3; who comes second waits and says why, then {then:?}"
+        "written to in its container on h3; the second task waits with a reason, then {then:?}"
     ))
 }
 
@@ -207,7 +207,7 @@ fn host_ports(stage: &Stage) -> Result<String> {
     let then = answers(stage, "2")?;
     ensure!(updated == [1, 1, 1], "they are {updated:?}");
     Ok(format!(
-        "four: {three:?}, the fourth says {reason:?}; {first} of version 1 answered, after the update {then} of version 2"
+        "four: {three:?}, the fourth reports {reason:?}; {first} of version 1 answered, after the update {then} of version 2"
     ))
 }
 
@@ -240,7 +240,7 @@ fn plugins(stage: &Stage) -> Result<String> {
     let reason = "missing plugin on 3 nodes";
     stage.says("logged", reason)?;
     let none = stage.containers("logged")?.len();
-    ensure!(none == 0, "{none} containers are there");
+    ensure!(none == 0, "{none} containers exist");
     stage.swarmr("service update --detach --quiet --log-driver json-file logged")?;
     let one = stage.counted("logged", "one", |counts| counts.iter().sum::<usize>() == 1)?;
     Ok(format!(

@@ -13,10 +13,13 @@ use super::{Rule, canary, show};
 use crate::real::{all_answered, bear_restarts, published};
 
 const RULES: [Rule; 8] = [
-    ("parallelism bounds what is down", parallelism),
+    (
+        "parallelism limits the number of unavailable tasks",
+        parallelism,
+    ),
     ("health checks gate each step", health),
-    ("a deadline for what can be placed nowhere", deadline),
-    ("a deadline for what is never ready", never_ready),
+    ("a deadline for tasks that cannot be scheduled", deadline),
+    ("a deadline for tasks that never become ready", never_ready),
     ("a broken update pauses", pauses),
     (
         "failures are counted over a change of leader",
@@ -68,7 +71,7 @@ fn health(stage: &Stage) -> Result<String> {
     stage.update_is("web", "completed")?;
     let window = all_answered(&probe)?;
     Ok(format!(
-        "2+1 and 1+2 until the newest was well, then 0+2; {} requests, 0 failed",
+        "2+1 and 1+2 until the newest was healthy, then 0+2; {} requests, 0 failed",
         window.sent
     ))
 }
@@ -245,14 +248,17 @@ fn rehearsals(stage: &Stage) -> Result<String> {
     ensure!(explained == "web has no pending tasks", "{explained}");
     stage.stays(Duration::from_secs(1), || {
         ensure!(stage.ids("web")? == before, "containers have changed");
-        ensure!(stage.containers("never")?.is_empty(), "a service was made");
+        ensure!(
+            stage.containers("never")?.is_empty(),
+            "a service was created"
+        );
         Ok(())
     })?;
     ensure!(version()? == at, "the service was written");
     let window = all_answered(&probe)?;
     ensure!(window.versions.len() == 1, "{:?}", window.versions);
     Ok(format!(
-        "{} steps told, the same 3 containers and version {at} before and after; {} requests, 0 failed",
+        "{} steps reported, the same 3 containers and version {at} before and after; {} requests, 0 failed",
         planned.lines().count(),
         window.sent
     ))

@@ -10,9 +10,15 @@ use super::stage::Stage;
 use super::{Rule, show};
 
 const RULES: [Rule; 3] = [
-    ("a suspended schedule begins nothing", suspended),
-    ("resumed, it makes up for nothing", resumed),
-    ("times without a leader, by their window", missed),
+    ("a suspended schedule starts no runs", suspended),
+    (
+        "a resumed schedule does not catch up on missed runs",
+        resumed,
+    ),
+    (
+        "runs missed without a leader follow their start deadline",
+        missed,
+    ),
 ];
 /// Timeout for a schedule that is due every minute.
 const DUE_WITHIN: Duration = Duration::from_secs(120);
@@ -100,7 +106,7 @@ fn suspended(stage: &Stage) -> Result<String> {
         ensure!(began > minute, "{service} began at {began}");
     }
     let none = stage.containers("off")?;
-    ensure!(none.is_empty(), "{none:?} are there");
+    ensure!(none.is_empty(), "{none:?} exist");
     Ok(format!(
         "{:?}; at {} two others begin, and no container of it",
         told.trim(),
@@ -146,7 +152,7 @@ fn missed(stage: &Stage) -> Result<String> {
         ensure!(began > back, "{service} began at {began}, before {back}");
     }
     let late = begun(stage, "late", &minute)?;
-    let strict = stage.until("strict tells of what it missed", || {
+    let strict = stage.until("strict reports its missed runs", || {
         let runs = runs(stage, "strict")?;
         let missed = runs.iter().find(|run| run.starts_with("missed schedule"));
         missed.cloned().with_context(|| format!("{runs:?}"))
@@ -161,7 +167,7 @@ fn missed(stage: &Stage) -> Result<String> {
     let between = begins.iter().any(|began| *began < next);
     ensure!(!between, "strict began at {begins:?}");
     Ok(format!(
-        "nobody led at {}; back at {}, 10m late are allowed: {first:?} began at {}, and what was \
+        "no leader at {}; back at {}, 10m late are allowed: {first:?} began at {}, and what was \
          resumed too; {WINDOW_SECONDS}s late are: {strict:?}, no container",
         &minute[11..19],
         &back[11..19],

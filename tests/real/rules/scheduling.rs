@@ -20,8 +20,8 @@ const RULES: [Rule; 12] = [
         "affinity and anti-affinity that are only preferred",
         preferred,
     ),
-    ("a node where it fails is left alone", faulty_node),
-    ("what explain advises lets it run", advice),
+    ("a node where tasks fail is avoided", faulty_node),
+    ("the suggestion from explain lets the task run", advice),
 ];
 
 #[test]
@@ -134,7 +134,7 @@ fn limit(stage: &Stage) -> Result<String> {
     stage.create("few", "--replicas 5 --replicas-max-per-node 1 tools:latest")?;
     let one = stage.spread("few", [1, 1, 1])?;
     let reason = "max replicas per node limit exceed on 3 nodes";
-    let waiting = stage.until("two tasks say why they wait", || {
+    let waiting = stage.until("two tasks report why they are pending", || {
         let waiting = stage.tasks("few")?.matches(reason).count();
         ensure!(waiting == 2, "{waiting} do");
         Ok(waiting)
@@ -144,7 +144,7 @@ fn limit(stage: &Stage) -> Result<String> {
         counts.iter().sum::<usize>() == 5 && counts.iter().all(|count| *count <= 2)
     })?;
     Ok(format!(
-        "five tasks, limit 1: {one:?}, {waiting} say {reason:?}; limit 2: {two:?}"
+        "five tasks, limit 1: {one:?}, {waiting} report {reason:?}; limit 2: {two:?}"
     ))
 }
 
@@ -158,7 +158,9 @@ fn start_first(stage: &Stage) -> Result<String> {
     stage.swarmr("service update --quiet --image web:2 --wait-timeout 60s full")?;
     let limited = stage.all_of_image("full", IMAGE_WEB_2, 3)?;
     ensure!(limited == [1, 1, 1], "they are {limited:?}");
-    Ok(format!("updated in its full places: {limited:?} of web:2"))
+    Ok(format!(
+        "updated on nodes that are at the limit: {limited:?} of web:2"
+    ))
 }
 
 fn binpack(stage: &Stage) -> Result<String> {
@@ -176,7 +178,10 @@ fn affinity(stage: &Stage) -> Result<String> {
     let reason = "(affinity not satisfied on 3 nodes";
     stage.says("near", reason)?;
     let alone = stage.counts("near")?;
-    ensure!(alone == [0, 0, 0], "{alone:?} run near to nobody");
+    ensure!(
+        alone == [0, 0, 0],
+        "{alone:?} are running without a task that matches their affinity"
+    );
     stage.create(
         "cache",
         "--label app=cache --constraint node.hostname==h2 tools:latest",
@@ -201,7 +206,7 @@ fn anti_affinity(stage: &Stage) -> Result<String> {
     stage.swarmr("node update --label-add zone=c h2")?;
     let three = stage.spread("apart", [1, 1, 1])?;
     Ok(format!(
-        "two zones: {zones:?}, the third says {reason:?}; a third zone: {three:?}"
+        "two zones: {zones:?}, the third reports {reason:?}; a third zone: {three:?}"
     ))
 }
 
@@ -244,7 +249,7 @@ fn faulty_node(stage: &Stage) -> Result<String> {
     })?;
     let ended = stage.containers("picky")?;
     let ended = ended.iter().filter(|it| it.host == 2 && !it.runs()).count();
-    ensure!(ended > 0, "none of it ever was on h3");
+    ensure!(ended > 0, "none of its tasks ever ran on h3");
     Ok(format!("{healthy:?} run; {ended} have failed on h3"))
 }
 
@@ -263,6 +268,6 @@ fn advice(stage: &Stage) -> Result<String> {
     let runs = stage.spread("lost", [0, 1, 0])?;
     stage.swarmr("node update --label-rm rack h2")?;
     Ok(format!(
-        "three nodes with reasons; \"swarmr {command}\" as it says: {runs:?}"
+        "three nodes with reasons; \"swarmr {command}\" as suggested: {runs:?}"
     ))
 }

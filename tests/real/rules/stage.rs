@@ -90,14 +90,16 @@ impl Stage {
 
     pub(super) fn leader(&self) -> Result<&Host> {
         let leader = self.hosts.iter().find(|host| leads(host));
-        leader.context("nobody leads")
+        leader.context("there is no leader")
     }
 
     /// Waits for a leader other than `last` and returns it.
     pub(super) fn another_leads(&self, last: &Host) -> Result<&Host> {
-        self.until("another one leads", || {
+        self.until("another manager is the leader", || {
             let mut others = self.hosts.iter().filter(|host| host.name() != last.name());
-            others.find(|host| leads(host)).context("nobody does")
+            others
+                .find(|host| leads(host))
+                .context("no host is the leader")
         })
     }
 
@@ -227,7 +229,7 @@ impl Stage {
 
     /// Waits until `service ps` shows this reason for a task of the service.
     pub(super) fn says(&self, service: &str, reason: &str) -> Result<String> {
-        self.until(&format!("a task of {service} says {reason:?}"), || {
+        self.until(&format!("a task of {service} reports {reason:?}"), || {
             let tasks = self.tasks(service)?;
             let line = tasks.lines().find(|line| line.contains(reason));
             line.map(str::to_owned).ok_or_else(|| anyhow!("{tasks}"))

@@ -16,13 +16,19 @@ const RULES: [Rule; 12] = [
     ("depends on healthy", healthy),
     ("depends on completed", completed),
     ("an update waits for what it depends on", on_update),
-    ("init containers run to their ends, in turn", inits),
+    ("init containers run to completion, in order", inits),
     ("an init container that fails", failing_init),
-    ("restarts back off, and the loop is told of", crash_loop),
-    ("what is killed is restarted in its place", killed),
+    (
+        "restarts back off, and the crash loop is reported",
+        crash_loop,
+    ),
+    ("a killed task is restarted in its slot", killed),
     ("conditions and attempts of restarts", conditions),
-    ("ended tasks are remembered up to a limit", history_limit),
-    ("restart: all anew, by the update policy", restart),
+    ("the task history is limited", history_limit),
+    (
+        "restart replaces all tasks, following the update policy",
+        restart,
+    ),
     ("stop and start", stop_and_start),
 ];
 /// A health check that passes once `/tmp/well` exists.
@@ -88,7 +94,7 @@ fn healthy(stage: &Stage) -> Result<String> {
     stage.stays(Duration::from_secs(1), || has_not_begun(stage, "app"))?;
     stage.exec(&db, ": >/tmp/well")?;
     let two = stage.counted("app", "2", |counts| counts.iter().sum::<usize>() == 2)?;
-    Ok(format!("{}; once db is well: {two:?}", quoted(&reason)))
+    Ok(format!("{}; once db is healthy: {two:?}", quoted(&reason)))
 }
 
 fn completed(stage: &Stage) -> Result<String> {
@@ -137,7 +143,7 @@ fn on_update(stage: &Stage) -> Result<String> {
         Ok(())
     })?;
     stage.swarmr("service update --detach --quiet --image web:2 app")?;
-    let told = stage.until("the update of app says what it waits for", || {
+    let told = stage.until("the update of app reports what it is waiting for", || {
         let told = stage.swarmr("service explain app")?;
         ensure!(told.contains("db"), "{told}");
         Ok(told)
@@ -150,7 +156,7 @@ fn on_update(stage: &Stage) -> Result<String> {
     stage.exec(&only(stage, "db")?, ": >/tmp/well")?;
     stage.all_of_image("app", "web:2", 1)?;
     Ok(format!(
-        "{:?}; the old container stays until db is well",
+        "{:?}; the old container stays until db is healthy",
         told.trim()
     ))
 }
@@ -180,7 +186,7 @@ fn inits(stage: &Stage) -> Result<String> {
     )?;
     stage.stays(Duration::from_secs(1), || {
         let all = stage.containers("app")?;
-        ensure!(all.len() == 1, "{all:?} are there while it runs");
+        ensure!(all.len() == 1, "{all:?} exist while it runs");
         Ok(())
     })?;
     stage.exec(&init, ": >/tmp/go")?;
@@ -188,7 +194,7 @@ fn inits(stage: &Stage) -> Result<String> {
     // A container is running before its command has written anything.
     let log = stage.until("all three have written", || {
         let log = stage.exec(&own, "cat /data/log")?;
-        ensure!(log == "one\ntwo\nmain", "it says {log:?}");
+        ensure!(log == "one\ntwo\nmain", "the output is {log:?}");
         Ok(log)
     })?;
     Ok(format!(
@@ -211,16 +217,16 @@ fn failing_init(stage: &Stage) -> Result<String> {
     })?;
     let own = stage.containers("app")?;
     let own: Vec<_> = own.iter().filter(|it| !it.is_init()).collect();
-    ensure!(own.is_empty(), "{own:?} are there");
+    ensure!(own.is_empty(), "{own:?} exist");
     Ok(format!(
-        "{}; its task's container was never made",
+        "{}; its task's container was never created",
         quoted(&reason)
     ))
 }
 
 fn crash_loop(stage: &Stage) -> Result<String> {
     stage.create("crash", "--restart-delay 400ms tools:latest sh -c 'exit 9'")?;
-    let mut lives = stage.until("it has ended four times", || {
+    let mut lives = stage.until("it has exited four times", || {
         let containers = stage.containers("crash")?;
         let ended = containers.iter().filter(|it| it.state == "exited");
         let lives = ended.map(|container| stage.lifetime(container));
@@ -269,7 +275,7 @@ fn killed(stage: &Stage) -> Result<String> {
     stage.hosts[victim.host]
         .docker(&["kill", &victim.id])?
         .ok()?;
-    let now = stage.until("another one runs in its place", || {
+    let now = stage.until("a replacement task is running", || {
         let running = stage.running("sturdy")?;
         ensure!(
             running.len() == 3 && running.iter().all(|it| it.id != victim.id),
@@ -294,14 +300,14 @@ fn conditions(stage: &Stage) -> Result<String> {
         Ok(all.iter().filter(|it| it.state == "exited").count())
     };
     let all = || -> Result<[usize; 3]> { Ok([ended("done")?, ended("never")?, ended("twice")?]) };
-    let counts = stage.until("all have ended", || {
+    let counts = stage.until("all have exited", || {
         let counts = all()?;
         ensure!(counts == [1, 1, 3], "{counts:?} containers have");
         Ok(counts)
     })?;
     stage.stays(Duration::from_secs(1), || {
         let counts = all()?;
-        ensure!(counts == [1, 1, 3], "{counts:?} containers have ended");
+        ensure!(counts == [1, 1, 3], "{counts:?} containers have exited");
         Ok(())
     })?;
     Ok(format!(
@@ -316,16 +322,16 @@ fn history_limit(stage: &Stage) -> Result<String> {
         "--restart-delay 100ms --restart-backoff 1 tools:latest sh -c 'exit 5'",
     )?;
     let mut seen = BTreeSet::new();
-    let left = stage.until("seven have been there, three still are", || {
+    let left = stage.until("seven containers were created and three remain", || {
         let now = stage.containers("brief")?;
         seen.extend(now.iter().map(|container| container.id.clone()));
-        ensure!(seen.len() >= 7, "{} have been there", seen.len());
-        ensure!(now.len() <= 3, "{} still are", now.len());
+        ensure!(seen.len() >= 7, "{} were created", seen.len());
+        ensure!(now.len() <= 3, "{} remain", now.len());
         Ok(now.len())
     });
     stage.swarmr("swarm update --task-history-limit 5")?;
     Ok(format!(
-        "limit 2: {} containers have been there, {} still were",
+        "limit 2: {} containers were created, {} remained",
         seen.len(),
         left?
     ))
@@ -356,15 +362,15 @@ fn stop_and_start(stage: &Stage) -> Result<String> {
     let stopped = stage.spread("web", [0, 0, 0])?;
     let client = stage.hosts.client();
     let refused = client.get(address, "/", Duration::from_secs(1));
-    ensure!(refused.is_err(), "somebody answered: {refused:?}");
+    ensure!(refused.is_err(), "the port still responds: {refused:?}");
     let replicas = stage.field("web", "{{.Spec.Mode.Replicated.Replicas}}")?;
-    ensure!(replicas == "3", "it has forgotten its scale: {replicas}");
+    ensure!(replicas == "3", "the replica count was lost: {replicas}");
     stage.swarmr("service start --quiet web")?;
     let started = stage.spread("web", [1, 1, 1])?;
     stage.until("the service answers", || {
         client.get(address, "/", Duration::from_secs(2))
     })?;
     Ok(format!(
-        "stopped: {stopped:?} and nobody answers; started: {started:?}, answered"
+        "stopped: {stopped:?} and no response; started: {started:?}, answered"
     ))
 }

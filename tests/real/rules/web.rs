@@ -51,7 +51,7 @@ pub(super) fn fewest<T>(
 ) -> Result<(usize, T)> {
     let over = AtomicBool::new(false);
     let mut apps = Apps::new(stage.hosts.iter(), 80);
-    stage.until("all are there to be counted", || {
+    stage.until("all containers can be counted", || {
         let accepting = apps.accepting();
         ensure!(accepting == all, "{accepting} are");
         Ok(())

@@ -80,6 +80,6 @@ fn sleeps_and_wakes(hosts: &Hosts) -> Result<()> {
     let probe = Probe::start_within(hosts.client(), targets, 1, AWAKE_WITHIN)?;
     running(hosts, "web", 1)?;
     let window = eventually("callers are answered", PATIENCE, || all_answered(&probe))?;
-    println!("from sleep: {window}");
+    println!("from zero replicas: {window}");
     Ok(())
 }

@@ -38,7 +38,7 @@ fn python(host: &Host) -> Result<()> {
 
 /// Checks a node's metrics with `promtool`.
 fn judged(host: &Host) -> Result<()> {
-    let told = eventually("both tasks are told of", PATIENCE, || {
+    let told = eventually("both tasks are reported", PATIENCE, || {
         let told = host.get(([127, 0, 0, 1], 9324), "/metrics")?.text();
         let line = "swarmr_service_tasks_running{service=\"web\"} 2\n";
         ensure!(told.contains(line), "{told}");

@@ -94,7 +94,9 @@ fn serves(host: &Host) -> Result<()> {
     let reply = host.get((Ipv6Addr::LOCALHOST, 8080), "/")?;
     ensure!(reply.status == 200, "over IPv6: {}", reply.status);
     let tools = host.service_containers("tools")?;
-    let tools = tools.first().context("no container to ask from")?;
+    let tools = tools
+        .first()
+        .context("no container to send requests from")?;
     // Disable retries, which would hide a lost query after five seconds.
     let script = "export RES_OPTIONS=attempts:1; getent ahostsv4 web && getent ahostsv4 web.1";
     host.docker(&["exec", tools, "sh", "-c", script])?.ok()?;

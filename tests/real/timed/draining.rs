@@ -64,7 +64,9 @@ fn a_host_that_is_shut_down_loses_no_request() {
 fn shut_down(hosts: &Hosts) -> Result<()> {
     serve(hosts, 6)?;
     let leader = hosts[0].swarmr_api()?.leader()?.to_string();
-    let host = hosts.by_address(&leader).context("the leader is no host")?;
+    let host = hosts
+        .by_address(&leader)
+        .context("the leader is not a test host")?;
     let stays = |other: &Host| other.name() != host.name();
     let by = hosts.iter().find(|it| stays(it)).context("another host")?;
     // Fake the output of `systemctl` during a shutdown.
@@ -80,8 +82,8 @@ fn shut_down(hosts: &Hosts) -> Result<()> {
     for engine in host.processes_named(&["dockerd"]) {
         engine.signal(Signal::SIGTERM);
     }
-    eventually("the engine ends", PATIENCE, || {
-        ensure!(!host.engine_is_running(), "it goes on");
+    eventually("the engine exits", PATIENCE, || {
+        ensure!(!host.engine_is_running(), "it is still running");
         Ok(())
     })?;
     host.power_off()?;

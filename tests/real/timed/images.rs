@@ -146,7 +146,7 @@ fn logged_in(hosts: &Hosts) -> Result<()> {
         "{{.Error}}",
         "private",
     ];
-    eventually("the registry refuses who does not log in", PATIENCE, || {
+    eventually("the registry rejects anonymous clients", PATIENCE, || {
         let errors = manager.swarmr(&format)?.ok()?;
         ensure!(errors.contains("no other node has the image"), "{errors}");
         Ok(())

@@ -81,7 +81,7 @@ fn goes_on(hosts: &Hosts) -> Result<()> {
         let said = host.docker_on_swarmr(&self_led);
         said.is_ok_and(|output| output.stdout.trim() == "true")
     };
-    let leader = hosts.iter().find(leads).context("nobody leads")?;
+    let leader = hosts.iter().find(leads).context("there is no leader")?;
     let by = hosts
         .iter()
         .find(|host| host.name() != leader.name())
@@ -115,11 +115,14 @@ fn goes_on(hosts: &Hosts) -> Result<()> {
         Ok(())
     })?;
     leader.kill_daemon()?;
-    eventually("another leader takes a write", PATIENCE, || {
+    eventually("a new leader accepts a write", PATIENCE, || {
         docker(&["config", "create", "written", "/etc/hostname"])
     })?;
     let halfway = done()?;
-    ensure!(halfway < 6, "the update was over before its leader was");
+    ensure!(
+        halfway < 6,
+        "the update finished before the leader was killed"
+    );
     leader.start_daemon(&[])?;
     eventually("the update is completed", PATIENCE, || {
         let state = docker(&[

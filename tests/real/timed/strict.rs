@@ -60,9 +60,9 @@ fn writer_after<'a>(hosts: &'a Hosts, disk: &Path, former: &[&Host]) -> Result<&
     eventually("another host writes", PATIENCE, || {
         let writers = writers(disk)?;
         ensure!(writers.len() > former.len(), "{writers:?} wrote");
-        let newest = writers.last().context("nobody wrote")?;
+        let newest = writers.last().context("no host wrote")?;
         let host = hosts.iter().find(|host| host.name() == newest);
-        host.context("a writer that is no host")
+        host.context("the writer is not a test host")
     })
 }
 

@@ -14,7 +14,7 @@ use crate::real::{PATIENCE, RATE, all_answered, form, published, running, serve}
 const REPLICAS: usize = 6;
 
 #[test]
-#[ignore = "wants the previous release: scripts/test-upgrade"]
+#[ignore = "needs the previous release: scripts/test-upgrade"]
 fn no_container_and_no_request_is_lost_on_the_way_to_this_release_and_back() {
     let hosts = Hosts::with_engines(&Setup::swarmr(3, former())).unwrap();
     there_and_back(&hosts).unwrap();
@@ -77,7 +77,7 @@ fn replace(hosts: &Hosts, host: &Host, program: &Path, probe: &Probe) -> Result<
     host.stop_daemon()?;
     host.start_daemon(&[])?;
     at_rest(hosts)?;
-    eventually("the data path is in order", PATIENCE, || {
+    eventually("the data path is healthy", PATIENCE, || {
         host.swarmr(&["network", "doctor", "--dry-run"])?.ok()
     })?;
     println!(

@@ -76,7 +76,7 @@ async fn closing_notifies_peers_stops_handlers_and_frees_the_port() {
     let client = cluster.endpoint("w1", Role::Worker);
     let connection = client.connect(port, "m1", ECHO, PATIENCE).await.unwrap();
     within("the close", server.close(Duration::from_secs(5))).await;
-    let lost = within("told of it", connection.closed()).await;
+    let lost = within("the event is reported", connection.closed()).await;
     assert!(
         matches!(&lost, ConnectionLost::ByPeer(refusal) if refusal.code == RefusalCode::ShuttingDown),
         "{lost:?}"
@@ -144,7 +144,7 @@ async fn dropping_the_last_handle_closes_the_endpoint() {
     let client = cluster.endpoint("w1", Role::Worker);
     let connection = client.connect(port, "m1", ECHO, PATIENCE).await.unwrap();
     drop(server);
-    within("told of it", connection.closed()).await;
+    within("the event is reported", connection.closed()).await;
     eventually("the port is free", || {
         std::net::UdpSocket::bind(port).is_ok()
     })

@@ -50,7 +50,10 @@ async fn half_open_handshakes_are_bounded_and_do_not_keep_a_node_out() {
     let mut tasks = JoinSet::new();
     let relay = one_way_relay(address(&server), &mut tasks).await;
     flood(&attacker, relay, cluster.ca.digest(), &mut tasks);
-    eventually("the door asks for proof", || server.stats().validated > 50).await;
+    eventually("the endpoint requires address validation", || {
+        server.stats().validated > 50
+    })
+    .await;
 
     let client = cluster.endpoint("w1", Role::Worker);
     for _ in 0..5 {
@@ -63,7 +66,7 @@ async fn half_open_handshakes_are_bounded_and_do_not_keep_a_node_out() {
     }
     tasks.shutdown().await;
     drop(attacker);
-    eventually("the doorway is empty again", || server.stats().pending == 0).await;
+    eventually("no handshakes are pending", || server.stats().pending == 0).await;
 }
 
 #[tokio::test]

@@ -77,7 +77,7 @@ async fn peers_under_a_retired_root_can_be_disconnected() {
     server.adopt(new.identity("m1", Role::Manager)).unwrap();
     assert_eq!(ask(&gone, "still here").await.unwrap(), "still here");
     assert_eq!(server.end_untrusted(), 1);
-    within("told of it", gone.closed()).await;
+    within("the event is reported", gone.closed()).await;
     assert_eq!(ask(&kept, "still here").await.unwrap(), "still here");
 }
 
@@ -104,7 +104,7 @@ async fn disconnect_closes_live_connections_of_that_node_only() {
 
     assert_eq!(server.disconnect("w1"), 2);
     for connection in &gone {
-        let lost = within("told of it", connection.closed()).await;
+        let lost = within("the event is reported", connection.closed()).await;
         assert!(
             matches!(&lost, ConnectionLost::ByPeer(refusal) if refusal.code == RefusalCode::Disconnected),
             "{lost:?}"
@@ -170,7 +170,7 @@ async fn a_demoted_manager_loses_manager_connections_and_keeps_the_others() {
         Ok(())
     });
     assert_eq!(server.recheck(), 1);
-    within("told of it", control.closed()).await;
+    within("the event is reported", control.closed()).await;
     assert_eq!(ask(&plain, "as a worker").await.unwrap(), "as a worker");
     assert!(matches!(
         connect(CONTROL).await.unwrap_err(),
@@ -208,7 +208,7 @@ async fn one_node_cannot_hold_more_connections_than_allowed() {
             .is_ok()
     );
     held.pop();
-    eventually("the place is free", || server.stats().connections < 2).await;
+    eventually("the slot is free", || server.stats().connections < 2).await;
     assert!(connect().await.is_ok());
 }
 
@@ -226,12 +226,12 @@ async fn a_connection_without_a_certificate_ends_after_its_lifetime() {
         .connect_pinned(address(&server), cluster.ca.digest(), OPEN, PATIENCE)
         .await
         .unwrap();
-    let lost = within("its time is over", connection.closed()).await;
+    let lost = within("its lifetime has expired", connection.closed()).await;
     assert!(
         matches!(&lost, ConnectionLost::ByPeer(refusal) if refusal.code == RefusalCode::LifetimeOver),
         "{lost:?}"
     );
-    eventually("its place is free", || server.stats().anonymous == 0).await;
+    eventually("its slot is free", || server.stats().anonymous == 0).await;
 }
 
 #[tokio::test]

@@ -76,7 +76,7 @@ async fn a_connection_that_was_closed_is_replaced() {
     pool.set_address("m1", address(&server));
     let first = pool.get("m1", ECHO, PATIENCE).await.unwrap();
     server.disconnect("w1");
-    within("told of it", first.closed()).await;
+    within("the event is reported", first.closed()).await;
     assert_eq!(request(&pool, "m1").await.unwrap(), "?");
 }
 

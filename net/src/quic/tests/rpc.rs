@@ -185,7 +185,7 @@ async fn handlers_that_never_end_do_not_outlive_their_connection() {
     let calls = (0..4).map(|_| call(&connection, Bytes::new(), deadline, 100));
     let answers = futures::future::join_all(calls).await;
     assert!(answers.iter().all(Result::is_err));
-    eventually("both places are taken", || {
+    eventually("both slots are in use", || {
         Arc::strong_count(&alive) == before + 2
     })
     .await;

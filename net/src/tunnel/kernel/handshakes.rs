@@ -71,7 +71,7 @@ mod tests {
         sender.send_to(&message, to).await.unwrap();
         port.recv(&mut [0; 148]).await.unwrap();
         let silence = tokio::time::timeout(Duration::from_millis(20), handshakes.heard());
-        assert!(silence.await.is_err(), "data was heard");
+        assert!(silence.await.is_err(), "data was reported as a handshake");
         message[0] = 1;
         sender.send_to(&message, to).await.unwrap();
         handshakes.heard().await.unwrap();

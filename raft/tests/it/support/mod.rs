@@ -252,7 +252,7 @@ impl Cluster {
             if condition(&status) {
                 return status;
             }
-            assert!(Instant::now() < deadline, "did not come: {status:#?}");
+            assert!(Instant::now() < deadline, "timed out: {status:#?}");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }

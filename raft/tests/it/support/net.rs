@@ -123,7 +123,7 @@ impl Transport for Wire {
             };
             pause(delay).await;
             let Some(raft) = net.find(&to) else {
-                return Err(TransportError::Unreachable("nobody listens".into()));
+                return Err(TransportError::Unreachable("connection refused".into()));
             };
             // A delivered request is processed even if the caller has timed out.
             let serving = net.runtime.spawn(async move { raft.serve(request).await });

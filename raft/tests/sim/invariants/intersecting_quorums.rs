@@ -37,7 +37,7 @@ impl Invariant for IntersectingQuorums {
         for (at, other) in before.into_iter().chain(after) {
             if !always_meet(other, voters) {
                 return Err(format!(
-                    "the voters {other:?} at {at} and {voters:?} at {index} can decide apart"
+                    "the voters {other:?} at {at} and {voters:?} at {index} have disjoint quorums"
                 ));
             }
         }

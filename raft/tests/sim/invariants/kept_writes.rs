@@ -21,7 +21,7 @@ impl KeptWrites {
         let reached = self.reached.insert(member, next).unwrap_or(0);
         match self.acknowledged.range(..next).next_back() {
             Some((lost, _)) if *lost > reached => Err(format!(
-                "entry {lost} was acknowledged, but member {member} went from {reached} to {next} \
+                "entry {lost} was acknowledged, but member {member} advanced from {reached} to {next} \
                  without it"
             )),
             _ => Ok(()),

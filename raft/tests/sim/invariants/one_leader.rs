@@ -28,7 +28,7 @@ impl Invariant for OneLeader {
         let first = *self.lives.entry(vote).or_insert(life);
         if first != life {
             return Err(format!(
-                "member {member} leads on in term {} after it was started again",
+                "member {member} is still the leader in term {} after a restart",
                 vote.0
             ));
         }

@@ -108,7 +108,7 @@ pub(crate) fn run<T: 'static>(
     });
     spawn_in(WORLD, CONSENSUS, async {
         tokio::time::sleep(LONGEST).await;
-        fail(format!("after {LONGEST:?} there is no end to it"));
+        fail(format!("after {LONGEST:?} the simulation has not finished"));
     });
     runtime.block_on(unconstrained(poll_fn(|context| {
         loop {
@@ -349,7 +349,9 @@ impl Steps {
             .rotate_left(23);
         self.taken += 1;
         if self.taken == MOST_STEPS {
-            self.failure = Some(format!("after {MOST_STEPS} steps there is no end to it"));
+            self.failure = Some(format!(
+                "after {MOST_STEPS} steps the simulation has not finished"
+            ));
         }
         Some(chosen)
     }

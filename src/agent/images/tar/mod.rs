@@ -47,11 +47,11 @@ pub(super) enum EntryKind {
 pub(crate) enum TarError {
     #[error("invalid tar header before byte {at}: {reason}")]
     Damaged { at: u64, reason: String },
-    #[error("the headers of an entry exceed the limit of {HEADERS_BYTES_MAX} bytes")]
+    #[error("the headers of a tar entry exceed the limit of {HEADERS_BYTES_MAX} bytes")]
     HeadersTooLarge,
     #[error("sparse files are not supported")]
     Sparse,
-    #[error("truncated after {at} bytes")]
+    #[error("the tar archive is truncated after {at} bytes")]
     Truncated { at: u64 },
 }
 

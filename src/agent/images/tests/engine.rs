@@ -236,7 +236,7 @@ impl ImageEngine for Engine {
             });
             let layer = layer.or_else(|| self.layer(digest).filter(|_| !uses_containerd));
             let layer =
-                layer.ok_or_else(|| RuntimeError::Refused(format!("{path} is not there")))?;
+                layer.ok_or_else(|| RuntimeError::Refused(format!("{path} does not exist")))?;
             assert_eq!(digest_of(&layer), digest);
             layers.push(layer);
         }
@@ -258,7 +258,7 @@ impl ImageEngine for Engine {
     }
 
     async fn remove(&self, _reference: &str) -> Result<(), RuntimeError> {
-        Err(RuntimeError::Refused("not asked for here".to_owned()))
+        Err(RuntimeError::Refused("not used in this test".to_owned()))
     }
 
     async fn platform(&self) -> Result<ImagePlatform, RuntimeError> {

@@ -208,7 +208,7 @@ async fn every_node_gets_each_layer_once_and_not_all_from_the_first() {
     assert_eq!(served(&base).iter().sum::<u32>(), 3, "{:?}", served(&base));
     assert!(
         served(&base)[0] < 3,
-        "all came from the first: {:?}",
+        "all layers came from the first node: {:?}",
         served(&base)
     );
 }

@@ -95,7 +95,7 @@ async fn task_reports_an_absent_engine_and_runs_when_it_appears() {
     node.engine.go_down(true);
     let agent = node.start();
     agent.assign(node.fixture.assignment());
-    let waiting = eventually("the reason is told", async || {
+    let waiting = eventually("the reason is reported", async || {
         report_of(&agent, task).filter(|report| report.err.contains("is not responding"))
     })
     .await;

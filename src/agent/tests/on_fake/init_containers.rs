@@ -96,7 +96,7 @@ async fn restarted_agent_resumes_after_completed_init_containers() {
     agent = node.start();
     agent.assign(node.fixture.assignment());
     reaches(&agent, task, TaskState::Running).await;
-    assert_eq!(node.engine.created(), 3, "each was made once");
+    assert_eq!(node.engine.created(), 3, "each container was created once");
     assert_eq!(node.engine.containers().len(), 1);
     agent.close().await;
 }
@@ -107,7 +107,7 @@ async fn a_held_task_starts_no_init_container() {
     node.fixture.want(task, DesiredPhase::Ready);
     let agent = node.start();
     agent.assign(node.fixture.assignment());
-    eventually("it is made", async || {
+    eventually("it is created", async || {
         (node.engine.created() == 1).then_some(())
     })
     .await;

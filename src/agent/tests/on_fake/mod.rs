@@ -121,7 +121,7 @@ async fn tables_are_applied_before_a_task_is_reported_running() {
     let agent = node.start();
     let assignment = node.fixture.assignment();
     agent.assign(assignment.clone());
-    let waiting = eventually("the reason is told", async || {
+    let waiting = eventually("the reason is reported", async || {
         report_of(&agent, task).filter(|report| report.err.contains("simulated failure"))
     })
     .await;
@@ -212,7 +212,7 @@ async fn a_stopped_task_is_shut_down_and_its_container_kept_until_it_is_forgotte
         node.engine.containers().is_empty().then_some(())
     })
     .await;
-    eventually("nothing is told of it", async || {
+    eventually("the task is no longer reported", async || {
         agent.full_report().is_empty().then_some(())
     })
     .await;
@@ -316,12 +316,12 @@ async fn a_dead_container_is_out_of_this_nodes_tables_before_any_manager_knows()
             .clone()
     };
     let address: Ipv4Addr = "10.91.1.10".parse().unwrap();
-    eventually("it is balanced to", async || {
+    eventually("it is a load balancer backend", async || {
         (backends() == [address]).then_some(())
     })
     .await;
     node.engine.exit(task, 1);
-    eventually("it is not balanced to", async || {
+    eventually("it is not a load balancer backend", async || {
         backends().is_empty().then_some(())
     })
     .await;
@@ -337,7 +337,7 @@ async fn a_subnet_that_is_taken_here_holds_up_the_task_with_the_reason() {
     node.engine.occupy("10.91.0.0/16".parse().unwrap());
     let agent = node.start();
     agent.assign(node.fixture.assignment());
-    let waiting = eventually("the reason is told", async || {
+    let waiting = eventually("the reason is reported", async || {
         report_of(&agent, task).filter(|report| report.err.contains("overlaps 10.91.0.0/16"))
     })
     .await;

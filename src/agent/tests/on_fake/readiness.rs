@@ -50,7 +50,7 @@ async fn task_reports_what_it_waits_for_and_runs_once_listening() {
     let agent = node.start();
     agent.assign(node.fixture.assignment());
     let waits = "waiting for the application to listen on its published port 80";
-    eventually("it says what it waits for", async || {
+    eventually("the task reports what it is waiting for", async || {
         let report = report_of(&agent, task)?;
         (report.state == TaskState::Starting && report.err == waits).then_some(())
     })

@@ -115,7 +115,7 @@ impl TaskSockets {
                 tracing::warn!(
                     task = name,
                     source = mount.source,
-                    "the task gets the bare engine and does not see swarmr's services, because of --alongside-swarm"
+                    "because of --alongside-swarm, the task's docker.sock connects directly to the engine and does not show swarmr's services"
                 );
                 continue;
             }

@@ -107,7 +107,7 @@ fn compare(golden: &str, now: &str) {
         let line = number + 1;
         assert_eq!(
             before, now,
-            "{golden}.golden, line {line}: bless it if that is right"
+            "{golden}.golden, line {line}: if that is intended, regenerate it with SWARMR_BLESS=1"
         );
     }
     assert_eq!(
@@ -260,7 +260,7 @@ fn moved_service_has_no_tasks_and_can_move_back() {
         let spec = serde_json::to_value(&old.service(name).unwrap().spec).unwrap();
         let left = parked(&spec).unwrap();
         assert_ne!(left, spec);
-        assert_eq!(parked(&left), None, "twice is once");
+        assert_eq!(parked(&left), None, "repeating it changes nothing");
         let back = unparked(&left).unwrap();
         let (back, spec): (swarmr_spec::ServiceSpec, _) = (
             serde_json::from_value(back).unwrap(),

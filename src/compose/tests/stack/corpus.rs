@@ -47,7 +47,7 @@ fn compare(golden: &str, request: &Request) {
         assert_eq!(
             before,
             now,
-            "{golden}.golden, line {}: bless it if that is right",
+            "{golden}.golden, line {}: if that is intended, regenerate it with SWARMR_BLESS=1",
             number + 1
         );
     }

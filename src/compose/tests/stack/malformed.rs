@@ -48,7 +48,7 @@ fn every_error_has_its_line_and_the_allowed_values() {
             "c.yml:1: services: expected a map, got a list",
         ),
         (
-            "a service that is a text",
+            "a service that is a string",
             "services: {web: nginx}\n",
             "services.web: expected a map, got \"nginx\"",
         ),
@@ -105,7 +105,7 @@ fn every_error_has_its_line_and_the_allowed_values() {
             "dependency cycle between services: s_a, s_b, s_a",
         ),
         (
-            "extends in a circle",
+            "an extends cycle",
             "services:\n  a: {extends: b}\n  b: {extends: {service: a}}\n",
             "extends cycle between services: a, b, a",
         ),
@@ -175,7 +175,7 @@ fn every_error_has_its_line_and_the_allowed_values() {
             "Must be at least 4MiB",
         ),
         (
-            "a health test of no kind",
+            "a health check without a type",
             &format!("{web}healthcheck: {{test: [curl]}}\n"),
             "starts with NONE, CMD or CMD-SHELL",
         ),
@@ -205,7 +205,7 @@ fn every_error_has_its_line_and_the_allowed_values() {
             "file /app/nowhere does not exist",
         ),
         (
-            "a mode that is no octal number",
+            "a mode that is not octal",
             &format!("secrets: {{a: {{content: x}}}}\n{web}secrets: [{{source: a, mode: 0999}}]\n"),
             "expected an octal mode such as 0440, got \"0999\"",
         ),
@@ -215,17 +215,17 @@ fn every_error_has_its_line_and_the_allowed_values() {
             "c.yml:1: service: unknown key; did you mean services?",
         ),
         (
-            "a wrong setting of ours",
+            "an invalid x-swarmr setting",
             &format!("{web}x-swarmr: {{strategy: heap}}\n"),
             "x-swarmr: unknown variant `heap`",
         ),
         (
-            "an unknown setting of ours",
+            "an unknown x-swarmr setting",
             &format!("{web}x-swarmr: {{stratgy: binpack}}\n"),
             "Stratgy",
         ),
         (
-            "a number of tasks that is none",
+            "an invalid number of tasks",
             &format!("{web}x-swarmr: {{autoscale: 'max=many'}}\n"),
             "whole number",
         ),
@@ -307,7 +307,7 @@ fn excessive_file_references_are_reported() {
     let last = Content::Bytes(b"services: {a: {image: a}}\n".to_vec());
     files.insert("/app/14.yml".to_owned(), last);
     let Outcome::Refused(findings) = stack::convert(&request(&["/app/0.yml"], &[]), &files) else {
-        panic!("they come to more than anybody has");
+        panic!("the oversized input was accepted");
     };
     let output = render_findings(&findings);
     assert!(
@@ -331,7 +331,7 @@ fn service_from_the_including_file_is_reported() {
         ),
     ]);
     let Outcome::Refused(findings) = stack::convert(&request(&["/app/a.yml"], &[]), &files) else {
-        panic!("they have no end");
+        panic!("endless references were accepted");
     };
     let output = render_findings(&findings);
     let circle = "cycle between files: /app/a.yml, /app/b.yml, /app/a.yml";

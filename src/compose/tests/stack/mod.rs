@@ -51,7 +51,7 @@ fn settle<T>(
             Outcome::Wants(paths) => {
                 for path in paths {
                     let content = read(&path);
-                    assert!(files.insert(path, content).is_none(), "asked twice");
+                    assert!(files.insert(path, content).is_none(), "requested twice");
                 }
             }
             Outcome::Made(made, findings) => return Ok((made, findings)),

@@ -147,7 +147,7 @@ mod tests {
         let off = |second| (CLOCK_OFF, "h2", second);
         assert_eq!(story.at(0, &[off(0)]), []);
         assert_eq!(story.at(30, &[]), []);
-        assert_eq!(story.at(90, &[]), [], "it was well for long enough");
+        assert_eq!(story.at(90, &[]), [], "it was healthy for long enough");
         assert_eq!(story.at(100, &[off(100)]), []);
         assert_eq!(story.at(130, &[]), []);
         let raised = [("h2".to_owned(), 100)];

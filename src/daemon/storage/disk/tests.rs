@@ -24,7 +24,11 @@ fn a_directory_is_of_its_cluster_and_of_none_that_is_newer() {
     let disk = StateDirectory::open(folder.path()).unwrap();
     assert_eq!(disk.level(), ClusterVersion::SECOND);
     disk.clear_all().unwrap();
-    assert_eq!(version(), "1\n", "whoever left may join an older cluster");
+    assert_eq!(
+        version(),
+        "1\n",
+        "a node that has left may join an older cluster"
+    );
     drop(disk);
     fs::write(folder.path().join(VERSION), "99\n").unwrap();
     let refused = StateDirectory::open(folder.path()).unwrap_err().to_string();

@@ -41,7 +41,7 @@ fn sealed(keyring: &Keyring) -> Vec<u8> {
 fn keys_are_locked_rotated_and_opened_with_what_the_node_knew() {
     let disk = Disk::new();
     let keyring = disk.start();
-    assert!(!keyring.renew().unwrap(), "nothing is there from before");
+    assert!(!keyring.renew().unwrap(), "no earlier keys exist");
     let (bytes, file) = (sealed(&keyring), keyring.seal("file", b"text").unwrap());
     assert!(!disk.start().is_locked() && !keyring.renew().unwrap());
     keyring.follow(Some(&key(1)), 5).unwrap();
@@ -57,7 +57,7 @@ fn keys_are_locked_rotated_and_opened_with_what_the_node_knew() {
     assert_eq!(restarted.open("file", file).unwrap(), b"text");
     let sealing = found(&restarted);
     let Former::Seal(former) = sealing.former else {
-        panic!("the key lay there without a lock and is still in use");
+        panic!("the key was stored unlocked and is still in use");
     };
     assert_eq!(former.open(b"x", &bytes).unwrap(), b"data");
     restarted.settle().unwrap();
@@ -81,7 +81,7 @@ fn a_worker_has_no_lock() {
     let keyring = disk.start();
     let written = keyring.seal_private_key("pem").unwrap();
     keyring.follow(Some(&key(1)), 5).unwrap();
-    assert!(!disk.start().is_locked(), "it is no manager yet");
+    assert!(!disk.start().is_locked(), "it is not a manager yet");
     found(&keyring);
     keyring.follow(Some(&key(1)), 5).unwrap();
     assert!(disk.start().is_locked());

@@ -15,7 +15,7 @@ fn compare(name: &str) {
     } else {
         assert!(
             shown == script,
-            "{name}.txt prints something else now (bless it if that is right):\n{}",
+            "{name}.txt prints something else now (if that is intended, regenerate it with SWARMR_BLESS=1):\n{}",
             difference(&script, &shown)
         );
     }

@@ -121,7 +121,10 @@ fn runs_side_by_side(service: &Service, job: &Job) {
         Some(Concurrency::Allow) => 10,
         Some(Concurrency::Forbid | Concurrency::Replace) | None => 1,
     };
-    assert!(live.len() <= most, "runs {live:?} go on at once");
+    assert!(
+        live.len() <= most,
+        "runs {live:?} are active at the same time"
+    );
 }
 
 /// No random event changes a job's concurrency, so the limit must hold for all of its tasks.
@@ -154,7 +157,10 @@ pub(crate) fn rest(world: &World, service: &Service) {
     let Some(job) = &service.job else { return };
     for task in living(world, service) {
         let run = task.slot.run().expect("a job's tasks belong to runs");
-        assert!(job.is_live(run), "of a run that is over: {task:#?}");
+        assert!(
+            job.is_live(run),
+            "a task of a finished run is live: {task:#?}"
+        );
     }
     for run in job.runs() {
         let slots_with = |wanted: &dyn Fn(&Task) -> bool| -> u64 {
@@ -177,7 +183,10 @@ pub(crate) fn rest(world: &World, service: &Service) {
             assert_eq!(end.failed > 0, end.outcome == Outcome::Failed, "{run:#?}");
             continue;
         }
-        assert!(live > 0, "goes on with nothing to do: {run:#?}");
+        assert!(
+            live > 0,
+            "the run is active but has no live tasks: {run:#?}"
+        );
         if let Mode::ReplicatedJob(mode) = &service.spec.mode {
             let left = mode.total_completions() - done;
             // This is only an upper bound, because abandoned slots have no live task.

@@ -42,7 +42,7 @@ impl World {
             while let Some(line) = self.change_managers() {
                 told.push_str(&line);
                 let changes = told.lines().count();
-                assert!(changes <= CHANGES, "the managers find no rest:\n{told}");
+                assert!(changes <= CHANGES, "the managers do not converge:\n{told}");
             }
             let wake_at = self.outlook().wake_at;
             let Some(at) = wake_at.filter(|at| *at <= end) else {

@@ -224,7 +224,7 @@ fn follow(world: &mut World, node: &str, fix: &Fix) {
                 rule.strength = swarmr_spec::extension::Strength::Preferred;
             }
         }
-        other => panic!("nothing of this kind is drawn: {other:?}"),
+        other => panic!("this kind is never generated: {other:?}"),
     }
     world.change_service(web, ServiceChange::Spec(spec));
     world.plan();

@@ -80,7 +80,7 @@ impl World {
             // The tasks of a dry run are not in the real state, so their IDs cannot be replaced by
             // names.
             let message = match step.message.strip_prefix("waiting for task ") {
-                Some(_) => "waiting for the former task to stop",
+                Some(_) => "waiting for the previous task to stop",
                 None => &step.message,
             };
             let line = format!(
@@ -98,7 +98,7 @@ impl World {
         for waiting in &rehearsal.waiting {
             let _ = writeln!(
                 text,
-                "in the end {} waits: {}",
+                "{} is still pending at the end: {}",
                 waiting.task, waiting.reason
             );
         }

@@ -44,7 +44,7 @@ fn rejected_service() -> World {
 }
 
 fn current(world: &World) -> Task {
-    let id = world.task_named("web.1").expect("a wanted task");
+    let id = world.task_named("web.1").expect("a desired task");
     Task::clone(world.state.task(id).expect("the task"))
 }
 

@@ -31,6 +31,9 @@ pub(crate) fn part(usual: u32, number: u32, of: u32) -> Config {
 fn said<T: std::str::FromStr>(variable: &str) -> Option<T> {
     let text = std::env::var(variable).ok()?;
     let number = text.parse().ok();
-    assert!(number.is_some(), "{variable} is {text}, which is no number");
+    assert!(
+        number.is_some(),
+        "{variable} is {text}, which is not a number"
+    );
     number
 }

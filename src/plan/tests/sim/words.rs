@@ -18,7 +18,7 @@ pub(crate) fn length(text: &str) -> Nanos {
         "s" => count,
         "m" => count * 60,
         "h" => count * 3600,
-        _ => panic!("{text}: want a length such as 5s, 2m or 1h"),
+        _ => panic!("{text}: expected a duration such as 5s, 2m or 1h"),
     })
 }
 

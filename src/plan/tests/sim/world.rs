@@ -142,7 +142,7 @@ impl World {
             let rests = self.look_at_everything(&changes);
             self.last.push(plan.clone());
             if changes.is_empty() {
-                assert!(rests, "an agenda that has missed a reason");
+                assert!(rests, "the work queue missed a pending reason");
                 return;
             }
             if let Some(observer) = &mut self.observer {
@@ -151,7 +151,7 @@ impl World {
             self.lose(&changes);
             self.propose(Op::Plan(changes));
         }
-        panic!("the leader finds no rest: {:#?}", self.last.last());
+        panic!("the leader does not converge: {:#?}", self.last.last());
     }
 
     /// Checks that a plan that is lost before it is committed is computed again.
@@ -173,7 +173,7 @@ impl World {
         assert_eq!(
             decisions(changes),
             decisions(&whole),
-            "an agenda that has missed something"
+            "the work queue missed a change"
         );
         if changes.is_empty() {
             let violations = check_slots(&self.state);

@@ -139,10 +139,10 @@ proptest! {
             bytes(&state)
         };
         let end = bytes(&state);
-        prop_assert!(replay(first, 0) == end, "the same log made another state");
+        prop_assert!(replay(first, 0) == end, "the same log produced a different state");
         let (middle, from) = restored.unwrap_or((state, log.len()));
         let middle = State::from_snapshot(&bytes(&middle)).unwrap();
         prop_assert_eq!(check(&middle), []);
-        prop_assert!(replay(middle, from) == end, "a restored state went another way");
+        prop_assert!(replay(middle, from) == end, "a restored state diverged");
     }
 }

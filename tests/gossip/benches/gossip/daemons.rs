@@ -131,7 +131,11 @@ impl Daemons {
             (times.len() >= others).then(|| times.fold(0.0, f64::max))
         };
         let times: Vec<f64> = said.iter().filter_map(spread).collect();
-        eprintln!("{} changes, {} heard of by all", said.len(), times.len());
+        eprintln!(
+            "{} changes, {} received by all nodes",
+            said.len(),
+            times.len()
+        );
         Ok(times)
     }
 
@@ -148,7 +152,11 @@ impl Daemons {
         let others = self.journals.len() - 1;
         let mut found: BTreeMap<String, Vec<f64>> = BTreeMap::new();
         while !found.values().any(|times| times.len() >= others) {
-            ensure!(Instant::now() < end, "{} is not missed by all", host.name());
+            ensure!(
+                Instant::now() < end,
+                "{} is not reported as gone by all nodes",
+                host.name()
+            );
             thread::sleep(Duration::from_millis(100));
             for (at, said) in news(&mut self.journals)?.into_iter().flatten() {
                 if let Said::Dead(node) = said {
@@ -163,7 +171,10 @@ impl Daemons {
         // Wait until new neighbours' kernels have been probed twice.
         thread::sleep(Duration::from_secs(4));
         let last = times.into_iter().fold(0.0, f64::max);
-        eprintln!("{} was given up by all after {last:.3} s", host.name());
+        eprintln!(
+            "{} was declared dead by all nodes after {last:.3} s",
+            host.name()
+        );
         Ok(last)
     }
 

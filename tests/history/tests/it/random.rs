@@ -75,6 +75,6 @@ fn checks_thousands_of_operations_with_tens_overlapping() {
         check(&history).unwrap();
         let lies = [1_000, 2_000, 3_000].map(|which| falsified(&history, which, which / 2));
         let found = lies.iter().flatten().filter(|lie| check(lie).is_err());
-        assert!(found.count() > 0, "no lie was found");
+        assert!(found.count() > 0, "no violation was detected");
     }
 }

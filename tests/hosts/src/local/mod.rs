@@ -28,7 +28,7 @@ impl Local {
         let swarmr = swarmr.into();
         ensure!(
             swarmr.is_file(),
-            "{} is not there: build swarmr first",
+            "{} does not exist: build swarmr first",
             swarmr.display()
         );
         let folder = scratch_folder()?;
@@ -183,7 +183,7 @@ mod tests {
     fn a_daemon_that_ends_at_once_is_no_daemon() {
         let local = Local::new("/bin/false", 1).unwrap();
         let error = local[0].start().unwrap_err().to_string();
-        assert!(error.contains("ended at once"), "{error}");
+        assert!(error.contains("exited immediately"), "{error}");
         assert!(!local[0].is_running() && local[0].pid().is_none());
     }
 

@@ -108,7 +108,7 @@ impl LocalNode {
             Err(status) => {
                 *child = None;
                 bail!(
-                    "{} ended at once with {status}:\n{}",
+                    "{} exited immediately with {status}:\n{}",
                     self.name,
                     self.log(30)
                 )

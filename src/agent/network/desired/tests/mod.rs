@@ -264,7 +264,7 @@ fn nodes_are_authoritative_only_for_their_own_tasks() {
     assert_eq!(
         tasks_to_announce(&assignment(), &died),
         BTreeSet::from([task(1)]),
-        "of others' tasks and of what is in no table nothing is told"
+        "remote tasks and unknown addresses are not reported"
     );
 }
 

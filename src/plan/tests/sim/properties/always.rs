@@ -63,7 +63,7 @@ impl Twins {
             }
         }
         for (slot, tasks) in running {
-            assert!(tasks.len() == 1, "twins in {slot:?}: {tasks:?}");
+            assert!(tasks.len() == 1, "duplicate tasks in {slot:?}: {tasks:?}");
         }
     }
 }
@@ -154,7 +154,10 @@ impl Steps {
         }
         for (service, tasks) in in_flight {
             let slots: BTreeSet<Slot> = tasks.iter().map(|task| task.slot).collect();
-            let service = world.state.service(service).expect("tasks are wanted");
+            let service = world
+                .state
+                .service(service)
+                .expect("the service has desired tasks");
             let limit = service.spec.update_policy().parallelism;
             assert!(
                 limit.is_none_or(|limit| slots.len() as u64 <= limit),

@@ -27,7 +27,7 @@ pub(super) fn rollouts_end(world: &World) {
         let awaits = rollout.hold == Some(Hold::Promotion) || follows(world, service);
         assert!(
             !ends || awaits || !rollout.state.is_active(),
-            "goes on for ever: {rollout:#?}"
+            "the rollout never finishes: {rollout:#?}"
         );
     }
 }
@@ -49,7 +49,7 @@ pub(super) fn comes_to_rest(world: &World) {
             let runs = task.status.state == TaskState::Running;
             assert!(
                 runs || task.waiting.is_some(),
-                "waits in silence: {task:#?}"
+                "is pending without a reason: {task:#?}"
             );
             waiting |= task.waiting.is_some();
         }
@@ -112,7 +112,7 @@ pub(super) fn reasons_are_the_nodes_own(world: &World) {
             };
             let mut counts: BTreeMap<NodeRejection, u64> = BTreeMap::new();
             for verdict in &waiting.nodes {
-                let first = verdict.obstacles.first().expect("no node takes it");
+                let first = verdict.obstacles.first().expect("no node can run it");
                 *counts.entry(first.rejection()).or_default() += 1;
             }
             let said: BTreeMap<NodeRejection, u64> = reasons.iter().copied().collect();

@@ -65,11 +65,7 @@ fn fill(spec: &ServiceSpec) -> (Vec<Claims>, Vec<String>) {
                     assert!(!taken.exceeds(claims, &node));
                     taken.remove(claims);
                 }
-                assert_eq!(
-                    taken,
-                    ClaimedResources::default(),
-                    "everything is given back"
-                );
+                assert_eq!(taken, ClaimedResources::default(), "everything is released");
                 return (given, texts);
             }
         }

@@ -70,7 +70,7 @@ fn containers_outlive_a_killed_engine_but_no_power_loss() -> Result<()> {
             .is_err()
     );
     host.link_up()?;
-    eventually("the link is mended", SOON, answers)?;
+    eventually("the link is restored", SOON, answers)?;
 
     host.sh("echo kept >/var/lib/file; echo lost >/run/file; echo 1 >/etc/mark")?
         .ok()?;
@@ -128,7 +128,7 @@ fn a_probe_that_holds_back_still_counts_what_is_never_answered() -> Result<()> {
         .ok()?;
     let probe = Probe::start(hosts.client(), Vec::new(), 1000)?.at_most_under_way(1);
     probe.aim(vec![SocketAddr::new(IpAddr::V4(host.address()), 80)]);
-    let window = eventually("something is asked", SOON, || {
+    let window = eventually("a request is sent", SOON, || {
         let window = probe.take()?;
         ensure!(window.sent > 0, "{window}");
         Ok(window)

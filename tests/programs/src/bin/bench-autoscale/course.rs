@@ -114,7 +114,7 @@ impl<'a> Course<'a> {
         while self.tasks.wanted + self.tasks.running > 0 {
             ensure!(
                 begin.elapsed() < PATIENCE,
-                "nobody calls, and there are still {:?}",
+                "there are no requests, but there are still {:?}",
                 self.tasks
             );
             changed = self.sample()?.or(changed);

@@ -54,7 +54,7 @@ pub(crate) fn play(stage: &Stage) -> Result<Outcome> {
             course.send(30 * step, seconds(2))?;
         }
     }
-    course.note("nobody calls");
+    course.note("no requests");
     down.push(course.rest()?);
     let wake = stage.wake().context("wake the service")?;
     Ok(Outcome {
@@ -62,7 +62,7 @@ pub(crate) fn play(stage: &Stage) -> Result<Outcome> {
         notes: course.notes,
         explained: [
             ("at the highest load", highest),
-            ("in the end", stage.explain()?),
+            ("at the end", stage.explain()?),
         ],
         up,
         down,

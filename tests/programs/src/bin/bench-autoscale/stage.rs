@@ -55,7 +55,7 @@ impl Stage {
         for host in self.hosts.iter().skip(1) {
             swarmr(host, &["swarm", "join", "--token", &token, &manager])?;
         }
-        eventually("the managers are at rest", PATIENCE, || {
+        eventually("the managers are stable", PATIENCE, || {
             let managers = usize::from(HOSTS);
             let api = first.swarmr_api()?.within(ANSWER);
             api.at_rest(managers, managers)
@@ -101,7 +101,7 @@ impl Stage {
 
     /// Returns the task counts from the first manager that responds.
     pub(crate) fn tasks(&self) -> Result<Tasks> {
-        eventually("a manager tells of the service", PATIENCE, || {
+        eventually("a manager returns the service", PATIENCE, || {
             let said = self.hosts.iter().find_map(|host| tasks_by(host).ok());
             said.context("none does")
         })

@@ -42,7 +42,7 @@ impl Connects {
                 }));
             }
         }
-        ensure!(!threads.is_empty(), "nobody to connect to");
+        ensure!(!threads.is_empty(), "no target to connect to");
         Ok(Self {
             lost,
             stop,
@@ -55,7 +55,10 @@ impl Connects {
     pub(crate) fn last_lost(&self, since: Instant) -> Result<Instant> {
         let lost = self.lost.lock().unwrap_or_else(PoisonError::into_inner);
         let early = lost.iter().filter(|at| **at < since - DEADLINE).count();
-        ensure!(early == 0, "{early} connections failed while all was well");
+        ensure!(
+            early == 0,
+            "{early} connections failed while all nodes were healthy"
+        );
         Ok(lost.iter().max().copied().unwrap_or(since).max(since))
     }
 }

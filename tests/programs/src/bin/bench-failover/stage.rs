@@ -89,7 +89,7 @@ impl Stage {
     }
 
     fn leader(&self, by: &Host) -> Result<String> {
-        eventually("somebody leads", PATIENCE, || {
+        eventually("a leader is elected", PATIENCE, || {
             let format = "{{.Hostname}} {{.ManagerStatus}}";
             let nodes = swarmr(by, &["node", "ls", "--format", format])?;
             let leads = |line: &str| line.strip_suffix(" Leader").map(str::to_owned);

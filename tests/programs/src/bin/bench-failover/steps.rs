@@ -39,7 +39,7 @@ impl Steps {
         let task = task.as_str().context("a container of no task")?;
         let path = format!("/tasks/{task}");
         // Not every host is a manager.
-        let task = eventually("a manager tells of the task", PATIENCE, || {
+        let task = eventually("a manager lists the task", PATIENCE, || {
             let mut answers = hosts.iter().map(|host| host.swarmr_api()?.get(&path));
             answers.find_map(Result::ok).context("none does")
         })?;

@@ -182,7 +182,7 @@ fn completed(said: &str) -> Result<f64> {
     let mut lines = said.lines().map(str::trim);
     let line = lines.find_map(|line| line.strip_prefix("Queries completed:"));
     let count = line.and_then(|rest| rest.split_whitespace().next());
-    let count: f64 = count.context("dnsperf says nothing of queries")?.parse()?;
+    let count: f64 = count.context("dnsperf printed no query count")?.parse()?;
     ensure!(count > 0.0, "no query was answered: {said}");
     Ok(count)
 }

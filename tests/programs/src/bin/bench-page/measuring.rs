@@ -22,7 +22,7 @@ pub(crate) fn measure(swarmr: &Path, time: Duration, report: &mut Report) -> Res
     let nodes = Local::new(swarmr, 3)?;
     let begun = nodes.form(1).and_then(|()| begin(&nodes, &sleepers));
     nodes.explain(begun)?;
-    eprintln!("for {} s both are looked at", time.as_secs());
+    eprintln!("for {} s both are sampled", time.as_secs());
     let (cpu, memory) = compare(&nodes[1], &nodes[2], time)?;
     report.alone("measuring_cpu", "%", vec![cpu]);
     report.alone("measuring_memory", "MiB", memory);

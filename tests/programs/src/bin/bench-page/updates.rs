@@ -85,7 +85,7 @@ pub(crate) fn follow(nodes: &Local, changes: usize) -> Result<Vec<Duration>> {
     let base = browser.enter(&nodes[0], "http://")?;
     let mut took = Vec::new();
     for sight in Sight::ALL {
-        eprintln!("{changes} changes while somebody looks at: {sight:?}");
+        eprintln!("{changes} changes while a browser shows: {sight:?}");
         browser.go(&format!("{base}{}", sight.path(&node)))?;
         for change in (1..).take(changes) {
             thread::sleep(CALM);

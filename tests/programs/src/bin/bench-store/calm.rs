@@ -19,10 +19,10 @@ const LEADS: &str = ": leading term=";
 
 /// Adds the number of leader changes during `time`, while the leader was healthy.
 pub(crate) fn measure(swarmr: &Path, time: Duration, report: &mut Report) -> Result<()> {
-    eprintln!("all processors are taken for {} s", time.as_secs());
+    eprintln!("all CPUs are saturated for {} s", time.as_secs());
     let store = Store::new(Side::Swarmr, swarmr)?;
     let elections = store.hosts.explain(elections(&store, time))?;
-    eprintln!("  {elections} needless elections");
+    eprintln!("  {elections} unnecessary elections");
     report.alone("needless_elections", "count", vec![elections as f64]);
     Ok(())
 }

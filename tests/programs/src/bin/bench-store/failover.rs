@@ -68,7 +68,7 @@ fn lose_leaders(store: &Store, kills: usize) -> Result<Vec<Duration>> {
             missing.first()
         );
     }
-    eprintln!("  all {} acknowledged writes are there", names.len());
+    eprintln!("  all {} acknowledged writes are present", names.len());
     Ok(outages)
 }
 

@@ -74,7 +74,7 @@ impl Store {
 
     /// Waits until all managers are reachable and there is a leader.
     pub(crate) fn rest(&self) -> Result<()> {
-        eventually("the managers are at rest", REST, || match self.side {
+        eventually("the managers are stable", REST, || match self.side {
             Side::Swarmr | Side::Swarm => self.api(0)?.within(ANSWER).at_rest(MANAGERS, MANAGERS),
             Side::Etcd => self.leader(0).map(drop),
         })

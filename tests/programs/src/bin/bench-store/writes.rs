@@ -109,7 +109,7 @@ fn load_with(store: &Store, through: Through, clients: usize, time: Duration) ->
     let each = cpu().saturating_sub(before).as_secs_f64() / load.took.len() as f64;
     let share = load.cpu_share();
     eprintln!(
-        "  {clients} clients took {:.0} % of a processor, each write {:.0} µs of the managers'",
+        "  {clients} clients took {:.0} % of a CPU, each write {:.0} µs of manager CPU time",
         share * 100.0,
         each * 1e6
     );
@@ -117,7 +117,7 @@ fn load_with(store: &Store, through: Through, clients: usize, time: Duration) ->
         eprintln!("  the clients were at their limit: the managers may do more");
     }
     if store.leader(0).ok() != Some(leader) {
-        eprintln!("  another manager leads by now: some writes had a longer way");
+        eprintln!("  the leader has changed: some writes were forwarded");
     }
     Ok(load)
 }

@@ -27,7 +27,7 @@ impl Answers {
     }
 
     pub(crate) fn median_ms(&self) -> Result<f64> {
-        let median = quantile(&self.took, 0.5).context("nobody was answered")?;
+        let median = quantile(&self.took, 0.5).context("no request got a response")?;
         Ok(median.as_secs_f64() * 1_000.0)
     }
 }

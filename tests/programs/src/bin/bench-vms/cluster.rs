@@ -62,7 +62,7 @@ impl Cluster {
         if side == Side::Swarm {
             cluster.form()?;
         }
-        patiently("the cluster is whole", || {
+        patiently("all members are available", || {
             cluster.api().at_rest(MACHINES, MACHINES)
         })?;
         Ok(cluster)

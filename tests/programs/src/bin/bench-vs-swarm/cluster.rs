@@ -140,7 +140,7 @@ impl Cluster {
 
     /// Waits until `nodes` nodes are ready, every manager is reachable, and there is a leader.
     pub(crate) fn rest(&self, nodes: usize) -> Result<()> {
-        eventually("the cluster is at rest", REST, || {
+        eventually("the cluster is stable", REST, || {
             let api = self.api(0)?.within(Duration::from_secs(5));
             api.at_rest(nodes, MANAGERS)
         })

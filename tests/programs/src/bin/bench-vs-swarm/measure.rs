@@ -152,7 +152,7 @@ fn leader_failover(cluster: &Cluster, add: &mut impl FnMut(Row, f64)) -> Result<
         let first = told.recv_timeout(PATIENCE);
         stop.store(true, Ordering::Relaxed);
         joined(off)?;
-        first.context("no write was accepted after the leader's end")
+        first.context("no write was accepted after the leader was killed")
     })?;
     add(Row::LeaderFailover, ms(accepted));
     cluster.power_on(leader)?;

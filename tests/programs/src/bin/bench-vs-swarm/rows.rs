@@ -79,7 +79,7 @@ impl Row {
             Self::LeaderFailover => "leader's power lost to next accepted write",
             Self::NodeFailover => "worker's power lost to its tasks replaced",
             Self::ManagerRss => "memory of an idle leader, engine included",
-            Self::ManagerCpu => "processor of an idle leader, engine included",
+            Self::ManagerCpu => "CPU of an idle leader, engine included",
         }
     }
 }

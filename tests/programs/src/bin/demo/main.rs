@@ -38,7 +38,7 @@ fn run() -> Result<bool> {
     Ok(play(&mut stage, &STEPS, |stage| {
         println!("{}", stage.hosts.logs());
         if let Err(error) = stage.mend() {
-            println!("  not mended: {error:#}");
+            println!("  not repaired: {error:#}");
         }
     }))
 }

@@ -25,19 +25,19 @@ pub(crate) struct Stage {
 
 impl Stage {
     pub(crate) fn new(swarmr: PathBuf) -> Result<Self> {
-        println!("Making three hosts, each with a Docker engine of its own …");
+        println!("Creating three hosts, each with a Docker engine of its own …");
         let begin = Instant::now();
         let hosts = Hosts::with_engines(&Setup::swarmr(3, swarmr))?;
         for host in hosts.iter() {
             println!(
-                "  {} at {}, to look inside: nsenter -t {} -a",
+                "  {} at {}, to enter it: nsenter -t {} -a",
                 host.name(),
                 host.address(),
                 host.pid()?
             );
         }
         println!(
-            "  a client, no member of the cluster, at {}",
+            "  a client outside the cluster, at {}",
             hosts.client().address()
         );
         println!("  ready after {:.1} s", begin.elapsed().as_secs_f64());
@@ -81,14 +81,14 @@ impl Stage {
         let leader = list(&nodes)
             .iter()
             .find(|node| node["ManagerStatus"]["Leader"] == true);
-        let address = leader.context("nobody leads")?["ManagerStatus"]["Addr"].to_string();
+        let address = leader.context("there is no leader")?["ManagerStatus"]["Addr"].to_string();
         let address = address.trim_matches('"');
         let address = address
             .rsplit_once(':')
             .map_or(address, |(address, _)| address);
         self.hosts
             .by_address(address)
-            .with_context(|| format!("{address:?} is no host's address"))
+            .with_context(|| format!("{address:?} does not belong to a test host"))
     }
 
     /// Waits until `count` nodes are ready, as `by` sees it.

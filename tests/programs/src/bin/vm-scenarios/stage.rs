@@ -63,7 +63,7 @@ impl Stage {
             slots: Slots::watch(self.machines.iter().map(Machine::engine).collect(), SERVICE),
             answered: Cell::new(0),
         });
-        println!("  from now on {RATE} requests a second, writes, and looks at all containers");
+        println!("  from now on {RATE} requests a second, writes, and checks of all containers");
         Ok(())
     }
 
@@ -87,13 +87,13 @@ impl Stage {
 
     /// Returns the leader's machine.
     pub(crate) fn leader(&self) -> Result<&Machine> {
-        let address = patiently("somebody leads", || {
+        let address = patiently("a leader is elected", || {
             let mut answers = self.managers().into_iter().map(|manager| manager.leader());
             let found = answers.find_map(Result::ok);
-            found.context("no manager knows who leads")
+            found.context("no manager reports a leader")
         })?;
         let leader = self.machines.iter().find(|it| it.address() == address);
-        leader.with_context(|| format!("{address} is no machine's address"))
+        leader.with_context(|| format!("{address} does not belong to a test machine"))
     }
 
     /// Returns a machine other than `than`.
@@ -105,7 +105,7 @@ impl Stage {
     /// Waits until every manager reports all nodes ready and all managers reachable.
     pub(crate) fn rest(&self) -> Result<()> {
         for manager in self.managers() {
-            patiently("the cluster is whole", || {
+            patiently("all members are available", || {
                 manager.at_rest(MACHINES, MACHINES)
             })?;
         }
@@ -187,7 +187,7 @@ impl Stage {
         let doubled = watch.slots.doubled();
         ensure!(doubled.is_empty(), "in one slot ran {}", doubled.join("; "));
         Ok(format!(
-            "none of {requests} requests lost, none of {writes} writes so far, nothing doubled"
+            "none of {requests} requests lost, none of {writes} writes so far, no duplicate tasks"
         ))
     }
 

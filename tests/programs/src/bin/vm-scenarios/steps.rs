@@ -119,7 +119,7 @@ fn lose(stage: &Stage, lost: &Machine) -> Result<String> {
     let seconds = begin.elapsed().as_secs();
     stage.all_answered().context("after the power was cut")?;
     Ok(format!(
-        "{} replaced after {seconds} s, {} requests went with it",
+        "{} replaced after {seconds} s, {} requests were lost",
         lost.name(),
         moment.failed
     ))
