@@ -7,6 +7,7 @@ use swarmr::api::EngineAddress;
 use swarmr::cli::{self, DaemonArgs, DataplaneArgs, Parsed};
 use swarmr::daemon::dataplane::{self, DataplaneOptions};
 use swarmr::daemon::{self, DaemonOptions, LogFormat};
+use swarmr_api_types::format::escape_controls;
 
 /// Uses mimalloc because each published cluster state is allocated on one thread and freed on
 /// others, a pattern that the C library's allocator handles slowly.
@@ -44,7 +45,7 @@ fn finish(result: anyhow::Result<()>) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("swarmr: {error:#}");
+            eprintln!("swarmr: {}", escape_controls(&format!("{error:#}")));
             ExitCode::FAILURE
         }
     }

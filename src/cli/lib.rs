@@ -30,6 +30,7 @@ use args::{Cli, Command};
 use connect::context::Context;
 use connect::global::Global;
 use output::failure::{Exit, Failure};
+use output::{SafeText, escape_controls};
 
 pub use connect::options::{DaemonArgs, DataplaneArgs};
 
@@ -67,9 +68,28 @@ pub fn parse() -> Parsed {
         }) => Parsed::Dataplane(options::dataplane_args(&global, flags)),
         Ok(Cli { global, command }) => Parsed::Client(Box::new(ClientCommand { global, command })),
         Err(error) => {
+            let error = with_escaped_arguments(error, &arguments);
             // There is nowhere left to report a write error.
             drop(error.print());
             Parsed::Done(ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2)))
+        }
+    }
+}
+
+/// Makes a usage error safe to print. clap quotes arguments as they are, and a script may have taken
+/// them from another user's object, so this reproduces the error with escaped arguments.
+fn with_escaped_arguments(error: clap::Error, arguments: &[OsString]) -> clap::Error {
+    let escape = |it: &OsString| OsString::from(&*escape_controls(&it.to_string_lossy()));
+    let escaped: Vec<OsString> = arguments.iter().map(escape).collect();
+    if !error.use_stderr() || escaped == arguments {
+        return error;
+    }
+    match parse_from(&escaped) {
+        Err(escaped_error) if escaped_error.kind() == error.kind() => escaped_error,
+        _ => {
+            let text = error.to_string();
+            let text = escape_controls(text.trim_start_matches("error: ").trim_end());
+            clap::Error::raw(error.kind(), format!("{text}\n"))
         }
     }
 }
@@ -194,7 +214,7 @@ async fn dispatch(
         Command::Completion { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Cli::command(), "swarmr", &mut script);
-            context.print(&String::from_utf8_lossy(&script))
+            context.print(&SafeText::exact(String::from_utf8_lossy(&script)))
         }
     }
 }

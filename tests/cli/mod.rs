@@ -4,6 +4,7 @@ mod against_api;
 mod canned;
 mod changes;
 mod commands;
+mod control_characters;
 mod files;
 mod input;
 mod loads;

@@ -1,6 +1,7 @@
 //! Human-readable formatting, shared by the CLI and the web UI. Performs no I/O.
 
 pub mod age;
+mod escape;
 pub mod load;
 pub mod natural;
 pub mod planning;
@@ -8,6 +9,8 @@ pub mod ports;
 pub mod service;
 
 use serde::Serialize;
+
+pub use self::escape::escape_controls;
 
 /// Returns the first twelve characters of an ID, as tables show it.
 pub fn short_id(id: &str) -> &str {

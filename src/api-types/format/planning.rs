@@ -1,28 +1,30 @@
 //! Formats explanations of waiting tasks, and dry runs, as text.
 
-use std::fmt::Write as _;
-
+use super::escape_controls;
 use crate::planning::{DryRun, Explanation, Step};
 
 /// Formats why a service's tasks are waiting, node by node, with suggested fixes.
 pub fn format_explanation(explanation: &Explanation) -> String {
     let name = &explanation.service;
-    let mut text = String::new();
+    let mut lines = Vec::new();
     if explanation.waiting.is_empty() && explanation.rollout.is_empty() {
-        let _ = writeln!(text, "{name} has no pending tasks");
+        lines.push(format!("{name} has no pending tasks"));
     }
     for wait in &explanation.rollout {
-        let _ = writeln!(text, "{name}: rollout: {wait}");
+        lines.push(format!("{name}: rollout: {wait}"));
     }
     for waiting in &explanation.waiting {
-        let _ = writeln!(
-            text,
+        lines.push(format!(
             "{} ({}): {}",
             waiting.tasks.join(", "),
             waiting.image,
             waiting.reason
-        );
-        let widest = waiting.nodes.iter().map(|it| it.node.len()).max();
+        ));
+        let widest = waiting
+            .nodes
+            .iter()
+            .map(|it| escape_controls(&it.node).len())
+            .max();
         for verdict in &waiting.nodes {
             let reasons: Vec<&str> = verdict
                 .obstacles
@@ -34,53 +36,59 @@ pub fn format_explanation(explanation: &Explanation) -> String {
             } else {
                 reasons.join("; ")
             };
-            let _ = writeln!(
-                text,
+            lines.push(format!(
                 "  {:<width$}  {reasons}",
-                verdict.node,
+                escape_controls(&verdict.node),
                 width = widest.unwrap_or(0)
-            );
+            ));
         }
         if waiting.remedies.is_empty() && !waiting.nodes.is_empty() {
-            text.push_str("  no simple fix found\n");
+            lines.push("  no simple fix found".to_owned());
         }
         for remedy in &waiting.remedies {
-            let _ = writeln!(text, "  suggestion: {remedy}");
+            lines.push(format!("  suggestion: {remedy}"));
         }
     }
     if !explanation.scaling.is_empty() {
-        let _ = writeln!(text, "{name} is autoscaled:");
+        lines.push(format!("{name} is autoscaled:"));
     }
     for line in &explanation.scaling {
-        let _ = writeln!(text, "  {line}");
+        lines.push(format!("  {line}"));
     }
-    text
+    join_escaped(&lines)
 }
 
 /// Formats a dry run, one line per step.
 pub fn format_dry_run(rehearsal: &DryRun) -> String {
-    let mut text = String::new();
+    let mut lines = Vec::new();
     for step in &rehearsal.steps {
         let seconds = step.after.0 / 1_000_000_000;
-        let _ = writeln!(text, "+{seconds:<5} {}", format_step(step));
+        lines.push(format!("+{seconds:<5} {}", format_step(step)));
     }
     if rehearsal.steps.is_empty() {
-        text.push_str("no tasks would be started or stopped\n");
+        lines.push("no tasks would be started or stopped".to_owned());
     }
     if rehearsal.cut_short {
-        text.push_str("(further steps omitted)\n");
+        lines.push("(further steps omitted)".to_owned());
     }
     for waiting in &rehearsal.waiting {
-        let _ = writeln!(
-            text,
+        lines.push(format!(
             "{} would remain pending: {}",
             waiting.task, waiting.reason
-        );
+        ));
     }
     for warning in &rehearsal.warnings {
-        let _ = writeln!(text, "warning: {warning}");
+        lines.push(format!("warning: {warning}"));
     }
-    text
+    join_escaped(&lines)
+}
+
+/// Escapes each line, so that names and errors in it cannot add lines or control a terminal.
+fn join_escaped(lines: &[String]) -> String {
+    let lines = lines.iter();
+    lines
+        .map(|line| escape_controls(line).into_owned() + "\n")
+        .collect()
 }
 
 fn format_step(step: &Step) -> String {

@@ -7,6 +7,7 @@ use crate::connect::context::Context;
 use crate::output::data::Data;
 use crate::output::failure::{Exit, Failure};
 use crate::output::format::{self, Columns, ListOptions};
+use crate::output::{SafeText, safe_format};
 
 const PATH: [&str; 3] = ["swarmr", "v1", "audit"];
 
@@ -106,14 +107,19 @@ async fn verify(context: &Context) -> Result<(), Failure> {
         first, last, hash, ..
     } = &found;
     if !found.problems.is_empty() {
-        let problems = found.problems.join("\n");
+        let problems = SafeText::join(&found.problems, "\n");
         return Err(Failure::new(Exit::Error, problems).next(
             "Missing records may have been written while this manager was offline; check the other managers.",
         ));
     }
     context.print(&match last {
-        0 => "There are no records yet.\n".to_owned(),
-        _ => format!("Records {first} to {last} are intact. Hash of the last record:\n{hash}\n"),
+        0 => safe_format!("There are no records yet.\n"),
+        _ => safe_format!(
+            "Records {} to {} are intact. Hash of the last record:\n{}\n",
+            first,
+            last,
+            hash
+        ),
     })
 }
 

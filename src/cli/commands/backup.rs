@@ -20,6 +20,7 @@ use crate::connect::options::MachineFlags;
 use crate::host::check::Expected;
 use crate::host::launch;
 use crate::output::failure::Failure;
+use crate::output::{SafeText, safe_format};
 
 /// Deadline for a backup request, long enough to write, transfer and read a large cluster's state.
 const DEADLINE: Duration = Duration::from_secs(300);
@@ -147,7 +148,7 @@ async fn create(context: &Context, args: &CreateArgs) -> Result<(), Failure> {
     };
     context.print(&summary(&contents))?;
     if given.is_none() {
-        context.print(&format!(
+        context.print(&safe_format!(
             "\nYou need this key to restore the backup. It is not stored anywhere else:\n\n    {}\n",
             key.reveal()
         ))?;
@@ -203,7 +204,7 @@ pub(crate) async fn restore(
     let target = target(&["swarmr", "v1", "restore"], &query);
     let restored: Restored = client.post_file(&target, file).await?;
     context.print(&summary(&restored.contents))?;
-    context.print(&format!(
+    context.print(&safe_format!(
         "\nNode {} is now the only manager. Nodes that can reach it at a previous manager's address reconnect \
          automatically;\nother nodes must rejoin (swarmr leave --force, swarmr join).\n",
         restored.node
@@ -216,7 +217,7 @@ async fn check(context: &Context, file: &Path, key: &BackupKey) -> Result<Conten
     Ok(client.post_file(&target, read(file)?).await?)
 }
 
-fn summary(contents: &Contents) -> String {
+fn summary(contents: &Contents) -> SafeText {
     let Contents {
         cluster,
         taken_at,
@@ -228,10 +229,19 @@ fn summary(contents: &Contents) -> String {
         secrets,
         configs,
     } = contents;
-    format!(
-        "Cluster {cluster} at {taken_at} (Raft log entry {index}):\n\
-         {nodes} nodes, {services} services with {tasks} tasks, {networks} networks, {secrets} secrets, \
-         {configs} configs\n"
+    safe_format!(
+        "Cluster {} at {} (Raft log entry {}):\n\
+         {} nodes, {} services with {} tasks, {} networks, {} secrets, \
+         {} configs\n",
+        cluster,
+        taken_at,
+        index,
+        nodes,
+        services,
+        tasks,
+        networks,
+        secrets,
+        configs
     )
 }
 

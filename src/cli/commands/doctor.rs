@@ -1,7 +1,6 @@
 //! `swarmr network doctor`.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::time::Duration;
 
 use clap::Args;
@@ -11,7 +10,7 @@ use swarmr_client::target;
 
 use crate::connect::context::Context;
 use crate::output::failure::Failure;
-use crate::output::{table, text};
+use crate::output::{SafeText, safe_format, safe_writeln, table};
 
 /// Deadline for all nodes to check and repair their networks.
 const DEADLINE: Duration = Duration::from_secs(90);
@@ -35,7 +34,10 @@ pub(crate) async fn run(context: &Context, args: DoctorArgs) -> Result<(), Failu
         .map_err(|error| Failure::error(format!("cannot decode the response: {error}")))?;
     nodes.sort_by(|left, right| natural::compare(name(left), name(right)));
     match args.format {
-        Some(_) => context.print(&format!("{}\n", String::from_utf8_lossy(&reply).trim()))?,
+        Some(_) => context.print(&SafeText::exact(format!(
+            "{}\n",
+            String::from_utf8_lossy(&reply).trim()
+        )))?,
         None => context.print(&screen(&nodes))?,
     }
     verdict(&nodes)
@@ -58,15 +60,20 @@ fn verdict(nodes: &[NodeReport]) -> Result<(), Failure> {
     Err(failure.next("\"swarmr network doctor\" without --dry-run repairs differences; \"swarmr status\" shows other problems."))
 }
 
-fn screen(nodes: &[NodeReport]) -> String {
-    text(|text| {
-        text.push_str(&table::align(&rows(nodes)));
+fn screen(nodes: &[NodeReport]) -> SafeText {
+    SafeText::build(|text| {
+        text.push(&table::align(&rows(nodes)));
         let encrypting = encrypting(nodes);
         if !encrypting.is_empty() {
-            text.push('\n');
+            text.push_line("");
         }
         for (way, names) in encrypting {
-            writeln!(text, "Networks are encrypted {way} on {}", names.join(", "))?;
+            safe_writeln!(
+                text,
+                "Networks are encrypted {} on {}",
+                way,
+                names.join(", ")
+            );
         }
         let mended = nodes.iter().flat_map(|node| {
             let mended = node.examination.mended.iter();
@@ -74,18 +81,18 @@ fn screen(nodes: &[NodeReport]) -> String {
         });
         for (number, (node, mended)) in mended.enumerate() {
             if number == 0 {
-                writeln!(text, "\nRecent automatic repairs")?;
+                safe_writeln!(text, "\nRecent automatic repairs");
             }
             let (at, drift) = (mended.at, &mended.drift);
-            writeln!(
+            safe_writeln!(
                 text,
-                "  {at}  {}  {}: {}",
+                "  {}  {}  {}: {}",
+                at,
                 name(node),
                 drift.part,
                 drift.what
-            )?;
+            );
         }
-        Ok(())
     })
 }
 
@@ -101,8 +108,8 @@ fn encrypting(nodes: &[NodeReport]) -> BTreeMap<&str, Vec<&str>> {
     ways
 }
 
-fn rows(nodes: &[NodeReport]) -> Vec<String> {
-    let mut rows = vec!["NODE\tPART\tSTATE\tACTION".to_owned()];
+fn rows(nodes: &[NodeReport]) -> Vec<SafeText> {
+    let mut rows = vec![safe_format!("NODE\tPART\tSTATE\tACTION")];
     for node in nodes {
         let (before, examination) = (rows.len(), &node.examination);
         let new = examination.remaining.iter();
@@ -113,14 +120,20 @@ fn rows(nodes: &[NodeReport]) -> Vec<String> {
                 false => "repaired",
             };
             let (part, what) = (&drift.part, &drift.what);
-            rows.push(format!("{}\t{part}\t{state}\t{what}", name(node)));
+            rows.push(safe_format!(
+                "{}\t{}\t{}\t{}",
+                name(node),
+                part,
+                state,
+                what
+            ));
         }
         let unknown = examination.problems.iter().chain(Some(&node.error));
         for problem in unknown.filter(|problem| !problem.is_empty()) {
-            rows.push(format!("{}\t-\tunknown\t{problem}", name(node)));
+            rows.push(safe_format!("{}\t-\tunknown\t{}", name(node), problem));
         }
         if before == rows.len() {
-            rows.push(format!("{}\t-\tok\t", name(node)));
+            rows.push(safe_format!("{}\t-\tok\t", name(node)));
         }
     }
     rows

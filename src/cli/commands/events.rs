@@ -12,7 +12,7 @@ use crate::connect::context::{Context, filter, filters};
 use crate::output::data::Data;
 use crate::output::failure::Failure;
 use crate::output::template::Template;
-use crate::output::text;
+use crate::output::{Printable as _, SafeText, text};
 
 #[derive(Debug, Args)]
 #[command(
@@ -71,16 +71,18 @@ pub(crate) async fn run(context: &Context, args: EventsArgs) -> Result<(), Failu
 }
 
 impl Style {
-    fn write(&self, line: &[u8]) -> Result<String, Failure> {
+    fn write(&self, line: &[u8]) -> Result<SafeText, Failure> {
         let unclear = |error| Failure::error(format!("cannot decode an event: {error}"));
         match self {
             Self::Text => serde_json::from_slice(line)
-                .map(|event| format_event(&event))
+                .map(|event| format_event(&event).to_output())
                 .map_err(unclear),
-            Self::Json => Ok(String::from_utf8_lossy(line).into_owned()),
+            Self::Json => Ok(SafeText::exact(String::from_utf8_lossy(line))),
             Self::Template(template) => {
                 let event: Data = serde_json::from_slice(line).map_err(unclear)?;
-                Ok(template.render_object(&event, "Event")? + "\n")
+                Ok(SafeText::exact(
+                    template.render_object(&event, "Event")? + "\n",
+                ))
             }
         }
     }

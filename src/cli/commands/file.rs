@@ -1,7 +1,6 @@
 //! `swarmr config …` and `swarmr secret …`, which share one implementation.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::io::Read as _;
 use std::path::Path;
 
@@ -20,7 +19,7 @@ use crate::output::data::Data;
 use crate::output::failure::Failure;
 use crate::output::format::{self, Columns};
 use crate::output::template::LABEL;
-use crate::output::{terminal, text};
+use crate::output::{SafeText, safe_writeln, terminal};
 
 /// Selects whether a command operates on configs or on secrets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -289,8 +288,8 @@ fn aged(then: Timestamp, now: Timestamp) -> String {
 async fn inspect(context: &Context, kind: Kind, args: InspectArgs) -> Result<(), Failure> {
     if args.pretty || args.format.as_deref() == Some("pretty") {
         let (files, failures) = context.get_each(kind.path(), &args.names, &[]).await;
-        let texts: Vec<String> = files.iter().map(|file| pretty(kind, file)).collect();
-        context.print(&texts.join("\n"))?;
+        let texts = files.iter().map(|file| pretty(kind, file));
+        context.print(&SafeText::join(texts, "\n"))?;
         return Failure::join(failures);
     }
     let (files, failures) = context
@@ -299,34 +298,34 @@ async fn inspect(context: &Context, kind: Kind, args: InspectArgs) -> Result<(),
     context.print_inspected(&files, "File", failures, args.format.as_deref())
 }
 
-fn pretty(kind: Kind, file: &File) -> String {
-    text(|text| write_file(text, kind, file))
+fn pretty(kind: Kind, file: &File) -> SafeText {
+    SafeText::build(|text| write_file(text, kind, file))
 }
 
-fn write_file(text: &mut String, kind: Kind, file: &File) -> std::fmt::Result {
+fn write_file(text: &mut SafeText, kind: Kind, file: &File) {
     // Docker pads the config and secret layouts differently.
     let (gap, at) = match kind {
         Kind::Config => ("\t\t\t", "            \t"),
         Kind::Secret => ("              ", "        "),
     };
-    writeln!(text, "ID:{gap}{}", file.id)?;
-    writeln!(text, "Name:{gap}{}", file.spec.name)?;
+    text.push_line(&SafeText::join(["ID:", file.id.as_str()], gap));
+    text.push_line(&SafeText::join(["Name:", file.spec.name.as_str()], gap));
     if !file.spec.labels.is_empty() {
-        writeln!(text, "Labels:")?;
+        safe_writeln!(text, "Labels:");
         for (key, value) in &file.spec.labels {
-            writeln!(text, " - {key}={value}")?;
+            safe_writeln!(text, " - {}={}", key, value);
         }
     }
     if kind == Kind::Secret {
-        writeln!(text, "Driver:            ")?;
+        safe_writeln!(text, "Driver:            ");
     }
     let created = age::go_instant(file.meta.created_at);
-    writeln!(text, "Created at:{at}{created}")?;
+    text.push_line(&SafeText::join(["Created at:", created.as_str()], at));
     let updated = age::go_instant(file.meta.updated_at);
-    writeln!(text, "Updated at:{at}{updated}")?;
-    match &file.spec.data {
-        Some(data) => writeln!(text, "Data:\n{}", String::from_utf8_lossy(&data.0)),
-        None => Ok(()),
+    text.push_line(&SafeText::join(["Updated at:", updated.as_str()], at));
+    if let Some(data) = &file.spec.data {
+        text.push_line("Data:");
+        text.push_line(&SafeText::exact(String::from_utf8_lossy(&data.0)));
     }
 }
 

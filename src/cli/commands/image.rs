@@ -1,6 +1,5 @@
 //! `swarmr image …`: manages images on all nodes. An image on any node can run on every node.
 
-use std::fmt::Write as _;
 use std::path::Path;
 
 use clap::{Args, Subcommand};
@@ -16,7 +15,7 @@ use crate::connect::context::Context;
 use crate::output::data::Data;
 use crate::output::failure::{Exit, Failure};
 use crate::output::format::{self, Columns, ListOptions};
-use crate::output::{short_id, size};
+use crate::output::{Printable as _, SafeText, safe_format, short_id, size};
 
 /// Size of the read buffer for image archives.
 const CHUNK_BYTES: usize = 1 << 18;
@@ -108,8 +107,8 @@ async fn load(context: &Context, args: &LoadArgs) -> Result<(), Failure> {
 }
 
 /// Extracts the engine's messages about the loaded images, or the error that it reported.
-fn loaded(reply: &[u8]) -> Result<String, Failure> {
-    let mut text = String::new();
+fn loaded(reply: &[u8]) -> Result<SafeText, Failure> {
+    let mut text = SafeText::default();
     for progress in serde_json::Deserializer::from_slice(reply).into_iter::<Progress>() {
         let progress = progress.map_err(|error| {
             Failure::error(format!("cannot decode the engine's response: {error}"))
@@ -118,7 +117,7 @@ fn loaded(reply: &[u8]) -> Result<String, Failure> {
             return Err(Failure::error(progress.error)
                 .next("The file must be an archive from \"docker save\"."));
         }
-        text.push_str(&progress.stream);
+        text.push(&progress.stream.to_output());
     }
     Ok(text)
 }
@@ -191,9 +190,9 @@ fn removal_failure(image: &str, errors: &[NodeError]) -> Option<Failure> {
     if errors.is_empty() {
         return None;
     }
-    let mut text = format!("cannot remove {image} from some nodes:");
+    let mut text = safe_format!("cannot remove {} from some nodes:", image);
     for NodeError { hostname, error } in errors {
-        let _ = write!(text, "\n  {hostname}: {error}");
+        text.push(&safe_format!("\n  {}: {}", hostname, error));
     }
     Some(Failure::new(Exit::Conflict, text).next("Remove the containers that use it first."))
 }

@@ -7,6 +7,7 @@ use swarmr_api_types::audit::{Operation, Outcome};
 use swarmr_client::target;
 
 use crate::connect::context::Context;
+use crate::output::SafeText;
 use crate::output::failure::{Exit, Failure};
 
 /// Poll interval while the operation is pending.
@@ -39,7 +40,10 @@ pub(crate) async fn run(context: &Context, args: &OperationArgs) -> Result<(), F
     }
     if args.format.is_some() {
         let json = context.client.get_bytes(&target(&path, &[])).await?;
-        context.print(&format!("{}\n", String::from_utf8_lossy(&json)))?;
+        context.print(&SafeText::exact(format!(
+            "{}\n",
+            String::from_utf8_lossy(&json)
+        )))?;
     }
     let exit = match found.outcome {
         Outcome::Done if args.format.is_some() => return Ok(()),

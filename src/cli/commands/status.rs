@@ -1,7 +1,5 @@
 //! `swarmr status`: a one-screen summary of the cluster.
 
-use std::fmt::Write as _;
-
 use clap::Args;
 use swarmr_api_types::format::age;
 use swarmr_api_types::status::{StatusNode, StatusReport};
@@ -11,7 +9,7 @@ use crate::connect::context::Context;
 use crate::output::data::Data;
 use crate::output::failure::Failure;
 use crate::output::template::Template;
-use crate::output::{go_types, table, text};
+use crate::output::{SafeText, go_types, safe_format, safe_writeln, table};
 
 #[derive(Debug, Args)]
 pub(crate) struct StatusArgs {
@@ -29,36 +27,37 @@ pub(crate) async fn run(context: &Context, args: StatusArgs) -> Result<(), Failu
         }
         Some("json") => {
             let report: Data = context.client.get(&target).await?;
-            context.print(&format!("{}\n", report.to_pretty_json()))
+            context.print(&SafeText::exact(report.to_pretty_json() + "\n"))
         }
         Some(template) => {
             let report: Data = context.client.get(&target).await?;
             let text = Template::parse(template)?.render_object(&report, go_types::ANY)?;
-            context.print(&format!("{text}\n"))
+            context.print(&SafeText::exact(text + "\n"))
         }
     }
 }
 
-fn screen(report: &StatusReport) -> String {
-    text(|text| write_screen(text, report))
+fn screen(report: &StatusReport) -> SafeText {
+    SafeText::build(|text| write_screen(text, report))
 }
 
-fn write_screen(text: &mut String, report: &StatusReport) -> std::fmt::Result {
+fn write_screen(text: &mut SafeText, report: &StatusReport) {
     if matches!(report.role.as_str(), "locked" | "twin") {
-        return write_problems(text, report);
+        write_problems(text, report);
+        return;
     }
     if report.cluster.is_empty() {
-        writeln!(
+        safe_writeln!(
             text,
             "This node is not part of a cluster. Use \"swarmr init\" to create one, or \"swarmr join\"."
-        )?;
-        return Ok(());
+        );
+        return;
     }
-    writeln!(text, "Cluster:  {}", report.cluster)?;
-    writeln!(text, "Node:     {} ({})", report.node, report.role)?;
+    safe_writeln!(text, "Cluster:  {}", report.cluster);
+    safe_writeln!(text, "Node:     {} ({})", report.node, report.role);
     match report.locks_managers {
-        Some(true) => writeln!(text, "Keys:     locked")?,
-        Some(false) => writeln!(text, "Keys:     on the managers' disks, next to the data")?,
+        Some(true) => safe_writeln!(text, "Keys:     locked"),
+        Some(false) => safe_writeln!(text, "Keys:     on the managers' disks, next to the data"),
         None => {}
     }
     // Workers know neither the leader nor whether there is a quorum.
@@ -70,73 +69,79 @@ fn write_screen(text: &mut String, report: &StatusReport) -> std::fmt::Result {
         } else {
             "   NO QUORUM: the cluster cannot accept changes"
         };
-        writeln!(text, "Leader:   {leader}{quorum}")?;
+        safe_writeln!(text, "Leader:   {}{}", leader, quorum);
     }
     if let Some(autopilot) = &report.autopilot {
-        writeln!(text, "Managers: {autopilot}")?;
+        safe_writeln!(text, "Managers: {}", autopilot);
     }
     for (heading, nodes) in [("Managers", &report.managers), ("Workers", &report.workers)] {
         if !nodes.is_empty() {
-            write!(text, "\n{heading}\n{}", nodes_table(nodes))?;
+            safe_writeln!(text, "\n{}", heading);
+            text.push(&nodes_table(nodes));
         }
     }
     if !report.converging.is_empty() {
-        writeln!(text, "\nConverging")?;
+        safe_writeln!(text, "\nConverging");
         for line in &report.converging {
-            writeln!(text, "  {line}")?;
+            safe_writeln!(text, "  {}", line);
         }
     }
-    write_problems(text, report)?;
-    write_alerts(text, report)?;
+    write_problems(text, report);
+    write_alerts(text, report);
     let is_well = report.problems.is_empty()
         && report.converging.is_empty()
         && report.alerts.is_empty()
         && report.are_managers_ready();
     if is_manager && report.has_quorum && is_well {
-        writeln!(text, "\nThe cluster is healthy.")?;
+        safe_writeln!(text, "\nThe cluster is healthy.");
     }
-    Ok(())
 }
 
-fn nodes_table(nodes: &[StatusNode]) -> String {
-    let mut lines = vec!["  HOSTNAME\tADDRESS\tSTATE\tAVAILABILITY\tTASKS".to_owned()];
+fn nodes_table(nodes: &[StatusNode]) -> SafeText {
+    let mut lines = vec![safe_format!(
+        "  HOSTNAME\tADDRESS\tSTATE\tAVAILABILITY\tTASKS"
+    )];
     lines.extend(nodes.iter().map(|node| {
-        format!(
+        safe_format!(
             "  {}\t{}\t{}\t{}\t{}",
-            node.hostname, node.addr, node.state, node.availability, node.tasks
+            node.hostname,
+            node.addr,
+            node.state,
+            node.availability,
+            node.tasks
         )
     }));
     table::align(&lines)
 }
 
-fn write_problems(text: &mut String, report: &StatusReport) -> std::fmt::Result {
+fn write_problems(text: &mut SafeText, report: &StatusReport) {
     if !report.problems.is_empty() {
-        writeln!(text, "\nProblems")?;
+        safe_writeln!(text, "\nProblems");
         for problem in &report.problems {
-            writeln!(text, "  {}", problem.what)?;
+            safe_writeln!(text, "  {}", problem.what);
             if !problem.next.is_empty() {
-                writeln!(text, "    -> {}", problem.next)?;
+                safe_writeln!(text, "    -> {}", problem.next);
             }
         }
     }
     for warning in &report.warnings {
-        writeln!(text, "\nWarning: {warning}")?;
+        safe_writeln!(text, "\nWarning: {}", warning);
     }
-    Ok(())
 }
 
 /// Lists the firing alerts. The problems above already give their descriptions and fixes.
-fn write_alerts(text: &mut String, report: &StatusReport) -> std::fmt::Result {
+fn write_alerts(text: &mut SafeText, report: &StatusReport) {
     if report.alerts.is_empty() {
-        return Ok(());
+        return;
     }
-    let mut lines = vec!["  SEVERITY\tALERT\tABOUT\tSINCE".to_owned()];
+    let mut lines = vec![safe_format!("  SEVERITY\tALERT\tABOUT\tSINCE")];
     lines.extend(report.alerts.iter().map(|alert| {
         let since = age::in_words(report.at - alert.since);
         let (severity, id, about) = (alert.severity.word(), &alert.id, &alert.about);
-        format!("  {severity}\t{id}\t{about}\t{since}")
+        safe_format!("  {}\t{}\t{}\t{}", severity, id, about, since)
     }));
-    write!(text, "\nAlerts\n{}", table::align(&lines))
+    safe_writeln!(text, "\nAlerts");
+    text.push(&table::align(&lines));
 }
 
 #[cfg(test)]

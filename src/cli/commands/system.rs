@@ -1,7 +1,5 @@
 //! `swarmr info`, `version`, `openapi`.
 
-use std::fmt::Write as _;
-
 use clap::Args;
 use swarmr_api_types::{EngineVersion, SwarmInfo};
 
@@ -9,7 +7,7 @@ use crate::connect::context::Context;
 use crate::output::data::Data;
 use crate::output::failure::Failure;
 use crate::output::template::Template;
-use crate::output::{go_types, text};
+use crate::output::{SafeText, go_types, safe_format, safe_writeln};
 
 #[derive(Debug, Args)]
 pub(crate) struct InfoArgs {
@@ -33,20 +31,20 @@ pub(crate) async fn info(context: &Context, args: InfoArgs) -> Result<(), Failur
     }
 }
 
-fn formatted(data: &Data, go_type: &str, format: &str) -> Result<String, Failure> {
+fn formatted(data: &Data, go_type: &str, format: &str) -> Result<SafeText, Failure> {
     let template = match format {
         "json" => "{{json .}}",
         template => template,
     };
     let text = Template::parse(template)?.render_object(data, go_type)?;
-    Ok(format!("{text}\n"))
+    Ok(SafeText::exact(text + "\n"))
 }
 
-fn info_screen(info: &Data, swarm: &SwarmInfo) -> String {
-    text(|text| write_info(text, info, swarm))
+fn info_screen(info: &Data, swarm: &SwarmInfo) -> SafeText {
+    SafeText::build(|text| write_info(text, info, swarm))
 }
 
-fn write_info(text: &mut String, info: &Data, swarm: &SwarmInfo) -> std::fmt::Result {
+fn write_info(text: &mut SafeText, info: &Data, swarm: &SwarmInfo) {
     let fields = [
         ("Server Version", "ServerVersion"),
         ("Storage Driver", "Driver"),
@@ -68,54 +66,58 @@ fn write_info(text: &mut String, info: &Data, swarm: &SwarmInfo) -> std::fmt::Re
     ];
     for (heading, field) in fields {
         if let Some(value) = info.get(field) {
-            writeln!(text, "{heading}: {}", go_types::typed(value, go_types::ANY))?;
+            safe_writeln!(
+                text,
+                "{}: {}",
+                heading,
+                go_types::typed(value, go_types::ANY)
+            );
         }
     }
-    write_swarm(text, swarm)
+    write_swarm(text, swarm);
 }
 
-fn write_swarm(text: &mut String, swarm: &SwarmInfo) -> std::fmt::Result {
-    writeln!(text, "Swarm: {}", swarm.local_node_state)?;
+fn write_swarm(text: &mut SafeText, swarm: &SwarmInfo) {
+    safe_writeln!(text, "Swarm: {}", swarm.local_node_state);
     if !swarm.error.is_empty() {
-        writeln!(text, " Error: {}", swarm.error)?;
+        safe_writeln!(text, " Error: {}", swarm.error);
     }
     if swarm.node_id.is_empty() {
-        return Ok(());
+        return;
     }
-    writeln!(text, " NodeID: {}", swarm.node_id)?;
-    writeln!(text, " Is Manager: {}", swarm.control_available)?;
+    safe_writeln!(text, " NodeID: {}", swarm.node_id);
+    safe_writeln!(text, " Is Manager: {}", swarm.control_available);
     if let Some(cluster) = &swarm.cluster {
-        writeln!(text, " ClusterID: {}", cluster.id)?;
-        writeln!(text, " Managers: {}", swarm.managers)?;
+        safe_writeln!(text, " ClusterID: {}", cluster.id);
+        safe_writeln!(text, " Managers: {}", swarm.managers);
         if let Some(autopilot) = cluster.spec.autopilot() {
-            writeln!(text, " Desired Managers: {}", autopilot.managers)?;
+            safe_writeln!(text, " Desired Managers: {}", autopilot.managers);
         }
-        writeln!(text, " Nodes: {}", swarm.nodes)?;
+        safe_writeln!(text, " Nodes: {}", swarm.nodes);
         let pools: Vec<String> = cluster
             .default_addr_pool
             .iter()
             .map(ToString::to_string)
             .collect();
-        writeln!(text, " Default Address Pool: {}", pools.join("  "))?;
-        writeln!(text, " SubnetSize: {}", cluster.subnet_size)?;
-        writeln!(text, " Data Path Port: {}", cluster.data_path_port)?;
+        safe_writeln!(text, " Default Address Pool: {}", pools.join("  "));
+        safe_writeln!(text, " SubnetSize: {}", cluster.subnet_size);
+        safe_writeln!(text, " Data Path Port: {}", cluster.data_path_port);
     }
-    writeln!(text, " Node Address: {}", swarm.node_addr)?;
+    safe_writeln!(text, " Node Address: {}", swarm.node_addr);
     if let Some(managers) = &swarm.remote_managers {
-        writeln!(text, " Manager Addresses:")?;
+        safe_writeln!(text, " Manager Addresses:");
         let mut addresses: Vec<&str> = managers
             .iter()
             .map(|manager| manager.addr.as_str())
             .collect();
         addresses.sort_unstable();
         for address in addresses {
-            writeln!(text, "  {address}")?;
+            safe_writeln!(text, "  {}", address);
         }
     }
     for warning in &swarm.warnings {
-        writeln!(text, "WARNING: {warning}")?;
+        safe_writeln!(text, "WARNING: {}", warning);
     }
-    Ok(())
 }
 
 pub(crate) async fn version(context: &Context, args: VersionArgs) -> Result<(), Failure> {
@@ -136,7 +138,7 @@ pub(crate) async fn version(context: &Context, args: VersionArgs) -> Result<(), 
         context.print(&formatted(&both, "Versions", format)?)?;
         return server.map(drop);
     }
-    context.print(&format!(
+    context.print(&safe_format!(
         "Client:\n Version:      {}\n OS/Arch:      {}/{}\n",
         env!("CARGO_PKG_VERSION"),
         std::env::consts::OS,
@@ -146,20 +148,20 @@ pub(crate) async fn version(context: &Context, args: VersionArgs) -> Result<(), 
     context.print(&server_version(&server))
 }
 
-fn server_version(server: &EngineVersion) -> String {
-    text(|text| {
-        writeln!(text, "\nServer:\n Version:      {}", server.version)?;
-        writeln!(
+fn server_version(server: &EngineVersion) -> SafeText {
+    SafeText::build(|text| {
+        safe_writeln!(text, "\nServer:\n Version:      {}", server.version);
+        safe_writeln!(
             text,
             " API version:  {} (minimum version {})",
-            server.api_version, server.min_api_version
-        )?;
-        writeln!(text, " OS/Arch:      {}/{}", server.os, server.arch)?;
+            server.api_version,
+            server.min_api_version
+        );
+        safe_writeln!(text, " OS/Arch:      {}/{}", server.os, server.arch);
         for component in &server.components {
-            writeln!(text, " {}:", component.name)?;
-            writeln!(text, "  Version:     {}", component.version)?;
+            safe_writeln!(text, " {}:", component.name);
+            safe_writeln!(text, "  Version:     {}", component.version);
         }
-        Ok(())
     })
 }
 
@@ -167,7 +169,7 @@ fn server_version(server: &EngineVersion) -> String {
 pub(crate) fn openapi(context: &Context, document: &serde_json::Value) -> Result<(), Failure> {
     let written = serde_json::to_string_pretty(document);
     let text = written.map_err(|error| Failure::error(error.to_string()))?;
-    context.print(&format!("{text}\n"))
+    context.print(&SafeText::exact(text + "\n"))
 }
 
 #[cfg(test)]

@@ -256,7 +256,9 @@ mod tests {
             indented: true,
         };
         let rows = rows(tasks, names, shape, now);
-        format::list(COLUMNS, &rows, ListOptions::default()).unwrap()
+        format::list(COLUMNS, &rows, ListOptions::default())
+            .unwrap()
+            .to_string()
     }
 
     #[test]

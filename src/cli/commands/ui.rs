@@ -9,6 +9,7 @@ use swarmr_spec::Nanos;
 use super::client::{RoleWord, lifetime};
 use crate::connect::context::Context;
 use crate::output::failure::Failure;
+use crate::output::{SafeText, safe_format};
 
 #[derive(Debug, Args)]
 pub(crate) struct UiArgs {
@@ -35,26 +36,29 @@ pub(crate) async fn run(context: &Context, args: UiArgs) -> Result<(), Failure> 
     Ok(())
 }
 
-fn advice(opened: &PageLinks) -> String {
+fn advice(opened: &PageLinks) -> SafeText {
     let lifetime = age::in_words(opened.lifetime).to_lowercase();
-    let mut advice = format!(
-        "\nOpen it in a browser within 10 minutes. It signs in one browser, as {}, for {lifetime}.",
-        opened.role
+    let mut advice = safe_format!(
+        "\nOpen it in a browser within 10 minutes. It signs in one browser, as {}, for {}.",
+        opened.role,
+        lifetime
     );
     let local = opened.links.iter().find_map(|link| {
         let address = link.strip_prefix("http://")?.split('/').next()?;
         Some(address.rsplit_once(':')?.1)
     });
     if let Some(port) = local {
-        advice.push_str(&format!(
-            "\nFrom another host, first run: ssh -L {port}:127.0.0.1:{port} THIS-HOST"
+        advice.push(&safe_format!(
+            "\nFrom another host, first run: ssh -L {}:127.0.0.1:{} THIS-HOST",
+            port,
+            port
         ));
     }
     if opened.links.iter().any(|link| link.starts_with("https:")) {
-        advice.push_str(
+        advice.push(&safe_format!(
             "\nBrowsers show a certificate warning for the https link unless you import the cluster's root CA (ca.pem \
-             from \"swarmr client create\").",
-        );
+             from \"swarmr client create\")."
+        ));
     }
     advice
 }

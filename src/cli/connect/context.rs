@@ -5,8 +5,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde::de::DeserializeOwned;
 
+use crate::output::Printable;
 use crate::output::data::Data;
-use crate::output::escape_controls;
 use crate::output::failure::{Exit, Failure};
 use crate::output::format::ListOptions;
 use swarmr_api_types::SwarmInfo;
@@ -36,14 +36,15 @@ impl Context {
         Timestamp(i64::try_from(since_epoch.as_nanos()).unwrap_or(i64::MAX))
     }
 
-    /// Writes data to standard output.
-    pub(crate) fn print(&self, text: &str) -> Result<(), Failure> {
+    /// Writes data to standard output. A plain string is escaped, except for its final line break.
+    pub(crate) fn print(&self, text: &(impl Printable + ?Sized)) -> Result<(), Failure> {
         write(text).map_err(|error| Failure::from_stdout_error(&error))
     }
 
-    /// Writes a message to standard error, ignoring write errors.
-    pub(crate) fn say(&self, text: &str) {
-        drop(writeln!(io::stderr(), "{}", escape_controls(text)));
+    /// Writes a message and a line break to standard error, ignoring write errors. A plain string is
+    /// escaped.
+    pub(crate) fn say(&self, text: &(impl Printable + ?Sized)) {
+        drop(writeln!(io::stderr(), "{}", text.to_safe_text()));
     }
 
     /// Sends `GET /path…?query` and decodes the response.
@@ -126,9 +127,9 @@ impl Context {
     }
 }
 
-fn write(text: &str) -> io::Result<()> {
+fn write(text: &(impl Printable + ?Sized)) -> io::Result<()> {
     let mut out = io::stdout().lock();
-    out.write_all(text.as_bytes())?;
+    out.write_all(text.to_output().as_bytes())?;
     out.flush()
 }
 

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use super::context::Context;
 use super::endpoint::context_id;
 use crate::output::failure::Failure;
+use crate::output::safe_format;
 
 const NAME: &str = "swarmr";
 /// Distinguishes our context from one of the same name that a user created.
@@ -35,16 +36,19 @@ pub(crate) fn create(context: &Context, socket: &Path, is_quiet: bool) {
         return;
     }
     context.say(&match is_usable {
-        true => format!(
-            "\nTo use the docker command with this cluster, add \"--context {NAME}\", or make that the default:\n\n    \
-             docker context use {NAME}"
+        true => safe_format!(
+            "\nTo use the docker command with this cluster, add \"--context {}\", or make that the default:\n\n    \
+             docker context use {}",
+            NAME,
+            NAME
         ),
-        false => format!(
-            "\nTo use the docker command with this cluster:\n\n    export DOCKER_HOST={host}"
+        false => safe_format!(
+            "\nTo use the docker command with this cluster:\n\n    export DOCKER_HOST={}",
+            host
         ),
     });
     if let Some(user) = stores.iter().find_map(|store| store.owner.as_ref()) {
-        context.say(&format!(
+        context.say(&safe_format!(
             "\nWithout sudo, {} must be in the group swarmr, which is equivalent to root access.",
             user.name
         ));

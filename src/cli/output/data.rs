@@ -8,6 +8,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Number;
 use swarmr_spec::service::Labels;
 
+use super::escape_controls;
+
 /// One JSON value.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(crate) enum Data {
@@ -30,6 +32,24 @@ impl Data {
                 .find(|(name, _)| name == key)
                 .map(|(_, value)| value),
             _ => None,
+        }
+    }
+
+    /// Returns a copy in which the control characters of all strings and keys are escaped.
+    pub(crate) fn escaped(&self) -> Self {
+        let escape = |text: &str| escape_controls(text).into_owned();
+        match self {
+            Self::Text(text) => Self::Text(escape(text)),
+            Self::List(items) => Self::List(items.iter().map(Self::escaped).collect()),
+            Self::Map(entries) => {
+                let entries = entries.iter();
+                Self::Map(
+                    entries
+                        .map(|(key, it)| (escape(key), it.escaped()))
+                        .collect(),
+                )
+            }
+            Self::Null | Self::Bool(_) | Self::Number(_) => self.clone(),
         }
     }
 

@@ -11,8 +11,8 @@ use swarmr_client::ClientError;
 use swarmr_client::deploy::DeployError;
 use swarmr_spec::parse::ParseError;
 
-use super::escape_controls;
 use super::template::TemplateError;
+use super::{Printable, SafeText};
 
 /// Exit codes. Scripts rely on them, so they must stay stable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -83,25 +83,25 @@ impl From<Exit> for ExitCode {
 pub(crate) struct Failure {
     pub(crate) exit: Exit,
     /// What failed, in lower case and without a final full stop.
-    pub(crate) message: String,
+    pub(crate) message: SafeText,
     /// The suggested next step.
-    pub(crate) next: Option<String>,
+    pub(crate) next: Option<SafeText>,
 }
 
 impl Failure {
-    pub(crate) fn new(exit: Exit, message: impl Into<String>) -> Self {
+    pub(crate) fn new(exit: Exit, message: impl Printable) -> Self {
         Self {
             exit,
-            message: message.into(),
+            message: message.to_safe_text(),
             next: None,
         }
     }
 
-    pub(crate) fn error(message: impl Into<String>) -> Self {
+    pub(crate) fn error(message: impl Printable) -> Self {
         Self::new(Exit::Error, message)
     }
 
-    pub(crate) fn usage(message: impl Into<String>) -> Self {
+    pub(crate) fn usage(message: impl Printable) -> Self {
         Self::new(Exit::Usage, message)
     }
 
@@ -115,13 +115,20 @@ impl Failure {
     }
 
     #[must_use]
-    pub(crate) fn next(mut self, next: impl Into<String>) -> Self {
-        self.next = Some(next.into());
+    pub(crate) fn next(mut self, next: impl Printable) -> Self {
+        self.next = Some(next.to_safe_text());
+        self
+    }
+
+    /// Prefixes the message with the name of the object that it is about.
+    #[must_use]
+    pub(crate) fn about(mut self, name: &str) -> Self {
+        self.message = SafeText::join([name.to_safe_text(), self.message], ": ");
         self
     }
 
     /// Formats the failure: one `swarmr: …` line for each error, followed by the next step.
-    pub(crate) fn report(&self) -> String {
+    pub(crate) fn report(&self) -> SafeText {
         let mut text = String::new();
         for line in self.message.lines() {
             // Indented lines are continuations and get no prefix.
@@ -135,7 +142,7 @@ impl Failure {
             text.push_str(next);
             text.push('\n');
         }
-        escape_controls(&text).into_owned()
+        SafeText::exact(text)
     }
 
     /// Combines the failures of a command that continues after errors. The exit code is theirs if
@@ -145,13 +152,10 @@ impl Failure {
             return Ok(());
         };
         let agree = failures.iter().all(|failure| failure.exit == first.exit);
-        let messages: Vec<&str> = failures
-            .iter()
-            .map(|failure| failure.message.as_str())
-            .collect();
+        let messages = failures.iter().map(|failure| &failure.message);
         Err(Self {
             exit: if agree { first.exit } else { Exit::Error },
-            message: messages.join("\n"),
+            message: SafeText::join(messages, "\n"),
             next: first.next.clone(),
         })
     }
@@ -194,7 +198,7 @@ impl From<ClientError> for Failure {
                 ..
             } if message.contains("--force") => Self::new(Exit::Conflict, message),
             ClientError::Refused { status, code, .. } => {
-                Self::new(exit_of_refusal(status, code), message)
+                Self::new(exit_of_refusal(status, code), refusal_text(&message))
             }
             ClientError::Undecodable { .. } => Self::error(message)
                 .next("Check with \"swarmr version\" that the client and the daemon have the same version."),
@@ -261,6 +265,18 @@ fn exit_of_refusal(status: StatusCode, code: Option<ErrorCode>) -> Exit {
             502 | 503 => Exit::Unreachable,
             _ => Exit::Error,
         },
+    }
+}
+
+/// Escapes the message of an API error. Only one kind has line breaks of its own: `invalid service:`,
+/// followed by an indented line for each problem. The daemon has escaped those lines.
+fn refusal_text(message: &str) -> SafeText {
+    let list = message.strip_prefix("invalid ");
+    match list.and_then(|list| list.split_once(":\n  ")) {
+        Some((kind, _)) if kind.chars().all(|it| it.is_ascii_lowercase() || it == ' ') => {
+            SafeText::join(message.split("\n  "), "\n  ")
+        }
+        _ => message.to_safe_text(),
     }
 }
 
@@ -351,5 +367,29 @@ mod tests {
         );
         let mixed = Failure::join(vec![gone("a"), Failure::new(Exit::Denied, "no")]).unwrap_err();
         assert_eq!(mixed.exit, Exit::Error);
+    }
+
+    #[test]
+    fn only_a_list_of_problems_from_the_daemon_has_several_lines() {
+        let report = |message: &str| {
+            let error = ClientError::Refused {
+                status: StatusCode::BAD_REQUEST,
+                code: None,
+                message: message.to_owned(),
+            };
+            Failure::from(error).report()
+        };
+        assert_eq!(
+            report("invalid service:\n  Name: \x1b\n  Image: empty"),
+            "swarmr: invalid service:\n  Name: \\u{1b}\n  Image: empty\n"
+        );
+        assert_eq!(
+            report("invalid filter 'a:\n  b'"),
+            "swarmr: invalid filter 'a:\\n  b'\n"
+        );
+        assert_eq!(
+            Failure::error("a\nb").about("c\r").next("d\ne").report(),
+            "swarmr: c\\r: a\\nb\nd\\ne\n"
+        );
     }
 }

@@ -1,8 +1,8 @@
 //! The `--format` option of list commands: `table`, `table TEMPLATE`, `json` or `TEMPLATE`.
 
 use super::data::Data;
-use super::table;
 use super::template::{Template, TemplateError};
+use super::{SafeText, table};
 
 /// The available and default columns of a list.
 #[derive(Debug, Clone, Copy)]
@@ -23,15 +23,17 @@ pub(crate) struct ListOptions<'a> {
     pub(crate) quiet: bool,
 }
 
-/// Renders rows, each a map of fields, in the requested format.
+/// Renders rows, each a map of fields, in the requested format. Values in tables and with `--quiet`
+/// are escaped, so that each row is one line.
 pub(crate) fn list(
     columns: Columns,
     rows: &[Data],
     options: ListOptions<'_>,
-) -> Result<String, TemplateError> {
+) -> Result<SafeText, TemplateError> {
     let format = options.format.unwrap_or("table").trim();
     if let Some(template) = format.strip_prefix("table") {
         let template = template.trim();
+        let rows: &[Data] = &rows.iter().map(Data::escaped).collect::<Vec<_>>();
         return match (template.is_empty(), options.quiet) {
             (true, true) => lines(columns, columns.quiet, rows),
             (true, false) => aligned(columns, columns.default, rows),
@@ -44,7 +46,7 @@ pub(crate) fn list(
     }
 }
 
-fn lines(columns: Columns, template: &str, rows: &[Data]) -> Result<String, TemplateError> {
+fn lines(columns: Columns, template: &str, rows: &[Data]) -> Result<SafeText, TemplateError> {
     let template = Template::parse(template)?;
     let known: Vec<&str> = columns.headings.iter().map(|(field, _)| *field).collect();
     template.check_fields(&known)?;
@@ -53,14 +55,14 @@ fn lines(columns: Columns, template: &str, rows: &[Data]) -> Result<String, Temp
         text.push_str(&template.render_row(row)?);
         text.push('\n');
     }
-    Ok(text)
+    Ok(SafeText::exact(text))
 }
 
-fn aligned(columns: Columns, template: &str, rows: &[Data]) -> Result<String, TemplateError> {
+fn aligned(columns: Columns, template: &str, rows: &[Data]) -> Result<SafeText, TemplateError> {
     let template = Template::parse(template)?;
-    let mut all = vec![template.render_headings(columns.headings)?];
+    let mut all = vec![SafeText::exact(template.render_headings(columns.headings)?)];
     for row in rows {
-        all.push(template.render_row(row)?);
+        all.push(SafeText::exact(template.render_row(row)?));
     }
     Ok(table::align(&all))
 }
@@ -85,7 +87,7 @@ mod tests {
         headings: &[("ID", "ID"), ("Name", "NAME"), ("Labels", "LABELS")],
     };
 
-    fn shown(format: Option<&str>, quiet: bool) -> String {
+    fn shown(format: Option<&str>, quiet: bool) -> SafeText {
         let rows = [("1", "web"), ("2", "db")].map(|(id, name)| {
             row([
                 ("Name", name.into()),
@@ -127,5 +129,24 @@ mod tests {
                 "{error}"
             );
         }
+    }
+
+    #[test]
+    fn tables_escape_values_and_json_does_not() {
+        let rows = [row([("ID", "1\n".into()), ("Name", "a\tb\x1b".into())])];
+        let shown = |format, quiet| list(COLUMNS, &rows, ListOptions { format, quiet }).unwrap();
+        assert_eq!(
+            shown(None, false),
+            "ID        NAME\n1\\n       a\\tb\\u{1b}\n"
+        );
+        assert_eq!(
+            shown(Some("table {{.Name}}"), false),
+            "NAME\na\\tb\\u{1b}\n"
+        );
+        assert_eq!(shown(None, true), "1\\n\n");
+        assert_eq!(
+            shown(Some("json"), false),
+            "{\"ID\":\"1\\n\",\"Name\":\"a\\tb\\u001b\"}\n"
+        );
     }
 }

@@ -1,5 +1,6 @@
 //! The output of `inspect`: the objects as the daemon sent them, or a template applied to each.
 
+use super::SafeText;
 use super::data::Data;
 use super::template::{Template, TemplateError};
 
@@ -8,11 +9,11 @@ pub(crate) fn objects(
     objects: &[Data],
     go_type: &str,
     format: Option<&str>,
-) -> Result<String, TemplateError> {
+) -> Result<SafeText, TemplateError> {
     let format = match format {
         None | Some("") => {
             let all = Data::List(objects.to_vec());
-            return Ok(format!("{}\n", all.to_pretty_json()));
+            return Ok(SafeText::exact(all.to_pretty_json() + "\n"));
         }
         Some("json") => "{{json .}}",
         Some(format) => format,
@@ -23,7 +24,7 @@ pub(crate) fn objects(
         text.push_str(&template.render_object(object, go_type)?);
         text.push('\n');
     }
-    Ok(text)
+    Ok(SafeText::exact(text))
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ pub(crate) mod format;
 pub(crate) mod frames;
 pub(crate) mod go_types;
 pub(crate) mod inspect;
+mod safe_text;
 pub(crate) mod table;
 pub(crate) mod template;
 pub(crate) mod terminal;
@@ -14,7 +15,11 @@ use std::borrow::Cow;
 use std::fmt;
 
 // These are shared with the web UI.
-pub(crate) use swarmr_api_types::format::{capitalised, familiar_image, short_id, size, word};
+pub(crate) use swarmr_api_types::format::{
+    capitalised, escape_controls, familiar_image, short_id, size, word,
+};
+
+pub(crate) use self::safe_text::{Printable, SafeText, safe_format, safe_writeln};
 
 /// Builds a string with a closure that uses `write!`.
 pub(crate) fn text(write: impl FnOnce(&mut String) -> fmt::Result) -> String {
@@ -42,33 +47,5 @@ pub(crate) fn truncate_words(text: &str, width: usize) -> Cow<'_, str> {
             text[..end].trim_end_matches([' ', ',', ';', ':'])
         )),
         None => Cow::Borrowed(text),
-    }
-}
-
-/// Escapes control characters other than newline and tab, so that untrusted text in a message
-/// cannot inject terminal escape sequences.
-pub(crate) fn escape_controls(text: &str) -> Cow<'_, str> {
-    let is_control = |char: char| char.is_control() && !matches!(char, '\n' | '\t');
-    if !text.contains(is_control) {
-        return Cow::Borrowed(text);
-    }
-    let mut shown = String::with_capacity(text.len());
-    for char in text.chars() {
-        match is_control(char) {
-            true => shown.extend(char.escape_default()),
-            false => shown.push(char),
-        }
-    }
-    Cow::Owned(shown)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn control_characters_are_escaped() {
-        assert_eq!(escape_controls("a\tb\nç"), "a\tb\nç");
-        assert_eq!(escape_controls("\u{1b}[2Jweb\r"), r"\u{1b}[2Jweb\r");
     }
 }

@@ -1,10 +1,12 @@
 //! Aligns tab-separated cells into columns.
 
+use super::SafeText;
+
 const MIN_WIDTH: usize = 10;
 const PADDING: usize = 3;
 
 /// Aligns lines of tab-separated cells. The last cell of a line is not padded.
-pub(crate) fn align(lines: &[String]) -> String {
+pub(crate) fn align(lines: &[SafeText]) -> SafeText {
     let rows: Vec<Vec<&str>> = lines
         .iter()
         .map(|line| line.split('\t').collect())
@@ -32,7 +34,7 @@ pub(crate) fn align(lines: &[String]) -> String {
         }
         text.push('\n');
     }
-    text
+    SafeText::exact(text)
 }
 
 #[cfg(test)]
@@ -41,7 +43,7 @@ mod tests {
 
     #[test]
     fn columns_are_at_least_ten_wide_and_three_apart() {
-        let lines = ["ID\tNAME\tX", "abcdefghijkl\tweb\té", "b\t\tlast"].map(str::to_owned);
+        let lines = ["ID\tNAME\tX", "abcdefghijkl\tweb\té", "b\t\tlast"].map(SafeText::exact);
         assert_eq!(
             align(&lines),
             "ID             NAME      X\n\

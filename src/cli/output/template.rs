@@ -1,9 +1,11 @@
 //! The templates of `--format`, over the rows of lists and over the API's objects.
 
+use std::borrow::Cow;
+
 use swarmr_template::{Environment, FaultKind, Field, Limits, MissingKey, Syntax, Value};
 
 use super::data::Data;
-use super::go_types;
+use super::{go_types, terminal};
 
 const LIMITS: Limits = Limits {
     steps: 50_000_000,
@@ -14,8 +16,14 @@ const LIMITS: Limits = Limits {
 /// "name"}}`. If a list stores text in this field instead, it is an ordinary column.
 pub(crate) const LABEL: &str = "Label";
 
+/// A `--format` template. Its output needs no further escaping.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Template(swarmr_template::Template);
+pub(crate) struct Template {
+    parsed: swarmr_template::Template,
+    /// Whether control characters in the data are escaped. They are on a terminal, unless the
+    /// template prints JSON. Scripts that read a pipe or a file get the exact values.
+    escapes_data: bool,
+}
 
 /// Why a template cannot be parsed or rendered.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -23,20 +31,37 @@ pub(crate) struct Template(swarmr_template::Template);
 pub(crate) struct TemplateError(#[from] swarmr_template::Error);
 
 impl Template {
+    /// Parses a template whose output goes to standard output.
     pub(crate) fn parse(text: &str) -> Result<Self, TemplateError> {
+        Self::parse_for(text, terminal::is_output())
+    }
+
+    fn parse_for(text: &str, is_terminal: bool) -> Result<Self, TemplateError> {
         let syntax = Syntax {
             has_text_escapes: true,
             ..Syntax::default()
         };
-        Ok(Self(swarmr_template::Template::parse(text, syntax)?))
+        let mut words = text.split(|it: char| it.is_whitespace() || "{}()|".contains(it));
+        Ok(Self {
+            parsed: swarmr_template::Template::parse(text, syntax)?,
+            escapes_data: is_terminal && !words.any(|word| word == "json"),
+        })
+    }
+
+    fn prepare<'a>(&self, data: &'a Data) -> Cow<'a, Data> {
+        match self.escapes_data {
+            true => Cow::Owned(data.escaped()),
+            false => Cow::Borrowed(data),
+        }
     }
 
     /// Refuses fields that a list does not have, even if it has no rows.
     pub(crate) fn check_fields(&self, known: &[&str]) -> Result<(), TemplateError> {
-        Ok(self.0.check_fields(known)?)
+        Ok(self.parsed.check_fields(known)?)
     }
 
     pub(crate) fn render_row(&self, row: &Data) -> Result<String, TemplateError> {
+        let row = &*self.prepare(row);
         let Data::Map(entries) = row else {
             return self.render(&go_types::untyped(row, MissingKey::NoValue));
         };
@@ -85,7 +110,7 @@ impl Template {
             call: &call,
         };
         Ok(self
-            .0
+            .parsed
             .render(&Value::Struct(fields.collect()), environment)?)
     }
 
@@ -95,6 +120,7 @@ impl Template {
         object: &Data,
         go_type: &str,
     ) -> Result<String, TemplateError> {
+        let object = &*self.prepare(object);
         self.render(&go_types::typed(object, go_type))
             .or_else(|error| {
                 self.render(&go_types::untyped(object, MissingKey::Error))
@@ -103,7 +129,7 @@ impl Template {
     }
 
     fn render(&self, data: &Value) -> Result<String, TemplateError> {
-        Ok(self.0.render(
+        Ok(self.parsed.render(
             data,
             Environment {
                 limits: LIMITS,
@@ -119,4 +145,26 @@ fn label_method(find: impl Fn(&str) -> Value + 'static) -> Field {
         _ => Err(FaultKind::Arguments.with("Label expects one argument, the name of a label")),
     });
     Field::hidden(LABEL, method)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_are_escaped_only_on_a_terminal_and_never_in_json() {
+        let data = Data::Map(vec![("Name".to_owned(), "a\n\x1b".into())]);
+        for (text, is_terminal, expected) in [
+            ("\x1b[1m{{.Name}}\n", true, "\x1b[1ma\\n\\u{1b}\n"),
+            ("{{.Name}}", false, "a\n\x1b"),
+            ("{{.Name|json}}", true, r#""a\n\u001b""#),
+        ] {
+            let template = Template::parse_for(text, is_terminal).unwrap();
+            assert_eq!(template.render_row(&data).unwrap(), expected);
+            assert_eq!(
+                template.render_object(&data, go_types::ANY).unwrap(),
+                expected
+            );
+        }
+    }
 }

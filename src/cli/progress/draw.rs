@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, Write as _};
 
 use super::decide::Line;
+use crate::output::escape_controls;
 
 const BAR_WIDTH: u64 = 50;
 /// Maximum line width. Longer lines would wrap and misalign the next redraw.
@@ -58,7 +59,10 @@ impl ProgressRenderer {
             text.push_str(&format!("\x1b[{}A", self.painted));
         }
         for line in lines {
-            text.push_str(&format!("\r\x1b[K{}\n", cut(&written(line))));
+            text.push_str(&format!(
+                "\r\x1b[K{}\n",
+                cut(&escape_controls(&written(line)))
+            ));
         }
         // Erase the leftover lines, and leave the cursor below the last current line.
         let gone = self.painted.saturating_sub(lines.len());
@@ -85,7 +89,8 @@ impl ProgressRenderer {
                 line.text.clone()
             };
             if self.printed.get(&line.id) != Some(&key) {
-                text.push_str(&format!("{}: {}\n", line.id, line.text));
+                text.push_str(&escape_controls(&written(line)));
+                text.push('\n');
                 self.printed.insert(line.id.clone(), key);
             }
         }
@@ -179,5 +184,15 @@ mod tests {
             painter.plain(&[line("verify", "Service web converged", None)]),
             "verify: Service web converged\n"
         );
+    }
+
+    #[test]
+    fn an_error_cannot_add_lines_or_move_the_cursor() {
+        let lines = [line("a\r", "b\n\x1b[2A", None)];
+        assert_eq!(
+            painter(Mode::Live).live(&lines),
+            "\r\x1b[Ka\\r: b\\n\\u{1b}[2A\n"
+        );
+        assert_eq!(painter(Mode::Plain).plain(&lines), "a\\r: b\\n\\u{1b}[2A\n");
     }
 }

@@ -116,32 +116,37 @@ fn apart(old: &Swarm, service: &Service, moved: &BTreeSet<String>) -> Vec<String
     others.map(|it| it.spec.name.clone()).collect()
 }
 
-impl fmt::Display for Move {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl Move {
+    /// Describes the move, and then a note if there is one, without line breaks.
+    pub fn lines(&self) -> Vec<String> {
         let name = &self.service;
-        match &self.stops_first {
-            Some(why) => write!(
-                f,
-                "> service {name}: stops in Docker Swarm, then starts here, because {why}"
-            )?,
-            None => write!(
-                f,
-                "> service {name}: starts here, then stops in Docker Swarm"
-            )?,
-        }
+        let mut action = match &self.stops_first {
+            Some(why) => {
+                format!("> service {name}: stops in Docker Swarm, then starts here, because {why}")
+            }
+            None => format!("> service {name}: starts here, then stops in Docker Swarm"),
+        };
         if !self.ports.is_empty() {
             let ports: Vec<String> = self.ports.iter().map(ToString::to_string).collect();
-            write!(f, "; its published ports move with it: {}", listed(&ports))?;
+            action = format!(
+                "{action}; its published ports move with it: {}",
+                listed(&ports)
+            );
         }
-        writeln!(f)?;
+        let mut lines = vec![action];
         if !self.apart.is_empty() {
             let apart = listed(&self.apart);
-            writeln!(
-                f,
+            lines.push(format!(
                 "    note: name resolution stops working between it and these services, which stay in Docker Swarm: {apart}"
-            )?;
+            ));
         }
-        Ok(())
+        lines
+    }
+}
+
+impl fmt::Display for Move {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{}", self.lines().join("\n"))
     }
 }
 

@@ -138,26 +138,31 @@ impl fmt::Display for Kind {
     }
 }
 
-impl fmt::Display for Item {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl Item {
+    /// Describes the action, and then each note, without line breaks.
+    pub fn lines(&self) -> Vec<String> {
         let Self { kind, name, .. } = self;
-        match &self.fate {
-            ImportAction::Made(_) => writeln!(f, "+ {kind} {name}")?,
-            ImportAction::Stays(why) => writeln!(f, "= {kind} {name}: {why}")?,
-            ImportAction::LeftOut(why) => writeln!(f, "! {kind} {name} skipped: {why}")?,
+        let action = match &self.fate {
+            ImportAction::Made(_) => format!("+ {kind} {name}"),
+            ImportAction::Stays(why) => format!("= {kind} {name}: {why}"),
+            ImportAction::LeftOut(why) => format!("! {kind} {name} skipped: {why}"),
             ImportAction::Lacks(secrets) => {
                 let secrets: Vec<&str> = secrets.iter().map(String::as_str).collect();
                 let of = match kind {
                     Kind::Secret => "Docker does not expose secret content".to_owned(),
                     _ => format!("it needs the content of {}", secrets.join(", ")),
                 };
-                writeln!(f, "! {kind} {name} skipped: {of}")?;
+                format!("! {kind} {name} skipped: {of}")
             }
-        }
-        for note in &self.notes {
-            writeln!(f, "    {note}")?;
-        }
-        Ok(())
+        };
+        let notes = self.notes.iter().map(|note| format!("    {note}"));
+        std::iter::once(action).chain(notes).collect()
+    }
+}
+
+impl fmt::Display for Item {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{}", self.lines().join("\n"))
     }
 }
 

@@ -98,11 +98,20 @@ fn scalar(text: &str, is_text: bool) -> String {
         return text.to_owned();
     }
     // A JSON string is a valid YAML string, except that YAML rejects or folds a few more
-    // characters, which must be escaped.
+    // characters, which must be escaped. So are bidirectional controls, which reorder text on a
+    // terminal.
     let mut quoted = String::new();
     for char in serde_json::Value::from(text).to_string().chars() {
         match char {
-            '\x7f'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}' => {
+            '\x7f'..='\u{9f}'
+            | '\u{61c}'
+            | '\u{200e}'
+            | '\u{200f}'
+            | '\u{2028}'..='\u{202e}'
+            | '\u{2066}'..='\u{2069}'
+            | '\u{feff}'
+            | '\u{fffe}'
+            | '\u{ffff}' => {
                 quoted.push_str(&format!("\\u{:04x}", u32::from(char)));
             }
             _ => quoted.push(char),
@@ -137,6 +146,14 @@ mod tests {
         let node = read("f", text.as_bytes()).unwrap();
         let expected = text.replace("- -c", "- \"-c\"");
         assert_eq!(write(&node), expected);
+    }
+
+    #[test]
+    fn characters_that_control_a_terminal_are_escaped() {
+        assert_eq!(
+            scalar("\u{1b}\n\u{9b}\u{202e}\u{2066}", true),
+            r#""\u001b\n\u009b\u202e\u2066""#
+        );
     }
 
     proptest! {

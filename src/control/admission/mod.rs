@@ -5,6 +5,7 @@ pub mod autoscale;
 pub mod ports;
 pub mod service;
 
+use swarmr_api_types::format::escape_controls;
 use swarmr_spec::validate::{
     Problem, allow_stored, validate, validate_config, validate_network, validate_node,
     validate_secret,
@@ -33,7 +34,8 @@ fn list(problems: &[Problem]) -> String {
     let separator = if problems.len() == 1 { " " } else { "\n  " };
     problems
         .iter()
-        .map(|it| format!("{separator}{it}"))
+        // A line break in a rejected value must not look like another problem.
+        .map(|it| format!("{separator}{}", escape_controls(&it.to_string())))
         .collect()
 }
 

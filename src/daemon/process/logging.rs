@@ -5,9 +5,11 @@ use std::fmt;
 use std::io::IsTerminal as _;
 
 use anyhow::Context as _;
+use swarmr_api_types::format::escape_controls;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::EnvFilter;
-use tracing_subscriber::fmt::format::{Format, Writer};
+use tracing_subscriber::field::RecordFields;
+use tracing_subscriber::fmt::format::{DefaultFields, Format, Writer};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::registry::LookupSpan;
@@ -40,6 +42,7 @@ pub(crate) fn start(level: &str, format: LogFormat) -> anyhow::Result<()> {
         LogFormat::Text if is_read_by_journal() => {
             let layer = tracing_subscriber::fmt::layer()
                 .with_ansi(false)
+                .fmt_fields(EscapedFields)
                 .event_format(JournalLine)
                 .with_writer(std::io::stderr);
             registry.with(layer).try_init()
@@ -48,6 +51,7 @@ pub(crate) fn start(level: &str, format: LogFormat) -> anyhow::Result<()> {
             let colour = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
             let layer = tracing_subscriber::fmt::layer()
                 .with_ansi(colour)
+                .fmt_fields(EscapedFields)
                 .with_writer(std::io::stderr);
             registry.with(layer).try_init()
         }
@@ -64,6 +68,22 @@ fn is_read_by_journal() -> bool {
     };
     nix::sys::stat::fstat(std::io::stderr())
         .is_ok_and(|file| stream == format!("{}:{}", file.st_dev, file.st_ino))
+}
+
+/// Formats the message and fields of an event or span with control characters escaped, so that a
+/// name or an error can neither forge a log line nor control the reader's terminal.
+struct EscapedFields;
+
+impl<'writer> FormatFields<'writer> for EscapedFields {
+    fn format_fields<R: RecordFields>(
+        &self,
+        mut writer: Writer<'writer>,
+        fields: R,
+    ) -> fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        writer.write_str(&escape_controls(&text))
+    }
 }
 
 /// Formats a log line with a priority prefix, as in sd-daemon(3). The event's fields are included
@@ -121,5 +141,24 @@ mod tests {
         });
         let written = std::fs::read_to_string(file.path()).unwrap();
         assert_eq!(written, "<4>agent: not saved error=\"no room\"\n");
+    }
+
+    #[test]
+    fn messages_fields_and_spans_cannot_forge_a_line() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let lines = tracing_subscriber::fmt()
+            .with_ansi(false)
+            .fmt_fields(EscapedFields)
+            .event_format(JournalLine)
+            .with_writer(file.reopen().unwrap());
+        let name = "a\n<3>b\u{202e}";
+        tracing::subscriber::with_default(lines.finish(), || {
+            let _span = tracing::info_span!("task", %name).entered();
+            tracing::warn!(target: "agent", error = %"\x1b[2J", "lost {name}");
+        });
+        assert_eq!(
+            std::fs::read_to_string(file.path()).unwrap(),
+            "<4>task{name=a\\n<3>b\\u{202e}}: agent: lost a\\n<3>b\\u{202e} error=\\u{1b}[2J\n"
+        );
     }
 }

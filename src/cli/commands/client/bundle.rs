@@ -11,6 +11,7 @@ use swarmr_api_types::client::ClientCreated;
 use tar::{Builder, Header};
 
 use crate::output::failure::Failure;
+use crate::output::{SafeText, safe_format};
 
 const CONTEXT: &str = "client.dockercontext";
 
@@ -56,16 +57,22 @@ impl Bundle {
     }
 
     /// Returns usage instructions for the files.
-    pub(super) fn instructions(&self, name: &str, address: &str) -> String {
+    pub(super) fn instructions(&self, name: &str, address: &str) -> SafeText {
         let folder = std::path::absolute(&self.folder).unwrap_or_else(|_| self.folder.clone());
         let folder = folder.display();
-        format!(
-            "docker context import {name} {folder}/{CONTEXT}\n\
-             docker --context {name} service ls\n\n\
+        safe_format!(
+            "docker context import {} {}/{}\n\
+             docker --context {} service ls\n\n\
              or, without a context:\n\n\
-             export DOCKER_HOST=tcp://{address}\n\
+             export DOCKER_HOST=tcp://{}\n\
              export DOCKER_TLS_VERIFY=1\n\
-             export DOCKER_CERT_PATH={folder}\n"
+             export DOCKER_CERT_PATH={}\n",
+            name,
+            folder,
+            CONTEXT,
+            name,
+            address,
+            folder
         )
     }
 }

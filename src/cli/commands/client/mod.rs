@@ -17,6 +17,7 @@ use crate::connect::context::{Context, ListArgs};
 use crate::output::data::Data;
 use crate::output::failure::{Exit, Failure};
 use crate::output::format::{self, Columns};
+use crate::output::safe_format;
 
 const PATH: [&str; 3] = ["swarmr", "v1", "clients"];
 
@@ -131,9 +132,13 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
     bundle.write(&created, &address)?;
     let Client { name, role, .. } = &created.client;
     let lifetime = age::in_words(request.lifetime).to_lowercase();
-    context.print(&format!(
-        "{}\n{name} has the {role} role for {lifetime}. Anyone with these files can authenticate as {name}.\n",
-        bundle.instructions(name, &address),
+    context.print(&bundle.instructions(name, &address))?;
+    context.print(&safe_format!(
+        "\n{} has the {} role for {}. Anyone with these files can authenticate as {}.\n",
+        name,
+        role,
+        lifetime,
+        name
     ))
 }
 

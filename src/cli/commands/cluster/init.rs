@@ -17,6 +17,7 @@ use crate::connect::options::MachineFlags;
 use crate::host::check::Expected;
 use crate::host::launch;
 use crate::output::failure::Failure;
+use crate::output::{SafeText, safe_format};
 
 /// Prefix length of the subnets in a default pool.
 const DEFAULT_PREFIX_LENGTH: u8 = 20;
@@ -282,12 +283,12 @@ async fn print_welcome(context: &Context, node: &str) -> Result<(), Failure> {
     context.print(&welcome(node, &joining, &swarm))?;
     if swarm.spec.locks_managers() {
         let key = lock::current(context).await?;
-        return context.print(&format!("\n{}", lock::instructions(&key)));
+        return context.print(&safe_format!("\n").then(&lock::instructions(&key)));
     }
-    context.print(
+    context.print(&safe_format!(
         "\nThis manager's encryption key is stored on disk next to its data. To protect it with an unlock key,\n\
-         run \"swarmr update --autolock\".\n",
-    )
+         run \"swarmr update --autolock\".\n"
+    ))
 }
 
 /// Builds the body of `POST /swarm/init`.
@@ -327,7 +328,7 @@ fn request(args: &InitArgs) -> Result<SwarmInit, Failure> {
     })
 }
 
-fn welcome(node: &str, joining: &JoinInfo, swarm: &Swarm) -> String {
+fn welcome(node: &str, joining: &JoinInfo, swarm: &Swarm) -> SafeText {
     let port = joining
         .addr
         .rsplit_once(':')
@@ -345,15 +346,22 @@ fn welcome(node: &str, joining: &JoinInfo, swarm: &Swarm) -> String {
                  instructions."
             .to_owned(),
     };
-    format!(
-        "Swarm initialized: current node ({node}) is now a manager.\n\n\
-         {}\
-         {managers}\n\n\
-         Ports to open between the nodes: {port}/udp (all control traffic), \
-         {TUNNEL_PORT}/udp (encrypted networks),\n\
-         {data_path_port}/udp (unencrypted networks) and the ports that your services publish.\n",
-        joining.instructions()
-    )
+    let mut text = safe_format!(
+        "Swarm initialized: current node ({}) is now a manager.\n\n",
+        node
+    );
+    text.push(&joining.instructions());
+    text.push(&safe_format!(
+        "{}\n\n\
+         Ports to open between the nodes: {}/udp (all control traffic), \
+         {}/udp (encrypted networks),\n\
+         {}/udp (unencrypted networks) and the ports that your services publish.\n",
+        managers,
+        port,
+        TUNNEL_PORT,
+        data_path_port
+    ));
+    text
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use super::{LIFECYCLE_DEADLINE, get_swarm};
 use crate::connect::context::Context;
 use crate::connect::input;
 use crate::output::failure::{Exit, Failure};
-use crate::output::terminal;
+use crate::output::{SafeText, safe_format, terminal};
 
 #[derive(Debug, Args)]
 pub(crate) struct UnlockKeyArgs {
@@ -74,7 +74,9 @@ pub(crate) async fn key(context: &Context, args: UnlockKeyArgs) -> Result<(), Fa
             .post_bytes(&target(&["swarm", "update"], &query), &swarm.spec)
             .await?;
         if !args.quiet {
-            context.print("Successfully rotated manager unlock key.\n\n")?;
+            context.print(&safe_format!(
+                "Successfully rotated manager unlock key.\n\n"
+            ))?;
         }
     }
     let key = current(context).await?;
@@ -93,12 +95,13 @@ pub(super) async fn current(context: &Context) -> Result<String, Failure> {
     }
 }
 
-pub(super) fn instructions(key: &str) -> String {
-    format!(
+pub(super) fn instructions(key: &str) -> SafeText {
+    safe_format!(
         "To unlock a swarm manager after it restarts, run the \"swarmr unlock\"\n\
-         command and provide the following key:\n\n    {key}\n\n\
+         command and provide the following key:\n\n    {}\n\n\
          Please remember to store this key in a password manager, since without it you\n\
-         will not be able to restart the manager.\n"
+         will not be able to restart the manager.\n",
+        key
     )
 }
 

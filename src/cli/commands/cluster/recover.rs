@@ -8,6 +8,7 @@ use swarmr_client::target;
 use super::LIFECYCLE_DEADLINE;
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
+use crate::output::safe_format;
 
 #[derive(Debug, Args)]
 pub(crate) struct RecoverArgs {
@@ -39,10 +40,11 @@ pub(crate) async fn run(context: &Context, args: &RecoverArgs) -> Result<(), Fai
         .with_deadline(LIFECYCLE_DEADLINE)
         .post(&target(&["swarm", "init"], &[]), &request)
         .await?;
-    context.print(&format!(
-        "Node {node} is now the only manager; services, tasks and networks are unchanged.\n\
+    context.print(&safe_format!(
+        "Node {} is now the only manager; services, tasks and networks are unchanged.\n\
          Managers that come back rejoin automatically. Remove those that are permanently lost \
-         (swarmr node rm --force),\nand promote other nodes (swarmr node promote): three managers tolerate one failure.\n"
+         (swarmr node rm --force),\nand promote other nodes (swarmr node promote): three managers tolerate one failure.\n",
+        node
     ))
 }
 

@@ -9,6 +9,7 @@ use super::get_swarm;
 use crate::commands::values;
 use crate::connect::context::Context;
 use crate::output::failure::Failure;
+use crate::output::{SafeText, safe_format};
 
 #[derive(Debug, Args)]
 pub(crate) struct TokenArgs {
@@ -37,14 +38,15 @@ impl JoinInfo {
         command(&self.token, &self.addr)
     }
 
-    pub(super) fn instructions(&self) -> String {
+    pub(super) fn instructions(&self) -> SafeText {
         instructions(self.role, &self.token, &self.addr)
     }
 }
 
-pub(super) fn instructions(role: Role, token: &str, addr: &str) -> String {
-    format!(
-        "To add a {role} to this swarm, run the following command:\n\n    {}\n\n",
+pub(super) fn instructions(role: Role, token: &str, addr: &str) -> SafeText {
+    safe_format!(
+        "To add a {} to this swarm, run the following command:\n\n    {}\n\n",
+        role,
         command(token, addr)
     )
 }
@@ -73,7 +75,7 @@ pub(crate) async fn run(context: &Context, args: TokenArgs) -> Result<(), Failur
     }
     let joining = joining(context, &swarm, args.role).await?;
     if args.rotate {
-        context.print(&format!(
+        context.print(&safe_format!(
             "Successfully rotated {} join token.\n\n",
             args.role
         ))?;

@@ -7,6 +7,7 @@ use super::init::SettingFlags;
 use super::{get_swarm, lock};
 use crate::connect::context::Context;
 use crate::output::failure::Failure;
+use crate::output::safe_format;
 
 #[derive(Debug, Args)]
 pub(crate) struct UpdateArgs {
@@ -59,7 +60,7 @@ pub(crate) async fn run(context: &Context, args: UpdateArgs) -> Result<(), Failu
     context.print("Swarm updated.\n")?;
     if spec.locks_managers() && !was_locked {
         let key = lock::current(context).await?;
-        context.print(&format!("\n{}", lock::instructions(&key)))?;
+        context.print(&safe_format!("\n").then(&lock::instructions(&key)))?;
     }
     Ok(())
 }

@@ -89,10 +89,7 @@ impl Importer<'_> {
                 self.context.say(&format!("service {name} converged"));
                 Ok(())
             }
-            Err(failure) => Err(Failure {
-                message: format!("{name}: {}", failure.message),
-                ..failure
-            }),
+            Err(failure) => Err(failure.about(name)),
         }
     }
 

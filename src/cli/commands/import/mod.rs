@@ -17,6 +17,7 @@ use swarmr_compose::import::{self, ImportOptions, Plan, Swarm};
 use swarmr_spec::{Nanos, parse};
 
 use crate::connect::context::Context;
+use crate::output::SafeText;
 use crate::output::failure::{Exit, Failure};
 use contents::Contents;
 use source::SourceFlags;
@@ -103,7 +104,9 @@ pub(crate) async fn run(context: &Context, args: ImportArgs) -> Result<(), Failu
         wishes.contents = contents.names();
         plan = import::plan(&old, &here, &wishes);
     }
-    context.print(&plan.to_string())?;
+    context.print(&SafeText::lines_of(
+        plan.items.iter().flat_map(import::Item::lines),
+    ))?;
     if let Some(overlap) = plan.overlap {
         return Err(Failure::new(Exit::Conflict, overlap).next(
             "Recreate the cluster with \"swarmr init --alongside-swarm\", or with a --default-addr-pool that \
@@ -116,7 +119,7 @@ pub(crate) async fn run(context: &Context, args: ImportArgs) -> Result<(), Failu
     }
     let moves = import::moves(&old, &movable(&plan, &wishes.moved), plan.is_alongside);
     for step in &moves {
-        context.print(&step.to_string())?;
+        context.print(&SafeText::lines_of(step.lines()))?;
     }
     if plan.changes() == 0 && moves.is_empty() {
         context.say("nothing to change");

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 
 use super::create::Importer;
 use crate::connect::context::Context;
+use crate::output::SafeText;
 use crate::output::failure::{Exit, Failure};
 
 const POLL_PERIOD: Duration = Duration::from_millis(200);
@@ -37,12 +38,11 @@ pub(super) async fn move_all(
     for step in moves {
         let name = &step.service;
         move_one(job, old, plan, step).await.map_err(|failure| {
-            let former = failure.next.iter().map(|next| format!("{next}\n"));
-            let former: String = former.collect();
-            failure.next(format!(
-                "{former}Use \"--undo {name}\" instead of \"--move {name}\" to revert the move, or repeat the command \
+            let earlier = SafeText::lines_of(&failure.next);
+            failure.next(earlier.then(&format!(
+                "Use \"--undo {name}\" instead of \"--move {name}\" to revert the move, or repeat the command \
                  to resume it."
-            ))
+            )))
         })?;
         job.context.say(&format!("service {name} was moved"));
     }

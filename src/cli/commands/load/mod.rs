@@ -18,7 +18,7 @@ use self::table::{Kind, Row, SortMetric, aligned, rows};
 use crate::connect::context::Context;
 use crate::output::data::Data;
 use crate::output::failure::Failure;
-use crate::output::{escape_controls, terminal};
+use crate::output::{SafeText, safe_format, terminal};
 
 const PATH: [&str; 3] = ["swarmr", "v1", "load"];
 /// Refresh interval. Nodes take a sample every 5 s, and are not synchronized with each other.
@@ -78,7 +78,7 @@ pub(crate) async fn top(context: &Context, args: &TopArgs) -> Result<(), Failure
 
 async fn print_json(context: &Context, query: &[(&str, &str)]) -> Result<(), Failure> {
     let report: Data = context.get(&PATH, query).await?;
-    context.print(&format!("{}\n", report.to_pretty_json()))
+    context.print(&SafeText::exact(report.to_pretty_json() + "\n"))
 }
 
 fn warn_missing(context: &Context, report: &LoadReport) {
@@ -113,9 +113,9 @@ async fn watch(context: &Context, args: &TopArgs, mut report: LoadReport) -> Res
 fn render(
     args: &TopArgs,
     report: &LoadReport,
-    trouble: Option<String>,
+    trouble: Option<SafeText>,
     history: &mut History,
-) -> String {
+) -> SafeText {
     let rows = rows(report, args.kind(), args.sort);
     if trouble.is_none() {
         history.note(&rows);
@@ -124,12 +124,9 @@ fn render(
         true => rows.iter().map(|row| history.bars(row.name)).collect(),
         false => Vec::new(),
     };
-    let mut text = String::new();
-    for line in trouble.into_iter().chain(missing(report)) {
-        text.push_str(&escape_controls(&line));
-        text.push('\n');
-    }
-    text + &aligned(args.kind(), &rows, &bars)
+    SafeText::lines_of(trouble)
+        .then(&SafeText::lines_of(missing(report)))
+        .then(&aligned(args.kind(), &rows, &bars))
 }
 
 /// Recent CPU samples of each row, in cores.
@@ -168,7 +165,7 @@ struct Screen<'a>(&'a Context);
 impl<'a> Screen<'a> {
     /// Switches to the alternate screen and hides the cursor.
     fn open(context: &'a Context) -> Result<Self, Failure> {
-        context.print("\x1b[?1049h\x1b[?25l")?;
+        context.print(&safe_format!("\x1b[?1049h\x1b[?25l"))?;
         Ok(Self(context))
     }
 }
@@ -176,17 +173,17 @@ impl<'a> Screen<'a> {
 impl Drop for Screen<'_> {
     fn drop(&mut self) {
         // The terminal may have been closed.
-        drop(self.0.print("\x1b[?25h\x1b[?1049l"));
+        drop(self.0.print(&safe_format!("\x1b[?25h\x1b[?1049l")));
     }
 }
 
 /// Returns output that clears the screen and draws `text`, clipped to `size` (lines, columns).
-fn frame(text: &str, size: Option<(u16, u16)>) -> String {
+fn frame(text: &str, size: Option<(u16, u16)>) -> SafeText {
     let (lines, columns) = size.unwrap_or((24, 80));
     let lines = text.lines().take(lines.into());
     let lines = lines.map(|line| line.chars().take(columns.into()).collect());
     let lines: Vec<String> = lines.collect();
-    format!("\x1b[H\x1b[J{}", lines.join("\r\n"))
+    safe_format!("\x1b[H\x1b[J").then(&SafeText::join(lines, "\r\n"))
 }
 
 #[cfg(test)]

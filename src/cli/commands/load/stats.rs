@@ -8,7 +8,7 @@ use super::table::{Kind, SortMetric, aligned, rows};
 use super::{PATH, bars, print_json, warn_missing};
 use crate::connect::context::Context;
 use crate::output::failure::Failure;
-use crate::output::{table, terminal};
+use crate::output::{SafeText, safe_format, table, terminal};
 
 #[derive(Debug, Args)]
 pub(crate) struct ServiceStatsArgs {
@@ -59,26 +59,33 @@ async fn show(context: &Context, subject: (&str, &str), args: &StatsArgs) -> Res
     Ok(())
 }
 
-fn screen(report: &LoadReport, with_bars: bool) -> String {
+fn screen(report: &LoadReport, with_bars: bool) -> SafeText {
     // The report covers one node or one service. A service without tasks has no usage.
     let node = report.nodes.first().map(|node| &node.load.usage);
     let now = node.or_else(|| report.services.first().map(|service| &service.usage));
     let steps = report.history.as_ref().map(|history| &history.steps[..]);
-    let mut lines = vec!["\tNOW\tAVERAGE\tPEAK\t".to_owned()];
+    let mut lines = vec![safe_format!("\tNOW\tAVERAGE\tPEAK\t")];
     lines.extend(HISTORY_METRICS.iter().map(|line| {
         let steps = steps.unwrap_or_default().iter();
         let values: Vec<Option<f64>> = steps.map(line.read).collect();
         let shown = [now.and_then(line.read), mean(&values), most(&values)];
-        let shown = shown.map(line.write).join("\t");
+        let [current, average, peak] = shown.map(line.write);
         let bars = match with_bars {
             true => bars(&values, line.least),
             false => String::new(),
         };
-        format!("{}\t{shown}\t{bars}", line.name)
+        safe_format!(
+            "{}\t{}\t{}\t{}\t{}",
+            line.name,
+            current,
+            average,
+            peak,
+            bars
+        )
     }));
     let tasks = rows(report, Kind::Tasks, SortMetric::Cpu);
     let tasks = aligned(Kind::Tasks, &tasks, &[]);
-    format!("{}\n{tasks}", table::align(&lines))
+    SafeText::join([table::align(&lines), tasks], "\n")
 }
 
 #[cfg(test)]

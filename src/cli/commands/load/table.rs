@@ -5,7 +5,7 @@ use swarmr_api_types::format::load::{bytes, number, unknown};
 use swarmr_api_types::format::natural;
 use swarmr_api_types::load::{LoadReport, NodeUsage, ServiceUsage, TaskUsage, Usage};
 
-use crate::output::table;
+use crate::output::{SafeText, safe_format, table};
 
 /// The kind of object that a table lists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,29 +52,32 @@ pub(super) fn rows(report: &LoadReport, kind: Kind, by: SortMetric) -> Vec<Row<'
 }
 
 /// Renders the heading and the rows. `last` holds an optional extra cell for each row.
-pub(super) fn aligned(kind: Kind, rows: &[Row<'_>], last: &[String]) -> String {
+pub(super) fn aligned(kind: Kind, rows: &[Row<'_>], last: &[String]) -> SafeText {
     let (name, about) = match kind {
         Kind::Nodes => ("NODE", "DISK"),
         Kind::Services => ("SERVICE", "TASKS"),
         Kind::Tasks => ("TASK", "NODE"),
     };
-    let heading = format!("{name}\t{about}\tCORES\tMEMORY\tNET IN/S\tNET OUT/S\tCONN/S\tCONNS");
+    let heading = safe_format!(
+        "{}\t{}\tCORES\tMEMORY\tNET IN/S\tNET OUT/S\tCONN/S\tCONNS",
+        name,
+        about
+    );
     let mut lines = vec![heading];
     lines.extend(rows.iter().map(line));
     for (line, cell) in lines.iter_mut().skip(1).zip(last) {
-        line.push('\t');
-        line.push_str(cell);
+        line.push(&safe_format!("\t{}", cell));
     }
     table::align(&lines)
 }
 
-fn line(row: &Row<'_>) -> String {
+fn line(row: &Row<'_>) -> SafeText {
     let usage = row.usage;
     let of = |used: String, most: Option<String>| match most {
         Some(most) => format!("{used} / {most}"),
         None => used,
     };
-    [
+    let cells = [
         row.name.to_owned(),
         row.about.clone(),
         of(
@@ -89,8 +92,8 @@ fn line(row: &Row<'_>) -> String {
         bytes(usage.sent_bytes_per_s),
         number(usage.connections_per_s),
         usage.connections.map_or_else(unknown, |it| it.to_string()),
-    ]
-    .join("\t")
+    ];
+    SafeText::join(cells, "\t")
 }
 
 fn of_node(node: &NodeUsage) -> Row<'_> {
@@ -209,7 +212,7 @@ pub(super) mod tests {
         }
     }
 
-    fn shown(kind: Kind, by: SortMetric) -> String {
+    fn shown(kind: Kind, by: SortMetric) -> SafeText {
         let report = report();
         aligned(kind, &rows(&report, kind, by), &[])
     }

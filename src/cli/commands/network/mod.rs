@@ -12,8 +12,8 @@ use crate::connect::context::{Context, ListArgs, filters};
 use crate::output::data::Data;
 use crate::output::failure::{Exit, Failure};
 use crate::output::format::{self, Columns};
-use crate::output::short_id;
 use crate::output::template::LABEL;
+use crate::output::{SafeText, safe_format, short_id};
 
 const COLUMNS: Columns = Columns {
     default: "{{.ID}}\t{{.Name}}\t{{.Driver}}\t{{.Scope}}",
@@ -198,14 +198,15 @@ async fn prune(context: &Context, args: PruneArgs) -> Result<(), Failure> {
     if removed.is_empty() {
         return Ok(());
     }
-    context.print(&format!("Deleted Networks:\n{}\n", removed.join("\n")))
+    context.print("Deleted Networks:\n")?;
+    context.print(&SafeText::lines_of(removed))
 }
 
 fn confirmed(context: &Context) -> Result<bool, Failure> {
-    context.say(
+    context.say(&safe_format!(
         "WARNING! This will remove all custom networks not used by at least one container or \
-         service.\nAre you sure you want to continue? [y/N]",
-    );
+         service.\nAre you sure you want to continue? [y/N]"
+    ));
     let mut answer = String::new();
     std::io::stdin()
         .read_line(&mut answer)

@@ -13,6 +13,7 @@ use swarmr_spec::Availability;
 use super::load::{self, NodeStatsArgs};
 use super::task_table::{self, TaskListArgs};
 use crate::connect::context::{Context, ListArgs};
+use crate::output::SafeText;
 use crate::output::data::Data;
 use crate::output::failure::Failure;
 
@@ -117,8 +118,7 @@ async fn inspect(context: &Context, args: InspectArgs) -> Result<(), Failure> {
     }
     if args.pretty || args.format.as_deref() == Some("pretty") {
         let (nodes, failures) = context.get_each::<Node>("nodes", &names, &[]).await;
-        let texts: Vec<String> = nodes.iter().map(pretty::node).collect();
-        context.print(&texts.join("\n"))?;
+        context.print(&SafeText::join(nodes.iter().map(pretty::node), "\n"))?;
         return Failure::join(failures);
     }
     let (nodes, failures) = context.get_each::<Data>("nodes", &names, &[]).await;

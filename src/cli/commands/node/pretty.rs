@@ -1,127 +1,145 @@
 //! `swarmr node inspect --pretty`.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 
 use swarmr_api_types::Node;
 use swarmr_api_types::format::age;
 use swarmr_api_types::node::Drain;
 
-use crate::output::{capitalised, size, text, word};
+use crate::output::{Printable as _, SafeText, capitalised, safe_writeln, size, word};
 
-pub(super) fn node(node: &Node) -> String {
-    text(|text| write_node(text, node))
+pub(super) fn node(node: &Node) -> SafeText {
+    SafeText::build(|text| write_node(text, node))
 }
 
-fn write_node(text: &mut String, node: &Node) -> std::fmt::Result {
+fn write_node(text: &mut SafeText, node: &Node) {
     let description = &node.description;
-    writeln!(text, "ID:\t\t\t{}", node.id)?;
+    safe_writeln!(text, "ID:\t\t\t{}", node.id);
     if !node.spec.name.is_empty() {
-        writeln!(text, "Name:\t\t\t{}", node.spec.name)?;
+        safe_writeln!(text, "Name:\t\t\t{}", node.spec.name);
     }
     if !node.spec.labels.is_empty() {
-        writeln!(text, "Labels:")?;
+        safe_writeln!(text, "Labels:");
         for (key, value) in &node.spec.labels {
-            writeln!(text, " - {key}={value}")?;
+            safe_writeln!(text, " - {}={}", key, value);
         }
     }
-    writeln!(text, "Hostname:              \t{}", description.hostname)?;
-    writeln!(
+    safe_writeln!(text, "Hostname:              \t{}", description.hostname);
+    safe_writeln!(
         text,
         "Joined at:             \t{}",
         age::go_instant(node.meta.created_at)
-    )?;
-    writeln!(text, "Status:")?;
-    writeln!(
+    );
+    safe_writeln!(text, "Status:");
+    safe_writeln!(
         text,
         " State:\t\t\t{}",
         capitalised(&word(&node.status.state))
-    )?;
+    );
     if !node.status.message.is_empty() {
-        writeln!(text, " Message:\t\t{}", capitalised(&node.status.message))?;
+        safe_writeln!(text, " Message:\t\t{}", capitalised(&node.status.message));
     }
-    writeln!(
+    safe_writeln!(
         text,
         " Availability:         \t{}",
         capitalised(&word(&node.spec.availability))
-    )?;
+    );
     if let Some(drain) = node.swarmr.as_ref().and_then(|it| it.drain.as_ref()) {
-        write_drain(text, drain)?;
+        write_drain(text, drain);
     }
     let certificate = node.swarmr.as_ref().and_then(|it| it.certificate.as_ref());
     if let Some(certificate) = certificate.filter(|it| !it.trouble.is_empty()) {
-        writeln!(
+        safe_writeln!(
             text,
             " Certificate:\t\tnot renewed, expires {}: {}",
             age::go_instant(certificate.expires_at),
             certificate.trouble
-        )?;
+        );
     }
     if !node.status.addr.is_empty() {
-        writeln!(text, " Address:\t\t{}", node.status.addr)?;
+        safe_writeln!(text, " Address:\t\t{}", node.status.addr);
     }
     if let Some(manager) = &node.manager_status {
-        writeln!(text, "Manager Status:")?;
-        writeln!(text, " Address:\t\t{}", manager.addr)?;
-        writeln!(
+        safe_writeln!(text, "Manager Status:");
+        safe_writeln!(text, " Address:\t\t{}", manager.addr);
+        safe_writeln!(
             text,
             " Raft Status:\t\t{}",
             capitalised(&word(&manager.reachability))
-        )?;
+        );
         let leads = if manager.leader { "Yes" } else { "No" };
-        writeln!(text, " Leader:\t\t{leads}")?;
+        safe_writeln!(text, " Leader:\t\t{}", leads);
     }
-    write_machine(text, node)
+    write_machine(text, node);
 }
 
-fn write_drain(text: &mut String, drain: &Drain) -> std::fmt::Result {
-    if drain.tasks.is_empty() {
-        return writeln!(text, " Drain:\t\t\tdone");
+/// Keeps the line breaks of PEM text. Each node reports its own, so it may be anything else.
+fn certificates(pem: &str) -> SafeText {
+    let is_pem = |line: &str| {
+        matches!(
+            line,
+            "-----BEGIN CERTIFICATE-----" | "-----END CERTIFICATE-----"
+        ) || line
+            .chars()
+            .all(|it| it.is_ascii_alphanumeric() || "+/=".contains(it))
+    };
+    match pem.lines().all(is_pem) {
+        true => SafeText::join(pem.split('\n'), "\n"),
+        false => pem.to_safe_text(),
     }
-    writeln!(text, " Drain:\t\t\t{} tasks left", drain.tasks.len())?;
+}
+
+fn write_drain(text: &mut SafeText, drain: &Drain) {
+    if drain.tasks.is_empty() {
+        safe_writeln!(text, " Drain:\t\t\tdone");
+        return;
+    }
+    safe_writeln!(text, " Drain:\t\t\t{} tasks left", drain.tasks.len());
     if let Some(deadline) = drain.deadline {
-        writeln!(text, " Drain deadline:\t{}", age::go_instant(deadline))?;
+        safe_writeln!(text, " Drain deadline:\t{}", age::go_instant(deadline));
     }
     for task in &drain.tasks {
-        writeln!(text, "  {}: {}", task.name, task.reason)?;
+        safe_writeln!(text, "  {}: {}", task.name, task.reason);
     }
-    Ok(())
 }
 
-fn write_machine(text: &mut String, node: &Node) -> std::fmt::Result {
+fn write_machine(text: &mut SafeText, node: &Node) {
     let description = &node.description;
-    writeln!(text, "Platform:")?;
-    writeln!(text, " Operating System:\t{}", description.platform.os)?;
-    writeln!(
+    safe_writeln!(text, "Platform:");
+    safe_writeln!(text, " Operating System:\t{}", description.platform.os);
+    safe_writeln!(
         text,
         " Architecture:\t\t{}",
         description.platform.architecture
-    )?;
-    writeln!(text, "Resources:")?;
-    writeln!(
+    );
+    safe_writeln!(text, "Resources:");
+    safe_writeln!(
         text,
         " CPUs:\t\t\t{}",
         description.resources.nano_cpus / 1_000_000_000
-    )?;
-    writeln!(
+    );
+    safe_writeln!(
         text,
         " Memory:\t\t{}",
         size(description.resources.memory_bytes)
-    )?;
+    );
     if !description.resources.generic_resources.is_empty() {
         let texts = description.resources.generic_resources.iter();
         let texts: Vec<String> = texts.map(ToString::to_string).collect();
-        writeln!(text, " Generic:\t\t{}", texts.join(", "))?;
+        safe_writeln!(text, " Generic:\t\t{}", texts.join(", "));
     }
     if !description.resources.devices.is_empty() {
-        writeln!(text, "Devices:")?;
+        safe_writeln!(text, "Devices:");
         for device in &description.resources.devices {
             let shared = if device.shared { ", shared" } else { "" };
-            writeln!(
+            safe_writeln!(
                 text,
-                " {}={}:\t\t{}{shared}",
-                device.kind, device.id, device.path
-            )?;
+                " {}={}:\t\t{}{}",
+                device.kind,
+                device.id,
+                device.path,
+                shared
+            );
         }
     }
     let mut plugins: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
@@ -129,33 +147,33 @@ fn write_machine(text: &mut String, node: &Node) -> std::fmt::Result {
         plugins.entry(&plugin.kind).or_default().push(&plugin.name);
     }
     if !plugins.is_empty() {
-        writeln!(text, "Plugins:")?;
+        safe_writeln!(text, "Plugins:");
         for (kind, names) in plugins {
-            writeln!(text, " {kind}:\t\t{}", names.join(", "))?;
+            safe_writeln!(text, " {}:\t\t{}", kind, names.join(", "));
         }
     }
-    writeln!(
+    safe_writeln!(
         text,
         "Engine Version:\t\t{}",
         description.engine.engine_version
-    )?;
+    );
     if let Some(release) = node.swarmr.as_ref().and_then(|it| it.release.as_ref()) {
-        writeln!(text, "Swarmr Version:\t\t{}", release.version)?;
+        safe_writeln!(text, "Swarmr Version:\t\t{}", release.version);
     }
     if !description.engine.labels.is_empty() {
-        writeln!(text, "Engine Labels:")?;
+        safe_writeln!(text, "Engine Labels:");
         for (key, value) in &description.engine.labels {
-            writeln!(text, " - {key}={value}")?;
+            safe_writeln!(text, " - {}={}", key, value);
         }
     }
     let tls = &description.tls_info;
     if !tls.trust_root.is_empty() {
-        writeln!(text, "TLS Info:")?;
-        writeln!(text, " TrustRoot:\n{}", tls.trust_root)?;
-        writeln!(text, " Issuer Subject:\t{}", tls.cert_issuer_subject)?;
-        writeln!(text, " Issuer Public Key:\t{}", tls.cert_issuer_public_key)?;
+        safe_writeln!(text, "TLS Info:");
+        text.push_line(" TrustRoot:");
+        text.push_line(&certificates(&tls.trust_root));
+        safe_writeln!(text, " Issuer Subject:\t{}", tls.cert_issuer_subject);
+        safe_writeln!(text, " Issuer Public Key:\t{}", tls.cert_issuer_public_key);
     }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use tokio::sync::{Mutex, Semaphore};
 
 use super::locate::{self, TaskContainer};
 use crate::connect::context::Context;
+use crate::output::SafeText;
 use crate::output::failure::{Exit, Failure};
 
 /// Maximum number of concurrent connections. Further ones wait to be accepted.
@@ -114,7 +115,9 @@ async fn listen(
         let forwarder = forwarder.clone();
         tokio::spawn(async move {
             if let Err(failure) = forwarder.forward(client, port).await {
-                forwarder.context.say(failure.report().trim_end());
+                forwarder
+                    .context
+                    .say(&SafeText::exact(failure.report().trim_end()));
             }
             drop(permit);
         });

@@ -6,6 +6,7 @@ use swarmr_api_types::revision::Revision;
 use swarmr_spec::Timestamp;
 
 use crate::connect::context::Context;
+use crate::output::SafeText;
 use crate::output::data::Data;
 use crate::output::failure::Failure;
 use crate::output::format::{self, Columns, ListOptions};
@@ -48,7 +49,7 @@ fn table(
     revisions: &[Revision],
     options: ListOptions<'_>,
     now: Timestamp,
-) -> Result<String, Failure> {
+) -> Result<SafeText, Failure> {
     let rows: Vec<Data> = revisions
         .iter()
         .map(|revision| row(revision, now))

@@ -8,7 +8,7 @@ use swarmr_spec::service::PublishMode;
 use crate::output::data::Data;
 use crate::output::failure::Failure;
 use crate::output::format::{self, Columns, ListOptions};
-use crate::output::{familiar_image, short_id};
+use crate::output::{SafeText, familiar_image, short_id};
 
 const COLUMNS: Columns = Columns {
     default: "{{.ID}}\t{{.Name}}\t{{.Mode}}\t{{.Replicas}}\t{{.Image}}\t{{.Ports}}",
@@ -26,7 +26,7 @@ const COLUMNS: Columns = Columns {
 pub(crate) fn table(
     mut services: Vec<Service>,
     options: ListOptions<'_>,
-) -> Result<String, Failure> {
+) -> Result<SafeText, Failure> {
     services.sort_by(|left, right| natural::compare(&left.spec.name, &right.spec.name));
     let rows: Vec<Data> = services.iter().map(row).collect();
     Ok(format::list(COLUMNS, &rows, options)?)

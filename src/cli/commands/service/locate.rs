@@ -170,7 +170,7 @@ mod tests {
     fn container(selector: &Selector, tasks: &[Task]) -> Result<String, String> {
         choose("web", selector, tasks.to_vec(), &[])
             .map(|place| place.container)
-            .map_err(|failure| failure.message)
+            .map_err(|failure| failure.message.to_string())
     }
 
     #[test]

@@ -12,7 +12,7 @@ use crate::commands::task_table::Names;
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
 use crate::output::frames::{next_frame, write};
-use crate::output::short_id;
+use crate::output::{SafeText, escape_controls, short_id};
 
 /// The stream number of errors from the daemon, which explain why the log is incomplete.
 const FROM_DAEMON: u8 = 3;
@@ -155,8 +155,12 @@ async fn show_frames(
         while let Some((kind, payload)) = next_frame(&mut buffer)? {
             let line = String::from_utf8_lossy(&payload);
             if kind == FROM_DAEMON {
-                // All available lines have already been printed.
-                return Err(Failure::error(line.trim_end()));
+                // All available lines have already been printed. The daemon puts each reason on a
+                // line of its own.
+                return Err(Failure::error(SafeText::join(
+                    line.trim_end().lines(),
+                    "\n",
+                )));
             }
             let shown = if args.raw {
                 without_details(&line, args.timestamps)
@@ -195,7 +199,7 @@ impl Labels {
         })
     }
 
-    /// Formats a line as `web.1.abc@host    | the line`.
+    /// Formats a line as `web.1.abc@host    | the line`. Only the prefix is escaped.
     fn line(&self, line: &str, args: &LogsArgs) -> String {
         let (timestamp, details, message) = split(line, args.timestamps);
         let detail = |key: &str| {
@@ -227,7 +231,8 @@ impl Labels {
         } else {
             format!("{timestamp} ")
         };
-        format!("{timestamp}{name}@{node}    | {details}{message}")
+        let prefix = format!("{timestamp}{name}@{node}    | {details}");
+        format!("{}{message}", escape_controls(&prefix))
     }
 }
 
@@ -311,5 +316,18 @@ mod tests {
         assert!(error.contains("invalid --since"), "{error}");
         let error = query(&args("--tail some web"), now).unwrap_err().message;
         assert!(error.contains("invalid --tail"), "{error}");
+    }
+
+    #[test]
+    fn the_prefix_is_escaped_and_the_message_is_exact() {
+        let labels = Labels {
+            tasks: [("t".to_owned(), "web\n.1".to_owned())].into(),
+            names: Names::default(),
+        };
+        let line = "com.docker.swarm.node.id=n\r,com.docker.swarm.task.id=t,k=\x07 \x1b[31mred\n";
+        assert_eq!(
+            labels.line(line, &args("--details web")),
+            "web\\n.1.t@n\\r    | k=\\u{7} \x1b[31mred\n"
+        );
     }
 }

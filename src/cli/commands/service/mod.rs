@@ -203,11 +203,9 @@ async fn inspect(context: &Context, args: InspectArgs) -> Result<(), Failure> {
             .get_each::<Service>("services", &args.services, &query)
             .await;
         let networks: Vec<Network> = context.get(&["networks"], &[]).await?;
-        let texts: Vec<String> = services
-            .iter()
-            .map(|service| pretty::service(service, &networks, context.now()))
-            .collect();
-        context.print(&texts.concat())?;
+        for service in &services {
+            context.print(&pretty::service(service, &networks, context.now()))?;
+        }
         return Failure::join(failures);
     }
     let (services, failures) = context

@@ -7,6 +7,7 @@ use swarmr_client::target;
 use swarmr_spec::ServiceSpec;
 
 use crate::connect::context::Context;
+use crate::output::SafeText;
 use crate::output::failure::Failure;
 
 #[derive(Debug, Args)]
@@ -26,7 +27,7 @@ pub(super) async fn explain(context: &Context, args: &ExplainArgs) -> Result<(),
         context.print(&if args.json {
             as_json(&explanation)?
         } else {
-            format_explanation(&explanation)
+            SafeText::lines_of(format_explanation(&explanation).lines())
         })?;
     }
     Ok(())
@@ -36,7 +37,7 @@ pub(super) async fn explain(context: &Context, args: &ExplainArgs) -> Result<(),
 pub(super) async fn dry_run_create(context: &Context, spec: &ServiceSpec) -> Result<(), Failure> {
     let target = target(&["swarmr", "v1", "services", "plan"], &[]);
     let dry_run: DryRun = context.client.post(&target, spec).await?;
-    context.print(&format_dry_run(&dry_run))
+    context.print(&SafeText::lines_of(format_dry_run(&dry_run).lines()))
 }
 
 /// Prints a dry run of a service update.
@@ -48,11 +49,11 @@ pub(super) async fn dry_run_update(
 ) -> Result<(), Failure> {
     let target = target(&["swarmr", "v1", "services", service, "plan"], query);
     let dry_run: DryRun = context.client.post(&target, spec).await?;
-    context.print(&format_dry_run(&dry_run))
+    context.print(&SafeText::lines_of(format_dry_run(&dry_run).lines()))
 }
 
-fn as_json(explanation: &Explanation) -> Result<String, Failure> {
+fn as_json(explanation: &Explanation) -> Result<SafeText, Failure> {
     serde_json::to_string_pretty(explanation)
-        .map(|text| format!("{text}\n"))
+        .map(|text| SafeText::exact(text + "\n"))
         .map_err(|error| Failure::error(error.to_string()))
 }

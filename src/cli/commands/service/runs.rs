@@ -10,7 +10,7 @@ use crate::connect::context::Context;
 use crate::output::data::Data;
 use crate::output::failure::Failure;
 use crate::output::format::{self, Columns, ListOptions};
-use crate::output::word;
+use crate::output::{SafeText, word};
 
 const COLUMNS: Columns = Columns {
     default: "{{.Run}}\t{{.State}}\t{{.Cause}}\t{{.Due}}\t{{.Started}}\t{{.Took}}\t{{.Tasks}}\t{{.Message}}",
@@ -59,7 +59,7 @@ pub(super) fn table(
     service: &Service,
     now: Timestamp,
     options: ListOptions<'_>,
-) -> Result<String, Failure> {
+) -> Result<SafeText, Failure> {
     let status = service.job_status.clone().unwrap_or_default();
     let rows: Vec<Data> = status
         .runs

@@ -87,7 +87,12 @@ pub(super) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failu
         if !args.rollback || failure.exit == Exit::Interrupted {
             return Err(failure);
         }
-        context.say(&format!("{failure}: rolling back {}", args.stack));
+        context.say(
+            &failure
+                .message
+                .clone()
+                .then(&format!(": rolling back {}", args.stack)),
+        );
         let deployed = undo(context, &args.stack, &placed.previous, &mut journal).await?;
         wait(context, &args, deployed).await?;
         return Err(failure.next("The stack was rolled back."));
@@ -160,10 +165,7 @@ async fn wait(
                 );
                 return Err(failure.next(next));
             }
-            Err(failure) => failures.push(Failure {
-                message: format!("{name}: {}", failure.message),
-                ..failure
-            }),
+            Err(failure) => failures.push(failure.about(&name)),
         }
     }
     Failure::join(failures)

@@ -8,6 +8,7 @@ use swarmr_compose::{Content, Files, Finding, Folder, Outcome, Request, Stack, V
 
 use crate::connect::context::Context;
 use crate::connect::input;
+use crate::output::SafeText;
 use crate::output::failure::Failure;
 
 /// The default Compose files, in order of precedence.
@@ -68,7 +69,8 @@ pub(super) fn print(context: &Context, args: &ConfigArgs) -> Result<(), Failure>
     if args.quiet {
         return Ok(());
     }
-    context.print(&file)
+    // The YAML writer has quoted and escaped every value that needs it.
+    context.print(&SafeText::exact(file))
 }
 
 impl SourceFlags {
@@ -192,7 +194,7 @@ impl Source {
                         findings.into_iter().partition(|it| it.is_error);
                     warnings.iter().for_each(|warning| sink.warn(warning));
                     let errors: Vec<String> = errors.iter().map(ToString::to_string).collect();
-                    return Err(Failure::usage(errors.join("\n")));
+                    return Err(Failure::usage(SafeText::join(errors, "\n")));
                 }
             }
         }

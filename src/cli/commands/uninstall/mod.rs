@@ -55,8 +55,7 @@ pub(crate) async fn run(
     }
     let mut failures = Vec::new();
     let mut done = |outcome: Result<String, Failure>| match outcome {
-        Ok(summary) if summary.is_empty() => {}
-        Ok(summary) => context.say(&summary),
+        Ok(summary) => summary.lines().for_each(|line| context.say(line)),
         Err(failure) => failures.push(failure),
     };
     if unit::applies(global, &args.machine) {

@@ -14,6 +14,7 @@ use swarmr_spec::network::Subnet;
 use crate::connect::context::Context;
 use crate::connect::global::Global;
 use crate::connect::options::{MachineFlags, hide_machine_flags_except};
+use crate::output::SafeText;
 use crate::output::failure::Failure;
 use evaluate::{Finding, Level};
 
@@ -62,13 +63,11 @@ pub(crate) async fn run(
     if args.json {
         let text = serde_json::to_string_pretty(&findings)
             .map_err(|error| Failure::error(error.to_string()))?;
-        context.print(&format!("{text}\n"))?;
+        context.print(&SafeText::exact(text + "\n"))?;
     } else {
-        let lines: String = findings
-            .iter()
-            .map(|finding| format!("{finding}\n"))
-            .collect();
-        context.print(&lines)?;
+        context.print(&SafeText::lines_of(
+            findings.iter().map(ToString::to_string),
+        ))?;
     }
     match findings
         .iter()

@@ -19,6 +19,7 @@ use crate::connect::context::Context;
 use crate::connect::global::Global;
 use crate::connect::options::MachineFlags;
 use crate::output::failure::{Exit, Failure};
+use crate::output::{SafeText, safe_format};
 
 const DETACHED: &str = "--detached";
 const START_DEADLINE: Duration = Duration::from_secs(30);
@@ -239,15 +240,12 @@ fn did_not_start(how: &str, started: Option<&Started>) -> Failure {
         return failure.next(format!("\"journalctl -u {UNIT} -e\" shows why."));
     };
     let log = fs::read(&started.log).unwrap_or_default();
-    failure.next(format!(
-        "Last lines of {}:\n{}",
-        started.log.display(),
-        tail(log.get(started.log_offset..).unwrap_or_default())
-    ))
+    let tail = tail(log.get(started.log_offset..).unwrap_or_default());
+    failure.next(safe_format!("Last lines of {}:\n", started.log.display()).then(&tail))
 }
 
 /// The last lines of a log, indented.
-fn tail(log: &[u8]) -> String {
+fn tail(log: &[u8]) -> SafeText {
     let text = String::from_utf8_lossy(log);
     let lines: Vec<&str> = text.lines().collect();
     let start = lines.len().saturating_sub(LOG_TAIL_LINES);
@@ -255,7 +253,7 @@ fn tail(log: &[u8]) -> String {
         .iter()
         .map(|line| format!("    {line}"))
         .collect();
-    shown.join("\n")
+    SafeText::join(shown, "\n")
 }
 
 #[cfg(test)]

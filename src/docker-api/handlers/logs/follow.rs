@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream, SelectAll, Stream};
+use swarmr_api_types::format::escape_controls;
 use swarmr_spec::{Nanos, NodeId, ServiceId, TaskId, Timestamp};
 use swarmr_state::{State, Task};
 use tokio::sync::watch;
@@ -223,8 +224,9 @@ impl Followed {
             at: now.into(),
             attributes: bytes::Bytes::new(),
             text: format!(
-                "swarmr: the log of {} is missing: {why}\n",
-                self.source.name
+                "swarmr: the log of {} is missing: {}\n",
+                self.source.name,
+                escape_controls(&why.to_string())
             )
             .into(),
         })

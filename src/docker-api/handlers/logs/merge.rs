@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::future::join_all;
 use futures::stream::{self, Stream};
+use swarmr_api_types::format::escape_controls;
 use tokio::time::timeout;
 
 use super::entry::{Entry, Origin, Style};
@@ -130,7 +131,8 @@ impl Merged {
 
 /// Returns the final entry that lists the missing logs. Docker's clients show it as an error.
 fn incomplete(missing: &[String]) -> Entry {
-    let why = missing.join("\n  ");
+    let reasons: Vec<_> = missing.iter().map(|it| escape_controls(it)).collect();
+    let why = reasons.join("\n  ");
     Entry {
         origin: Origin::Daemon,
         at: Bytes::new(),

@@ -9,6 +9,7 @@ mod translate;
 use std::time::Duration;
 
 use hyper::StatusCode;
+use swarmr_api_types::format::escape_controls;
 use tokio::time::timeout;
 
 pub(crate) use self::attach::{connect, create_container, register_started};
@@ -94,7 +95,11 @@ pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
     })?;
     let created = NetworkCreated {
         id: id.to_string(),
-        warning: warnings.join("\n"),
+        warning: warnings
+            .iter()
+            .map(|it| escape_controls(it))
+            .collect::<Vec<_>>()
+            .join("\n"),
     };
     reply::json(StatusCode::CREATED, &created)
 }

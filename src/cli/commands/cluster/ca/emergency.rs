@@ -7,6 +7,7 @@ use swarmr_spec::Role;
 use crate::commands::cluster::{get_swarm, token};
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
+use crate::output::{SafeText, safe_format};
 
 /// Prints the consequences, and fails unless the user has confirmed them with `--yes`.
 pub(super) async fn confirm(context: &Context, is_confirmed: bool) -> Result<(), Failure> {
@@ -29,7 +30,7 @@ pub(super) async fn confirm(context: &Context, is_confirmed: bool) -> Result<(),
     }
 }
 
-fn consequences(nodes: &[Node], clients: &[Client]) -> String {
+fn consequences(nodes: &[Node], clients: &[Client]) -> SafeText {
     let named = |is_meant: fn(&Node) -> bool| {
         let meant = nodes.iter().filter(|node| is_meant(node));
         let names = meant.map(|node| format!("{} ({})", node.name(), node.status.addr));
@@ -62,7 +63,7 @@ fn consequences(nodes: &[Node], clients: &[Client]) -> String {
             names.join(", ")
         ));
     }
-    costs.join("\n  - ")
+    SafeText::join(costs, "\n  - ")
 }
 
 /// Lists the nodes that the rotation cut off, and the command to run on each.
@@ -73,14 +74,14 @@ pub(super) async fn print_rejoin_instructions(context: &Context) -> Result<(), F
         beyond.is_some_and(|certificate| certificate.cut_off)
     };
     let cut_off: Vec<&str> = nodes.iter().filter(is_cut_off).map(Node::name).collect();
-    let done = "The old root CA is no longer trusted.\n";
+    context.print("The old root CA is no longer trusted.\n")?;
     if cut_off.is_empty() {
-        return context.print(done);
+        return Ok(());
     }
     let swarm = get_swarm(context).await?;
     let joining = token::joining(context, &swarm, Role::Worker).await?;
-    context.print(&format!(
-        "{done}These nodes were unreachable and no longer trust any manager: {}. Run this on each of them, worker or \
+    context.print(&safe_format!(
+        "These nodes were unreachable and no longer trust any manager: {}. Run this on each of them, worker or \
          manager, once it is up;\nthe node keeps its identity:\n\n    {}\n\n",
         cut_off.join(", "),
         joining.command()

@@ -17,7 +17,7 @@ use super::get_swarm;
 use crate::connect::context::Context;
 use crate::connect::input;
 use crate::output::failure::{Exit, Failure};
-use crate::output::word;
+use crate::output::{SafeText, word};
 use crate::progress::{Line, ProgressRenderer};
 
 const POLL_PERIOD: Duration = Duration::from_millis(300);
@@ -97,7 +97,9 @@ pub(crate) async fn run(context: &Context, args: CaArgs) -> Result<(), Failure> 
         }
     }
     let swarm = get_swarm(context).await?;
-    context.print(&format!("{}\n", swarm.tls_info.trust_root.trim_end()))
+    context.print(&SafeText::lines_of(
+        swarm.tls_info.trust_root.trim_end().lines(),
+    ))
 }
 
 async fn begin(context: &Context, swarm: &Swarm, args: &CaArgs) -> Result<(), Failure> {

@@ -2,8 +2,6 @@
 
 mod task;
 
-use std::fmt::{Result, Write as _};
-
 use swarmr_api_types::format::age;
 use swarmr_api_types::service::UpdateStatus;
 use swarmr_api_types::{Network, Service};
@@ -14,192 +12,187 @@ use swarmr_spec::{Mode, Schedule, Timestamp};
 
 use super::runs;
 use crate::output::format::ListOptions;
-use crate::output::{text, word};
+use crate::output::{SafeText, safe_writeln, word};
 use task::{write_container, write_healthcheck, write_placement, write_resources};
 
-pub(super) fn service(service: &Service, networks: &[Network], now: Timestamp) -> String {
-    text(|text| write_service(text, service, networks, now))
+pub(super) fn service(service: &Service, networks: &[Network], now: Timestamp) -> SafeText {
+    SafeText::build(|text| write_service(text, service, networks, now))
 }
 
-fn write_service(
-    text: &mut String,
-    service: &Service,
-    networks: &[Network],
-    now: Timestamp,
-) -> Result {
+fn write_service(text: &mut SafeText, service: &Service, networks: &[Network], now: Timestamp) {
     let spec = &service.spec;
-    writeln!(text, "\nID:\t\t{}", service.id)?;
-    writeln!(text, "Name:\t\t{}", spec.name)?;
+    safe_writeln!(text, "\nID:\t\t{}", service.id);
+    safe_writeln!(text, "Name:\t\t{}", spec.name);
     if !spec.labels.is_empty() {
-        writeln!(text, "Labels:")?;
+        safe_writeln!(text, "Labels:");
         for (key, value) in &spec.labels {
-            writeln!(text, " {key}={value}")?;
+            safe_writeln!(text, " {}={}", key, value);
         }
     }
-    write_mode(text, &spec.mode)?;
+    write_mode(text, &spec.mode);
     if service.swarmr.stopped {
-        writeln!(text, "Stopped:\ttrue")?;
+        safe_writeln!(text, "Stopped:\ttrue");
     }
     if let Some(schedule) = spec.schedule() {
-        write_schedule(text, schedule, service)?;
+        write_schedule(text, schedule, service);
     }
     if let Some(autoscale) = spec.autoscale() {
-        write_autoscale(text, autoscale)?;
+        write_autoscale(text, autoscale);
     }
     if let Some(status) = &service.job_status
         && !status.runs.is_empty()
     {
-        writeln!(text, "Runs:")?;
+        safe_writeln!(text, "Runs:");
         for line in runs::table(service, now, ListOptions::default())
             .unwrap_or_default()
             .lines()
         {
-            writeln!(text, " {}", line.trim_end())?;
+            safe_writeln!(text, " {}", line.trim_end());
         }
     }
     if let Some(update) = &service.update_status {
-        write_update_status(text, update, now)?;
+        write_update_status(text, update, now);
     }
-    write_placement(text, &spec.task_template.placement())?;
+    write_placement(text, &spec.task_template.placement());
     if let Some(config) = &spec.update_config {
-        write_update_config(text, "Update", "Update order:     ", config)?;
+        write_update_config(text, "Update", "Update order:     ", config);
     }
     if let Some(config) = &spec.rollback_config {
-        write_update_config(text, "Rollback", "Rollback order:   ", config)?;
+        write_update_config(text, "Rollback", "Rollback order:   ", config);
     }
-    write_container(text, &spec.task_template.container_spec)?;
-    write_resources(text, service)?;
-    write_networks(text, service, networks)?;
+    write_container(text, &spec.task_template.container_spec);
+    write_resources(text, service);
+    write_networks(text, service, networks);
     let mode = spec
         .endpoint_spec
         .as_ref()
         .and_then(|endpoint| endpoint.mode)
         .unwrap_or(EndpointMode::Vip);
-    writeln!(text, "Endpoint Mode:\t{}", word(&mode))?;
+    safe_writeln!(text, "Endpoint Mode:\t{}", word(&mode));
     if !service.endpoint.ports.is_empty() {
-        writeln!(text, "Ports:")?;
+        safe_writeln!(text, "Ports:");
         for port in &service.endpoint.ports {
-            writeln!(text, " PublishedPort = {}", port.published_port)?;
-            writeln!(text, "  Protocol = {}", word(&port.protocol))?;
-            writeln!(text, "  TargetPort = {}", port.target_port)?;
-            writeln!(text, "  PublishMode = {} ", word(&port.publish_mode))?;
+            safe_writeln!(text, " PublishedPort = {}", port.published_port);
+            safe_writeln!(text, "  Protocol = {}", word(&port.protocol));
+            safe_writeln!(text, "  TargetPort = {}", port.target_port);
+            safe_writeln!(text, "  PublishMode = {} ", word(&port.publish_mode));
             for ip in spec.host_ips(port) {
-                writeln!(text, "  HostIP = {ip}")?;
+                safe_writeln!(text, "  HostIP = {}", ip);
             }
             let extension = spec.port_extension(port);
             if let Some(proxy_protocol) = extension.and_then(|it| it.proxy_protocol) {
-                writeln!(text, "  ProxyProtocol = {}", word(&proxy_protocol))?;
+                safe_writeln!(text, "  ProxyProtocol = {}", word(&proxy_protocol));
             }
         }
     }
     if let Some(healthcheck) = &spec.task_template.container_spec.healthcheck {
-        write_healthcheck(text, healthcheck)?;
+        write_healthcheck(text, healthcheck);
     }
-    writeln!(text)
+    safe_writeln!(text, "");
 }
 
-fn write_mode(text: &mut String, mode: &Mode) -> Result {
+fn write_mode(text: &mut SafeText, mode: &Mode) {
     let name = match mode {
         Mode::Replicated(_) => "Replicated",
         Mode::Global(_) => "Global",
         Mode::ReplicatedJob(_) => "Replicated Job",
         Mode::GlobalJob(_) => "Global Job",
     };
-    writeln!(text, "Service Mode:\t{name}")?;
+    safe_writeln!(text, "Service Mode:\t{}", name);
     match mode {
-        Mode::Replicated(mode) => writeln!(text, " Replicas:\t{}", mode.replicas.unwrap_or(1)),
+        Mode::Replicated(mode) => safe_writeln!(text, " Replicas:\t{}", mode.replicas.unwrap_or(1)),
         Mode::ReplicatedJob(job) => {
-            writeln!(text, " Max Concurrent:\t{}", job.max_concurrent())?;
-            writeln!(text, " Total Completions:\t{}", job.total_completions())
+            safe_writeln!(text, " Max Concurrent:\t{}", job.max_concurrent());
+            safe_writeln!(text, " Total Completions:\t{}", job.total_completions());
         }
-        Mode::Global(_) | Mode::GlobalJob(_) => Ok(()),
+        Mode::Global(_) | Mode::GlobalJob(_) => {}
     }
 }
 
-fn write_autoscale(text: &mut String, autoscale: &Autoscale) -> Result {
-    writeln!(text, "Autoscale:")?;
-    writeln!(text, " Replicas:\t{}", autoscale.widest())?;
+fn write_autoscale(text: &mut SafeText, autoscale: &Autoscale) {
+    safe_writeln!(text, "Autoscale:");
+    safe_writeln!(text, " Replicas:\t{}", autoscale.widest());
     for (measure, target) in autoscale.targets() {
         match measure {
-            Measure::Cpu => writeln!(text, " CPU:\t\t{target} %")?,
-            Measure::Memory => writeln!(text, " Memory:\t{target} %")?,
-            Measure::Requests => writeln!(text, " Requests:\t{target}/s")?,
-            Measure::Metric(name) => writeln!(text, " Metric:\t{name} {target}")?,
+            Measure::Cpu => safe_writeln!(text, " CPU:\t\t{} %", target),
+            Measure::Memory => safe_writeln!(text, " Memory:\t{} %", target),
+            Measure::Requests => safe_writeln!(text, " Requests:\t{}/s", target),
+            Measure::Metric(name) => safe_writeln!(text, " Metric:\t{} {}", name, target),
         }
     }
     let after = age::go_duration(autoscale.scale_down_after());
-    writeln!(text, " Down After:\t{after}")?;
+    safe_writeln!(text, " Down After:\t{}", after);
     for schedule in &autoscale.schedules {
         let bound = |name, bound: Option<u64>| bound.map(|bound| format!(" {name}={bound}"));
         let bounds = [bound("min", schedule.min), bound("max", schedule.max)];
         let bounds: String = bounds.into_iter().flatten().collect();
         let zone = Some(schedule.time_zone.as_str()).filter(|zone| !zone.is_empty());
         let zone = zone.unwrap_or("UTC");
-        writeln!(text, " From:\t\t{} ({zone}):{bounds}", schedule.cron)?;
+        safe_writeln!(text, " From:\t\t{} ({}):{}", schedule.cron, zone, bounds);
     }
-    Ok(())
 }
 
-fn write_schedule(text: &mut String, schedule: &Schedule, service: &Service) -> Result {
+fn write_schedule(text: &mut SafeText, schedule: &Schedule, service: &Service) {
     let zone = Some(schedule.time_zone.as_str()).filter(|zone| !zone.is_empty());
-    writeln!(text, "Schedule:")?;
-    writeln!(text, " Cron:\t\t{}", schedule.cron)?;
-    writeln!(text, " Time Zone:\t{}", zone.unwrap_or("UTC"))?;
-    writeln!(text, " Concurrency:\t{}", word(&schedule.concurrency))?;
+    safe_writeln!(text, "Schedule:");
+    safe_writeln!(text, " Cron:\t\t{}", schedule.cron);
+    safe_writeln!(text, " Time Zone:\t{}", zone.unwrap_or("UTC"));
+    safe_writeln!(text, " Concurrency:\t{}", word(&schedule.concurrency));
     let window = age::go_duration(schedule.missed_window());
-    writeln!(text, " Missed Window:\t{window}")?;
+    safe_writeln!(text, " Missed Window:\t{}", window);
     let next = service.job_status.as_ref().and_then(|it| it.next_execution);
     match next {
-        _ if schedule.suspended => writeln!(text, " Next Run:\tnone (suspended)"),
-        Some(next) => writeln!(text, " Next Run:\t{}", runs::local(&service.spec, next)),
-        None => writeln!(text, " Next Run:\tnone within eight years"),
+        _ if schedule.suspended => safe_writeln!(text, " Next Run:\tnone (suspended)"),
+        Some(next) => safe_writeln!(text, " Next Run:\t{}", runs::local(&service.spec, next)),
+        None => safe_writeln!(text, " Next Run:\tnone within eight years"),
     }
 }
 
-fn write_update_status(text: &mut String, update: &UpdateStatus, now: Timestamp) -> Result {
-    writeln!(text, "UpdateStatus:")?;
-    writeln!(text, " State:\t\t{}", word(&update.state))?;
+fn write_update_status(text: &mut SafeText, update: &UpdateStatus, now: Timestamp) {
+    safe_writeln!(text, "UpdateStatus:");
+    safe_writeln!(text, " State:\t\t{}", word(&update.state));
     if let Some(started) = update.started_at {
-        writeln!(text, " Started:\t{}", age::ago(started, now))?;
+        safe_writeln!(text, " Started:\t{}", age::ago(started, now));
     }
     // Like Docker, omit the completion time of a rollback.
     if let Some(completed) = update
         .completed_at
         .filter(|_| word(&update.state) == "completed")
     {
-        writeln!(text, " Completed:\t{}", age::ago(completed, now))?;
+        safe_writeln!(text, " Completed:\t{}", age::ago(completed, now));
     }
-    writeln!(text, " Message:\t{}", update.message)
+    safe_writeln!(text, " Message:\t{}", update.message);
 }
 
 fn write_update_config(
-    text: &mut String,
+    text: &mut SafeText,
     name: &str,
     order_heading: &str,
     config: &UpdateConfig,
-) -> Result {
-    writeln!(text, "{name}Config:")?;
-    writeln!(text, " Parallelism:\t{}", config.parallelism)?;
+) {
+    safe_writeln!(text, "{}Config:", name);
+    safe_writeln!(text, " Parallelism:\t{}", config.parallelism);
     if config.delay.0 > 0 {
-        writeln!(text, " Delay:\t\t{}", age::go_duration(config.delay))?;
+        safe_writeln!(text, " Delay:\t\t{}", age::go_duration(config.delay));
     }
-    writeln!(
+    safe_writeln!(
         text,
         " On failure:\t{}",
         word(&config.failure_action.unwrap_or_default())
-    )?;
+    );
     if let Some(monitor) = config.monitor {
-        writeln!(text, " Monitoring Period: {}", age::go_duration(monitor))?;
+        safe_writeln!(text, " Monitoring Period: {}", age::go_duration(monitor));
     }
-    writeln!(text, " Max failure ratio: {}", config.max_failure_ratio)?;
-    writeln!(
+    safe_writeln!(text, " Max failure ratio: {}", config.max_failure_ratio);
+    safe_writeln!(
         text,
-        " {order_heading} {}",
+        " {} {}",
+        order_heading,
         word(&config.order.unwrap_or_default())
-    )
+    );
 }
 
-fn write_networks(text: &mut String, service: &Service, networks: &[Network]) -> Result {
+fn write_networks(text: &mut SafeText, service: &Service, networks: &[Network]) {
     let names: Vec<&str> = service
         .spec
         .networks()
@@ -212,9 +205,9 @@ fn write_networks(text: &mut String, service: &Service, networks: &[Network]) ->
         })
         .collect();
     if names.is_empty() {
-        return Ok(());
+        return;
     }
-    writeln!(text, "Networks: {} ", names.join(" "))
+    safe_writeln!(text, "Networks: {} ", names.join(" "));
 }
 
 #[cfg(test)]
@@ -238,7 +231,10 @@ mod tests {
  Down After:\t1m30s
  From:\t\t0 8 * * mon-fri (UTC): min=10
 ";
-        assert_eq!(text(|text| write_autoscale(text, &autoscale)), want);
+        assert_eq!(
+            SafeText::build(|text| write_autoscale(text, &autoscale)),
+            want
+        );
     }
 
     #[test]

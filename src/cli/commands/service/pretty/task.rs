@@ -1,20 +1,18 @@
 //! The task sections of `service inspect --pretty`: placement, container, resources and health
 //! check.
 
-use std::fmt::{Result, Write as _};
-
 use swarmr_api_types::Service;
 use swarmr_api_types::format::age;
 use swarmr_spec::container::{ContainerSpec, Healthcheck};
 use swarmr_spec::service::{Placement, Resources};
 
 use crate::commands::service::references::{mounted_at, name_of};
-use crate::output::size;
+use crate::output::{SafeText, safe_writeln, size};
 
-pub(super) fn write_placement(text: &mut String, placement: &Placement) -> Result {
-    writeln!(text, "Placement:")?;
+pub(super) fn write_placement(text: &mut SafeText, placement: &Placement) {
+    safe_writeln!(text, "Placement:");
     if !placement.constraints.is_empty() {
-        writeln!(text, " Constraints:\t[{}]", placement.constraints.join(" "))?;
+        safe_writeln!(text, " Constraints:\t[{}]", placement.constraints.join(" "));
     }
     let preferences: Vec<String> = placement
         .preferences
@@ -23,17 +21,16 @@ pub(super) fn write_placement(text: &mut String, placement: &Placement) -> Resul
         .map(|spread| format!("spread={}", spread.spread_descriptor))
         .collect();
     if !preferences.is_empty() {
-        writeln!(text, " Preferences:\t[{}]", preferences.join(" "))?;
+        safe_writeln!(text, " Preferences:\t[{}]", preferences.join(" "));
     }
     if placement.max_replicas > 0 {
-        writeln!(text, " Max Replicas Per Node:\t{}", placement.max_replicas)?;
+        safe_writeln!(text, " Max Replicas Per Node:\t{}", placement.max_replicas);
     }
-    Ok(())
 }
 
-pub(super) fn write_container(text: &mut String, container: &ContainerSpec) -> Result {
-    writeln!(text, "ContainerSpec:")?;
-    writeln!(text, " Image:\t\t{}", container.image)?;
+pub(super) fn write_container(text: &mut SafeText, container: &ContainerSpec) {
+    safe_writeln!(text, "ContainerSpec:");
+    safe_writeln!(text, " Image:\t\t{}", container.image);
     // Docker prints a space after every word of a list.
     let words =
         |words: &[String]| -> String { words.iter().map(|word| format!("{word} ")).collect() };
@@ -47,34 +44,34 @@ pub(super) fn write_container(text: &mut String, container: &ContainerSpec) -> R
     ];
     for (heading, value) in values {
         if !value.is_empty() {
-            writeln!(text, "{heading}{value}")?;
+            text.push_line(&SafeText::exact(heading).then(&value));
         }
     }
     if let Some(init) = container.init {
-        writeln!(text, " Init:\t\t{init}")?;
+        safe_writeln!(text, " Init:\t\t{}", init);
     }
     if !container.capability_add.is_empty() || !container.capability_drop.is_empty() {
-        writeln!(text, " Capabilities:")?;
+        safe_writeln!(text, " Capabilities:");
     }
     for (heading, names) in [
         ("  Add: ", &container.capability_add),
         ("  Drop: ", &container.capability_drop),
     ] {
         if !names.is_empty() {
-            writeln!(text, "{heading}{}", names.join(", "))?;
+            safe_writeln!(text, "{}{}", heading, names.join(", "));
         }
     }
     if !container.mounts.is_empty() {
-        writeln!(text, "Mounts:")?;
+        safe_writeln!(text, "Mounts:");
         for mount in &container.mounts {
-            writeln!(text, " Target:\t{}", mount.target)?;
-            writeln!(text, "  Source:\t{}", mount.source)?;
-            writeln!(text, "  ReadOnly:\t{}", mount.read_only)?;
-            writeln!(
+            safe_writeln!(text, " Target:\t{}", mount.target);
+            safe_writeln!(text, "  Source:\t{}", mount.source);
+            safe_writeln!(text, "  ReadOnly:\t{}", mount.read_only);
+            safe_writeln!(
                 text,
                 "  Type:\t\t{}",
                 mount.kind.as_deref().unwrap_or("volume")
-            )?;
+            );
         }
     }
     for (heading, references) in [
@@ -82,55 +79,53 @@ pub(super) fn write_container(text: &mut String, container: &ContainerSpec) -> R
         ("Secrets:", &container.secrets),
     ] {
         if !references.is_empty() {
-            writeln!(text, "{heading}")?;
+            safe_writeln!(text, "{}", heading);
             for reference in references {
-                writeln!(text, " Target:\t{}", mounted_at(reference))?;
-                writeln!(text, "  Source:\t{}", name_of(reference))?;
+                safe_writeln!(text, " Target:\t{}", mounted_at(reference));
+                safe_writeln!(text, "  Source:\t{}", name_of(reference));
             }
         }
     }
-    Ok(())
 }
 
-pub(super) fn write_resources(text: &mut String, service: &Service) -> Result {
+pub(super) fn write_resources(text: &mut SafeText, service: &Service) {
     let template = &service.spec.task_template;
     if let Some(driver) = &template.log_driver {
-        writeln!(text, "Log Driver:")?;
-        writeln!(text, " Name:\t\t{}", driver.name)?;
+        safe_writeln!(text, "Log Driver:");
+        safe_writeln!(text, " Name:\t\t{}", driver.name);
         if !driver.options.is_empty() {
-            writeln!(text, " LogOpts:")?;
+            safe_writeln!(text, " LogOpts:");
             for (key, value) in &driver.options {
-                writeln!(text, "  {key}:\t\t{value}")?;
+                safe_writeln!(text, "  {}:\t\t{}", key, value);
             }
         }
     }
     let Some(resources) = &template.resources else {
-        return Ok(());
+        return;
     };
-    writeln!(text, "Resources:")?;
-    write_amounts(text, "Reservations", resources.reservations.as_ref())?;
-    write_amounts(text, "Limits", resources.limits.as_ref())
+    safe_writeln!(text, "Resources:");
+    write_amounts(text, "Reservations", resources.reservations.as_ref());
+    write_amounts(text, "Limits", resources.limits.as_ref());
 }
 
-fn write_amounts(text: &mut String, name: &str, amounts: Option<&Resources>) -> Result {
+fn write_amounts(text: &mut SafeText, name: &str, amounts: Option<&Resources>) {
     let Some(amounts) = amounts.filter(|amounts| **amounts != Resources::default()) else {
-        return Ok(());
+        return;
     };
-    writeln!(text, " {name}:")?;
+    safe_writeln!(text, " {}:", name);
     if amounts.nano_cpus != 0 {
-        writeln!(text, "  CPU:\t\t{}", amounts.nano_cpus as f64 / 1e9)?;
+        safe_writeln!(text, "  CPU:\t\t{}", amounts.nano_cpus as f64 / 1e9);
     }
     if amounts.memory_bytes != 0 {
-        writeln!(text, "  Memory:\t{}", size(amounts.memory_bytes))?;
+        safe_writeln!(text, "  Memory:\t{}", size(amounts.memory_bytes));
     }
     if amounts.pids != 0 {
-        writeln!(text, "  PIDs:\t\t{}", amounts.pids)?;
+        safe_writeln!(text, "  PIDs:\t\t{}", amounts.pids);
     }
-    Ok(())
 }
 
-pub(super) fn write_healthcheck(text: &mut String, healthcheck: &Healthcheck) -> Result {
-    writeln!(text, "Healthcheck:")?;
+pub(super) fn write_healthcheck(text: &mut SafeText, healthcheck: &Healthcheck) {
+    safe_writeln!(text, "Healthcheck:");
     let times = [
         ("Interval", healthcheck.interval),
         ("StartPeriod", healthcheck.start_period),
@@ -138,20 +133,19 @@ pub(super) fn write_healthcheck(text: &mut String, healthcheck: &Healthcheck) ->
         ("Timeout", healthcheck.timeout),
     ];
     if healthcheck.retries != 0 {
-        writeln!(text, " Retries = {}", healthcheck.retries)?;
+        safe_writeln!(text, " Retries = {}", healthcheck.retries);
     }
     for (name, length) in times {
         if length.0 != 0 {
-            writeln!(text, " {name} = {}", age::go_duration(length))?;
+            safe_writeln!(text, " {} = {}", name, age::go_duration(length));
         }
     }
     if !healthcheck.test.is_empty() {
-        writeln!(text, " Tests:")?;
+        safe_writeln!(text, " Tests:");
         for word in &healthcheck.test {
-            writeln!(text, "\t Test = {word}")?;
+            safe_writeln!(text, "\t Test = {}", word);
         }
     }
-    Ok(())
 }
 
 #[cfg(test)]
@@ -167,7 +161,7 @@ mod tests {
             ..ContainerSpec::default()
         };
         assert_eq!(
-            crate::output::text(|text| write_container(text, &container)),
+            SafeText::build(|text| write_container(text, &container)),
             "ContainerSpec:\n Image:\t\tweb:1\n Capabilities:\n  Add: CAP_NET_ADMIN\n  Drop: CAP_CHOWN\n"
         );
     }
