@@ -1,40 +1,88 @@
 //! Authorization of requests that go directly to an engine: containers, execs and volumes.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
+use swarmr_spec::remote::ClientRole;
+use swarmr_spec::volume_name::NamePattern;
 
-use crate::allow_list::{Verdict, unless_trivial, within};
+use crate::allow_list::{Verdict, texts, unless_trivial, within};
 use crate::host_config::{host_config, network};
-use crate::{Denied, mount};
+use crate::{Denied, Policy, mount, policy};
 
-/// Authorizes a new container and removes unknown keys from the body. `allowed` lists the host
-/// paths that operators may mount.
+/// Like [`Policy::new_container`], given only the host paths that operators may mount.
 pub fn new_container(body: &mut Value, allowed: &[String]) -> Result<(), Denied> {
-    denied(within(body, |key, value| {
-        Some(match key {
-            "HostConfig" => host_config(value, allowed),
-            "NetworkingConfig" => within(value, |key, value| match key {
-                "EndpointsConfig" => Some(endpoints(value)),
-                _ => None,
-            }),
-            "Labels" => labels(value),
-            "ArgsEscaped" | "AttachStderr" | "AttachStdin" | "AttachStdout" | "Cmd"
-            | "Domainname" | "Entrypoint" | "Env" | "ExposedPorts" | "Healthcheck" | "Hostname"
-            | "Image" | "MacAddress" | "NetworkDisabled" | "OnBuild" | "OpenStdin" | "Shell"
-            | "StdinOnce" | "StopSignal" | "StopTimeout" | "Tty" | "User" | "Volumes"
-            | "WorkingDir" => Ok(()),
-            _ => return None,
-        })
-    }))
+    policy::with_mounts(allowed, |policy| policy.new_container(body))
 }
 
-/// Checks whether an operator would be allowed to create an existing container, given the
-/// `HostConfig` that the engine reports for it. Operators may act only on containers that pass this
-/// check.
+/// Like [`Policy::existing_container`], given only the host paths that operators may mount.
 pub fn present_container(shown: &Value, allowed: &[String]) -> Result<(), Denied> {
-    denied(match shown.is_object() {
-        true => host_config(&mut shown.clone(), allowed),
-        false => Err("its HostConfig is unknown".to_owned()),
-    })
+    policy::with_mounts(allowed, |policy| policy.existing_container(shown))
+}
+
+impl Policy<'_> {
+    /// Authorizes a new container and removes unknown keys from the body.
+    pub fn new_container(&self, body: &mut Value) -> Result<(), Denied> {
+        denied(within(body, |key, value| {
+            Some(match key {
+                "HostConfig" => self.isolation(value),
+                "NetworkingConfig" => within(value, |key, value| match key {
+                    "EndpointsConfig" => Some(endpoints(value)),
+                    _ => None,
+                }),
+                "Labels" => labels(value),
+                "ArgsEscaped" | "AttachStderr" | "AttachStdin" | "AttachStdout" | "Cmd"
+                | "Domainname" | "Entrypoint" | "Env" | "ExposedPorts" | "Healthcheck"
+                | "Hostname" | "Image" | "MacAddress" | "NetworkDisabled" | "OnBuild"
+                | "OpenStdin" | "Shell" | "StdinOnce" | "StopSignal" | "StopTimeout" | "Tty"
+                | "User" | "Volumes" | "WorkingDir" => Ok(()),
+                _ => return None,
+            })
+        }))
+    }
+
+    /// Checks whether an operator would be allowed to create an existing container, given the
+    /// `HostConfig` that the engine reports for it.
+    pub fn existing_container(&self, shown: &Value) -> Result<(), Denied> {
+        denied(match shown.is_object() {
+            true => self.isolation(&mut shown.clone()),
+            false => Err("its HostConfig is unknown".to_owned()),
+        })
+    }
+
+    fn isolation(&self, config: &mut Value) -> Verdict {
+        host_config(config, self)?;
+        let mut names = volume_names(config).into_iter();
+        names.try_for_each(|name| self.mount_volume(&NamePattern::Exact(name)))
+    }
+}
+
+/// Returns the names of the volumes that a container with this `HostConfig` mounts.
+pub fn volume_names(host_config: &Value) -> BTreeSet<String> {
+    let binds = texts(&host_config["Binds"]);
+    let bound = binds
+        .iter()
+        .filter_map(|bind| Some(bind.split_once(':')?.0));
+    let mounts = host_config["Mounts"].as_array().into_iter().flatten();
+    let mounted = mounts
+        .filter(|mount| !matches!(mount["Type"].as_str(), Some("bind" | "tmpfs" | "image")))
+        .filter_map(|mount| mount["Source"].as_str());
+    let sources = bound.chain(mounted);
+    let names = sources.filter(|source| !source.is_empty() && !source.contains('/'));
+    names.map(str::to_owned).collect()
+}
+
+/// Authorizes a viewer's arguments for `ps`, which the engine runs on the host. Other arguments can
+/// show the environments of processes, into which many programs copy their secrets.
+pub fn process_list<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Result<(), Denied> {
+    let mut arguments = arguments.into_iter();
+    match arguments.find(|it| !matches!(*it, "" | "-ef" | "aux")) {
+        Some(other) => Err(Denied {
+            needs: ClientRole::Operator,
+            why: format!("ps_args is {other:?}; viewers may use only -ef and aux"),
+        }),
+        None => Ok(()),
+    }
 }
 
 /// Authorizes an exec and removes unknown keys from the body.
@@ -150,7 +198,7 @@ mod tests {
                 "ConsoleSize": [40, 120], "MemorySwappiness": -1, "Privileged": false, "Devices": [],
                 "SecurityOpt": ["no-new-privileges"], "MaskedPaths": null, "DeviceRequests":
                 [{"Driver": "", "Count": -1, "DeviceIDs": null, "Capabilities": [["gpu"]], "Options": {}}]}),
-            json!({"IpcMode": "private", "Runtime": "runc", "CgroupnsMode": "host", "NetworkMode": "app",
+            json!({"IpcMode": "private", "Runtime": "runc", "CgroupnsMode": "private", "NetworkMode": "app",
                 "MaskedPaths": ["/proc/asound", "/proc/kcore", "/proc/keys", "/sys/firmware"],
                 "ReadonlyPaths": ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"]}),
             json!({"Mounts": [{"Type": "volume", "Source": "data", "Target": "/d",
@@ -203,6 +251,11 @@ mod tests {
             (json!({"PidMode": "container:a"}), "shares a namespace"),
             (json!({"IpcMode": "host"}), "shares a namespace"),
             (json!({"UTSMode": "host"}), "shares a namespace"),
+            (json!({"CgroupnsMode": "host"}), "shares a namespace"),
+            (
+                json!({"Binds": ["/mnt/shared:/s:ro,rshared"]}),
+                "would propagate",
+            ),
             (json!({"UsernsMode": "host"}), "shares a namespace"),
             (json!({"CapAdd": ["SYS_ADMIN"]}), "capability SYS_ADMIN"),
             (json!({"CapAdd": ["ALL"]}), "capability ALL"),

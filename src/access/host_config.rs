@@ -4,7 +4,8 @@
 use serde_json::Value;
 
 use crate::allow_list::{Verdict, one_of, texts, unless_trivial, within};
-use crate::mount;
+use crate::logging::{log_driver, log_options};
+use crate::{Policy, mount};
 
 /// The capabilities that operators may add: a container's defaults, plus `IPC_LOCK` and `SYS_NICE`,
 /// which affect only the container's own memory and CPU time.
@@ -32,12 +33,11 @@ const CAPABILITIES: &[&str] = &[
 const MASKED: &[&str] = &["/proc/kcore", "/proc/keys", "/sys/firmware"];
 const READ_ONLY: &[&str] = &["/proc/bus", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
 
-/// Authorizes a `HostConfig`. `allowed` lists the host paths that operators may mount.
-pub(crate) fn host_config(value: &mut Value, allowed: &[String]) -> Verdict {
-    within(value, |key, value| entry(key, value, allowed))
+pub(crate) fn host_config(value: &mut Value, policy: &Policy<'_>) -> Verdict {
+    within(value, |key, value| entry(key, value, policy))
 }
 
-fn entry(key: &str, value: &mut Value, allowed: &[String]) -> Option<Verdict> {
+fn entry(key: &str, value: &mut Value, policy: &Policy<'_>) -> Option<Verdict> {
     Some(match key {
         "Privileged" => unless_trivial(value, "it grants root access to the node"),
         "CapAdd" => capabilities(&texts(value)),
@@ -51,16 +51,10 @@ fn entry(key: &str, value: &mut Value, allowed: &[String]) -> Option<Verdict> {
             &["none", "private", "shareable"],
             "it shares a namespace with the host or another container",
         ),
+        "CgroupnsMode" => one_of(value, &["private"], "it shares a namespace with the host"),
         "NetworkMode" => network(value.as_str().unwrap_or_default()),
-        "Binds" => all(&texts(value), |bind| {
-            let from = bind.split(':').next().unwrap_or_default();
-            match bind.contains(':') {
-                true => mount::source(from, "", allowed),
-                // A path in the container only, for which the engine creates an anonymous volume.
-                false => Ok(()),
-            }
-        }),
-        "Mounts" => all_values(value, |it| mount::mount(it, allowed)),
+        "Binds" => all(&texts(value), |bind| mount::bind(bind, policy.mounts)),
+        "Mounts" => all_values(value, |it| mount::mount(it, policy.mounts)),
         "VolumeDriver" => mount::driver(value),
         "VolumesFrom" => unless_trivial(value, "the other container may mount host paths"),
         "Devices" | "DeviceCgroupRules" => {
@@ -79,7 +73,7 @@ fn entry(key: &str, value: &mut Value, allowed: &[String]) -> Option<Verdict> {
         "ReadonlyPaths" => hides(value, READ_ONLY),
         "LogConfig" => within(value, |key, value| match key {
             "Type" => Some(log_driver(value.as_str().unwrap_or_default())),
-            "Config" => Some(log_options(value)),
+            "Config" => Some(log_options(value, policy.log_destinations)),
             _ => None,
         }),
         key if is_harmless(key) => Ok(()),
@@ -99,7 +93,6 @@ fn is_harmless(key: &str) -> bool {
             | "BlkioWeight"
             | "BlkioWeightDevice"
             | "CapDrop"
-            | "CgroupnsMode"
             | "ConsoleSize"
             | "ContainerIDFile"
             | "CpuCount"
@@ -195,23 +188,6 @@ pub(crate) fn gpus(request: &mut Value) -> Verdict {
             _ => return None,
         })
     })
-}
-
-pub(crate) fn log_driver(name: &str) -> Verdict {
-    match name {
-        "" | "none" | "json-file" | "local" | "journald" | "syslog" | "fluentd" | "gelf" => Ok(()),
-        _ => Err(format!("log driver {name} has full access to the node")),
-    }
-}
-
-/// Allows logging to the engine's files and to other hosts, but not to Unix sockets of the node.
-pub(crate) fn log_options(options: &Value) -> Verdict {
-    let mut values = options.as_object().into_iter().flat_map(|it| it.values());
-    let is_socket = |value: &str| value.to_ascii_lowercase().starts_with("unix");
-    match values.any(|value| value.as_str().is_none_or(is_socket)) {
-        true => Err("logs would be sent to a Unix socket on the host".to_owned()),
-        false => Ok(()),
-    }
 }
 
 fn hides(value: &Value, usual: &[&str]) -> Verdict {

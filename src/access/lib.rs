@@ -1,20 +1,31 @@
 //! Authorization of remote clients, and of requests between nodes ([`nodes`]). Performs no I/O.
 //!
 //! [`rule`] gives the minimum role for each client request. For clients with the operator role, the
-//! request's content is checked too, because it could give them control of a node: containers in
-//! `container`, services in `service`, and all proposed operations in `proposal`. The underlying
-//! rule is that an operator may act only on objects that it would be allowed to create.
+//! request's content and target are checked too, because they could give control of a node:
+//! operations on the state in [`proposal`], and requests for an engine in [`Policy`]. The rule is
+//! that an operator must be allowed to create the object, both as it is and as it will be.
 
 mod allow_list;
 mod container;
 mod host_config;
+mod image;
+mod logging;
 mod mount;
+mod node_update;
 pub mod nodes;
+mod policy;
 mod proposal;
 mod service;
 mod table;
+#[cfg(test)]
+mod tests;
+mod volume;
 
-pub use container::{exec, new_container, new_volume, present_container, query};
+pub use container::{
+    exec, new_container, new_volume, present_container, process_list, query, volume_names,
+};
+pub use image::import_source;
+pub use policy::Policy;
 pub use proposal::proposal;
 pub use service::service;
 pub use table::{BodyCheck, Rule, rule, rules};
@@ -34,6 +45,15 @@ impl Denied {
         Self {
             needs: ClientRole::Admin,
             why: why.into(),
+        }
+    }
+
+    /// Prefixes the reason with the object that it concerns.
+    #[must_use]
+    pub fn about(self, object: impl std::fmt::Display) -> Self {
+        Self {
+            why: format!("{object}: {}", self.why),
+            ..self
         }
     }
 

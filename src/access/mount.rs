@@ -4,6 +4,8 @@ use serde_json::Value;
 
 use crate::allow_list::{Verdict, one_of, unless_trivial, within};
 
+const PROPAGATES: &str = "mounts would propagate between the container and the host";
+
 /// Checks an entry of `Mounts` of a service or container. `allowed` lists the host paths that
 /// operators may mount.
 pub(crate) fn mount(mount: &mut Value, allowed: &[String]) -> Verdict {
@@ -24,8 +26,22 @@ pub(crate) fn mount(mount: &mut Value, allowed: &[String]) -> Verdict {
     })
 }
 
+/// Checks an entry of a container's `Binds`: `[SOURCE:]TARGET[:OPTIONS]`.
+pub(crate) fn bind(bind: &str, allowed: &[String]) -> Verdict {
+    // Without a source, the engine creates an anonymous volume.
+    let Some((from, rest)) = bind.split_once(':') else {
+        return Ok(());
+    };
+    source(from, "", allowed)?;
+    let mut options = rest.split([':', ',']).skip(1);
+    match options.any(|it| matches!(it, "shared" | "rshared" | "slave" | "rslave")) {
+        true => Err(PROPAGATES.to_owned()),
+        false => Ok(()),
+    }
+}
+
 /// Checks a mount's source. Volume names are allowed; a host path must be in `allowed`.
-pub(crate) fn source(source: &str, kind: &str, allowed: &[String]) -> Verdict {
+fn source(source: &str, kind: &str, allowed: &[String]) -> Verdict {
     let is_path = kind == "bind" || (kind != "image" && source.contains(['/', '\\']));
     if !is_path || allowed.iter().any(|path| path == source) {
         return Ok(());
@@ -35,11 +51,7 @@ pub(crate) fn source(source: &str, kind: &str, allowed: &[String]) -> Verdict {
 
 fn bind_option(key: &str, value: &mut Value) -> Option<Verdict> {
     Some(match key {
-        "Propagation" => one_of(
-            value,
-            &["private", "rprivate"],
-            "mounts would propagate between the container and the host",
-        ),
+        "Propagation" => one_of(value, &["private", "rprivate"], PROPAGATES),
         "NonRecursive" | "CreateMountpoint" | "ReadOnlyNonRecursive" | "ReadOnlyForceRecursive" => {
             Ok(())
         }

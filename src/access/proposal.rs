@@ -1,20 +1,21 @@
 //! Authorization of the operations that clients propose.
 
-use swarmr_spec::ServiceSpec;
-use swarmr_spec::file::FileId;
-use swarmr_spec::remote::ClientRole;
-use swarmr_state::command::ServiceChange;
-use swarmr_state::{Op, State};
+use std::sync::Arc;
 
-use crate::Denied;
-use crate::service::service;
+use swarmr_spec::ServiceSpec;
+use swarmr_spec::remote::ClientRole;
+use swarmr_state::command::{ServiceAction, ServiceChange};
+use swarmr_state::{AnyNetwork, Op, State};
+
+use crate::node_update::node_update;
+use crate::{Denied, Policy};
 
 /// Authorizes an operation that a client proposes. Every client change passes this check,
 /// regardless of its API route.
 pub fn proposal(role: ClientRole, op: &Op, state: &State) -> Result<(), Denied> {
     match role {
         ClientRole::Admin => Ok(()),
-        ClientRole::Operator => of_operator(op, state),
+        ClientRole::Operator => of_operator(op, &Policy::new(state)),
         ClientRole::Viewer => Err(Denied {
             needs: ClientRole::Operator,
             why: "it changes the cluster".to_owned(),
@@ -22,40 +23,66 @@ pub fn proposal(role: ClientRole, op: &Op, state: &State) -> Result<(), Denied> 
     }
 }
 
-fn of_operator(op: &Op, state: &State) -> Result<(), Denied> {
-    let spec = |spec: &ServiceSpec| service(spec, state.operator_mounts());
+fn of_operator(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
+    let state = policy.state;
+    // An operation on a missing object or revision passes, and `apply` rejects it.
+    let affected_services = || {
+        let mut services = state.affected_services(op).into_iter();
+        services.try_for_each(|service| policy.existing_service(service))
+    };
+    let roll_back_to = |spec: Option<&Arc<ServiceSpec>>| {
+        let checked = spec.map_or(Ok(()), |spec| policy.service(spec));
+        checked.map_err(|it| it.about("the spec to roll back to is reserved for admins"))
+    };
+    let is_local = |id| matches!(state.any_network(id), Some(AnyNetwork::Local(_)));
     match op {
-        Op::CreateService { spec: made, .. } => spec(made),
-        Op::UpdateService { change, .. } => match &**change {
-            ServiceChange::Spec(made) => spec(made),
-            // The previous spec was created by a caller who was authorized to do so.
-            ServiceChange::RollBack => Ok(()),
-        },
-        Op::RemoveService { .. }
-        | Op::RunJob { .. }
-        | Op::SteerService { .. }
-        | Op::Rebalance { .. }
-        | Op::ChangeVolume { .. }
-        | Op::CreateNetwork { .. }
-        | Op::RemoveNetwork { .. }
-        | Op::CreateConfig { .. }
-        | Op::UpdateConfig { .. }
-        | Op::RemoveConfig { .. }
-        | Op::CreateSecret { .. }
-        | Op::UpdateSecret { .. }
-        | Op::RemoveSecret { .. } => Ok(()),
-        Op::RenewConfig { former, .. } => users_of((*former).into(), state),
-        Op::RenewSecret { former, .. } => users_of((*former).into(), state),
-        Op::UpdateNode { id, spec, .. } => {
-            let role = state.node(*id).map(|node| node.spec.role);
-            match role.is_none_or(|role| role == spec.role) {
-                true => Ok(()),
-                false => Err(Denied::unless_admin("it promotes or demotes a node")),
+        Op::CreateService { spec, .. } => policy.service(spec),
+        Op::UpdateService { id, change, .. } => {
+            affected_services()?;
+            match &**change {
+                ServiceChange::Spec(spec) => policy.service(spec),
+                ServiceChange::RollBack => {
+                    let previous = state.service(*id).and_then(|it| it.previous.as_ref());
+                    roll_back_to(previous.map(|previous| &previous.spec))
+                }
             }
         }
-        Op::CreateLocalNetwork { .. } => Err(Denied::unless_admin(
+        Op::SteerService { id, steer } => {
+            affected_services()?;
+            match steer {
+                ServiceAction::RollBackTo { revision } => {
+                    let target = state.service(*id).and_then(|it| it.revision_at(*revision));
+                    roll_back_to(target.map(|target| &target.spec))
+                }
+                ServiceAction::Promote { .. }
+                | ServiceAction::Pause
+                | ServiceAction::Resume
+                | ServiceAction::Restart { .. }
+                | ServiceAction::Stop
+                | ServiceAction::Start => Ok(()),
+            }
+        }
+        Op::RemoveService { .. } | Op::RunJob { .. } | Op::Rebalance { .. } => affected_services(),
+        Op::ChangeVolume { name, .. } => {
+            policy.read_volume(name)?;
+            affected_services()
+                .map_err(|it| it.about(format_args!("volume {name} affects a service")))
+        }
+        Op::CreateNetwork { .. } | Op::CreateConfig { .. } | Op::CreateSecret { .. } => Ok(()),
+        Op::UpdateConfig { .. }
+        | Op::RenewConfig { .. }
+        | Op::RemoveConfig { .. }
+        | Op::UpdateSecret { .. }
+        | Op::RenewSecret { .. }
+        | Op::RemoveSecret { .. } => file_users(op, policy),
+        Op::UpdateNode { id, spec, .. } => state.node(*id).map_or(Ok(()), |node| {
+            node_update(node, spec, state).map_err(Denied::unless_admin)
+        }),
+        Op::RemoveNetwork { id } if !is_local(*id) => Ok(()),
+        Op::CreateLocalNetwork { .. } | Op::RemoveNetwork { .. } => Err(Denied::unless_admin(
             "a node-local network connects containers to the networks of the hosts",
         )),
+        Op::Conditional { op, .. } => of_operator(op, policy),
         Op::InitCluster(_)
         | Op::ReserveAttachment { .. }
         | Op::ChangeAttachments { .. }
@@ -94,18 +121,21 @@ fn of_operator(op: &Op, state: &State) -> Result<(), Denied> {
     }
 }
 
-/// Authorizes replacing a secret or config. The operator must be allowed to create every service
-/// that uses the file or can roll back to a spec that does. Otherwise it could replace a script
-/// that runs as root on the node.
-fn users_of(file: FileId, state: &State) -> Result<(), Denied> {
-    let files = [file].into();
-    let specs = state.services().flat_map(|service| service.all_specs());
-    let mut users = specs.filter(|spec| spec.task_template.container_spec.refers_to(&files));
-    users.try_for_each(|spec| {
-        service(spec, state.operator_mounts()).map_err(|denied| Denied {
-            why: format!("it is used by service {}: {}", spec.name, denied.why),
-            ..denied
-        })
+/// Authorizes a change to a secret or config. The operator must be allowed to create every spec that
+/// uses any version of the file, including rollback targets. Otherwise it could replace a script that
+/// runs as root on the node.
+fn file_users(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
+    let files = policy.state.affected_files(op);
+    let uses = |spec: &ServiceSpec| spec.task_template.container_spec.refers_to(&files);
+    let mut services = policy.state.affected_services(op).into_iter();
+    services.try_for_each(|service| {
+        let mut specs = service.all_specs().filter(|spec| uses(spec));
+        let mut checked = specs.try_for_each(|spec| policy.service(spec));
+        // A new version of the file updates the service.
+        if checked.is_ok() && uses(&service.spec) {
+            checked = policy.existing_service(service);
+        }
+        checked.map_err(|it| it.about(format_args!("it is used by service {}", service.name())))
     })
 }
 

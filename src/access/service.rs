@@ -1,19 +1,60 @@
 //! Checks that a service's containers are isolated from their nodes. Specs are destructured
 //! exhaustively, so that a new field cannot be overlooked.
 
+use std::collections::BTreeSet;
+
 use serde::Serialize;
 use serde_json::Value;
 use swarmr_spec::extension::Extension;
+use swarmr_spec::volume_name::NamePattern;
 use swarmr_spec::{ContainerSpec, ServiceSpec, TaskSpec};
+use swarmr_state::{Job, Service};
 
-use crate::Denied;
 use crate::allow_list::{Verdict, unless_trivial};
-use crate::host_config::{capabilities, gpus, host_config, log_driver, log_options, network};
+use crate::host_config::{capabilities, gpus, host_config, network};
+use crate::logging::{log_driver, log_options};
 use crate::mount::mount;
+use crate::{Denied, Policy, policy};
 
 /// Authorizes a service spec for an operator. `allowed` lists the host paths that operators may
-/// mount.
+/// mount. [`Policy::service`] also considers the cluster's volumes and log destinations.
 pub fn service(spec: &ServiceSpec, allowed: &[String]) -> Result<(), Denied> {
+    policy::with_mounts(allowed, |policy| policy.service(spec))
+}
+
+impl Policy<'_> {
+    /// Checks that an operator may create a service with this spec.
+    pub fn service(&self, spec: &ServiceSpec) -> Result<(), Denied> {
+        Denied::for_all(&reasons(spec, self).0)
+    }
+
+    /// Checks that an operator may act on an existing service and its tasks. It must be allowed to
+    /// create every spec that the service runs, or may run without a further request.
+    pub fn existing_service(&self, service: &Service) -> Result<(), Denied> {
+        let name = service.name();
+        self.service(&service.spec)
+            .map_err(|it| it.about(format_args!("service {name} is reserved for admins")))?;
+        let tasks = self.state.tasks_of(service.id).filter(|it| !it.has_ended());
+        let runs = service.job.iter().flat_map(Job::live_runs);
+        let mut versions: BTreeSet<u64> = tasks.map(|task| task.spec_version).collect();
+        versions.extend(runs.map(|run| run.spec_version));
+        versions.remove(&service.spec_version);
+        // An operator could make the update fail, so that it rolls back automatically.
+        let may_roll_back = service.rollout.as_ref().is_some_and(|rollout| {
+            rollout.is_unfinished() && !rollout.restart && !rollout.state.is_rollback()
+        });
+        let previous = service.previous.iter().filter(|_| may_roll_back);
+        let older = versions.into_iter().filter_map(|it| service.spec_at(it));
+        let mut specs = older.chain(previous.map(|previous| &previous.spec));
+        specs.try_for_each(|spec| self.service(spec)).map_err(|it| {
+            it.about(format_args!(
+                "service {name} is reserved for admins until its earlier spec is out of use"
+            ))
+        })
+    }
+}
+
+fn reasons(spec: &ServiceSpec, policy: &Policy<'_>) -> Reasons {
     let ServiceSpec {
         task_template,
         swarmr,
@@ -26,9 +67,9 @@ pub fn service(spec: &ServiceSpec, allowed: &[String]) -> Result<(), Denied> {
         endpoint_spec: _,
     } = spec;
     let mut reasons = Reasons::default();
-    task(task_template, allowed, &mut reasons);
+    task(task_template, policy, &mut reasons);
     if let Some(own) = swarmr {
-        extension(own, allowed, &mut reasons);
+        extension(own, policy, &mut reasons);
     }
     for attachment in spec.networks() {
         // Cluster networks appear here by ID, so only the host network needs checking.
@@ -36,7 +77,10 @@ pub fn service(spec: &ServiceSpec, allowed: &[String]) -> Result<(), Denied> {
             reasons.note("network", network(&attachment.target));
         }
     }
-    Denied::for_all(&reasons.0)
+    for mount in spec.named_volumes() {
+        reasons.note("Mounts", policy.mount_volume(&NamePattern::of(mount, spec)));
+    }
+    reasons
 }
 
 #[derive(Default)]
@@ -50,7 +94,7 @@ impl Reasons {
     }
 }
 
-fn task(spec: &TaskSpec, allowed: &[String], reasons: &mut Reasons) {
+fn task(spec: &TaskSpec, policy: &Policy<'_>, reasons: &mut Reasons) {
     let TaskSpec {
         container_spec,
         log_driver: logs,
@@ -63,10 +107,11 @@ fn task(spec: &TaskSpec, allowed: &[String], reasons: &mut Reasons) {
         // These fields are stored but never acted on.
         other: _,
     } = spec;
-    container(container_spec, allowed, reasons);
+    container(container_spec, policy.mounts, reasons);
     if let Some(logs) = logs {
         reasons.note("LogDriver", log_driver(&logs.name));
-        reasons.note("LogDriver", log_options(&to_json(&logs.options)));
+        let options = to_json(&logs.options);
+        reasons.note("LogDriver", log_options(&options, policy.log_destinations));
     }
 }
 
@@ -107,7 +152,8 @@ fn container(spec: &ContainerSpec, allowed: &[String], reasons: &mut Reasons) {
     reasons.note("CapabilityAdd", capabilities(capability_add));
     let privileges = other.get("Privileges").and_then(Value::as_object);
     for (key, value) in privileges.into_iter().flatten() {
-        let is_default = value["Mode"] == "default";
+        let has_mode = matches!(key.as_str(), "Seccomp" | "AppArmor");
+        let is_default = has_mode && value["Mode"] == "default";
         if key != "NoNewPrivileges" && !is_default {
             let verdict = unless_trivial(value, "it changes the container's security profile");
             reasons.note(&format!("Privileges.{key}"), verdict);
@@ -115,7 +161,7 @@ fn container(spec: &ContainerSpec, allowed: &[String], reasons: &mut Reasons) {
     }
 }
 
-fn extension(own: &Extension, allowed: &[String], reasons: &mut Reasons) {
+fn extension(own: &Extension, policy: &Policy<'_>, reasons: &mut Reasons) {
     let Extension {
         devices,
         device_requests,
@@ -148,7 +194,7 @@ fn extension(own: &Extension, allowed: &[String], reasons: &mut Reasons) {
         reasons.note("DeviceRequests", gpus(&mut to_json(request)));
     }
     if let Some(host) = host {
-        reasons.note("HostConfig", host_config(&mut to_json(host), allowed));
+        reasons.note("HostConfig", host_config(&mut to_json(host), policy));
     }
     let unknown = unless_trivial(&to_json(other), "not on the allow list");
     reasons.note("Swarmr", unknown);
@@ -238,6 +284,13 @@ mod tests {
             ),
             (host(json!({"Privileged": true})), "Privileged"),
             (host(json!({"PidMode": "host"})), "PidMode"),
+            (host(json!({"CgroupnsMode": "host"})), "CgroupnsMode"),
+            (
+                container(
+                    json!({"Privileges": {"SELinuxContext": {"Mode": "default", "Disable": true}}}),
+                ),
+                "Privileges.SELinuxContext",
+            ),
             (
                 host(json!({"SecurityOpt": ["apparmor=unconfined"]})),
                 "SecurityOpt",

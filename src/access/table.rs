@@ -17,9 +17,17 @@ pub enum BodyCheck {
     NewContainer,
     /// Check the volume to be created.
     NewVolume,
+    /// Check the volumes to be removed.
+    Volume,
+    /// Check the source of the image, and the services that use its name.
+    Image,
+    /// Check the arguments for `ps`.
+    Processes,
 }
 
-use BodyCheck::{Container, Exec, NewContainer, NewVolume, Nothing, Proposal};
+use BodyCheck::{
+    Container, Exec, Image, NewContainer, NewVolume, Nothing, Processes, Proposal, Volume,
+};
 
 /// One rule: method, path, minimum role and additional check. `{}` matches one path segment, and
 /// `{..}` one or more.
@@ -60,7 +68,7 @@ const TABLE: &[Rule] = &[
 
     ("GET",    "/nodes",                             Viewer,   Nothing),
     ("GET",    "/nodes/{}",                          Viewer,   Nothing),
-    // Operators may change labels and availability, but not the role.
+    // Operators may change labels and availability, but nothing that selects managers.
     ("POST",   "/nodes/{}/update",                   Operator, Proposal),
     ("DELETE", "/nodes/{}",                          Admin,    Nothing),
     ("POST",   "/swarmr/v1/nodes/{}/lead",           Admin,    Nothing),
@@ -122,7 +130,7 @@ const TABLE: &[Rule] = &[
     ("GET",    "/containers/json",                   Viewer,   Nothing),
     ("GET",    "/containers/{}/json",                Viewer,   Nothing),
     ("GET",    "/containers/{}/logs",                Viewer,   Nothing),
-    ("GET",    "/containers/{}/top",                 Viewer,   Nothing),
+    ("GET",    "/containers/{}/top",                 Viewer,   Processes),
     ("GET",    "/containers/{}/stats",               Viewer,   Nothing),
     ("GET",    "/containers/{}/changes",             Viewer,   Nothing),
     ("POST",   "/containers/{}/wait",                Viewer,   Nothing),
@@ -146,40 +154,39 @@ const TABLE: &[Rule] = &[
     ("POST",   "/exec/{}/start",                     Operator, Exec),
     ("POST",   "/exec/{}/resize",                    Operator, Exec),
 
-    ("GET",    "/distribution/{..}/json",            Viewer,   Nothing),
+    // These two make the node connect to a registry of the caller's choice.
+    ("GET",    "/distribution/{..}/json",            Operator, Nothing),
+    ("GET",    "/images/search",                     Operator, Nothing),
     ("GET",    "/images/json",                       Viewer,   Nothing),
-    ("GET",    "/images/search",                     Viewer,   Nothing),
     ("GET",    "/images/{..}/json",                  Viewer,   Nothing),
     ("GET",    "/images/{..}/history",               Viewer,   Nothing),
     ("GET",    "/images/get",                        Operator, Nothing),
     ("GET",    "/images/{..}/get",                   Operator, Nothing),
-    ("POST",   "/images/create",                     Operator, Nothing),
-    ("POST",   "/images/load",                       Operator, Nothing),
+    ("POST",   "/images/create",                     Operator, Image),
+    ("POST",   "/images/load",                       Operator, Image),
     ("POST",   "/images/prune",                      Operator, Nothing),
     ("POST",   "/images/{..}/push",                  Operator, Nothing),
-    ("POST",   "/images/{..}/tag",                   Operator, Nothing),
-    ("DELETE", "/images/{..}",                       Operator, Nothing),
+    ("POST",   "/images/{..}/tag",                   Operator, Image),
+    ("DELETE", "/images/{..}",                       Operator, Image),
     ("GET",    "/swarmr/v1/images",                  Viewer,   Nothing),
-    ("DELETE", "/swarmr/v1/images/{}",               Operator, Nothing),
+    ("DELETE", "/swarmr/v1/images/{}",               Operator, Image),
     // A build's effects on its node cannot be determined from the request.
     ("POST",   "/build",                             Admin,    Nothing),
 
     ("GET",    "/volumes",                           Viewer,   Nothing),
     ("GET",    "/volumes/{}",                        Viewer,   Nothing),
     ("POST",   "/volumes/create",                    Operator, NewVolume),
-    ("POST",   "/volumes/prune",                     Operator, Nothing),
-    ("DELETE", "/volumes/{}",                        Operator, Nothing),
+    ("POST",   "/volumes/prune",                     Operator, Volume),
+    ("DELETE", "/volumes/{}",                        Operator, Volume),
     ("GET",    "/swarmr/v1/volumes",                 Viewer,   Nothing),
     ("GET",    "/swarmr/v1/volumes/{}",              Viewer,   Nothing),
-    ("DELETE", "/swarmr/v1/volumes/{}",              Operator, Nothing),
-    ("POST",   "/swarmr/v1/volumes/{}/bind",         Operator, Nothing),
-    ("POST",   "/swarmr/v1/volumes/{}/release",      Operator, Nothing),
-    ("POST",   "/swarmr/v1/volumes/{}/move",         Operator, Nothing),
-    ("POST",   "/swarmr/v1/volumes/{}/cancel-move",  Operator, Nothing),
-    // Backups and restores give an operator no new access, because it can already mount any volume
-    // in a service.
-    ("POST",   "/swarmr/v1/volumes/{}/backup",       Operator, Nothing),
-    ("POST",   "/swarmr/v1/volumes/{}/restore",      Operator, Nothing),
+    ("DELETE", "/swarmr/v1/volumes/{}",              Operator, Proposal),
+    ("POST",   "/swarmr/v1/volumes/{}/bind",         Operator, Proposal),
+    ("POST",   "/swarmr/v1/volumes/{}/release",      Operator, Proposal),
+    ("POST",   "/swarmr/v1/volumes/{}/move",         Operator, Proposal),
+    ("POST",   "/swarmr/v1/volumes/{}/cancel-move",  Operator, Proposal),
+    ("POST",   "/swarmr/v1/volumes/{}/backup",       Operator, Proposal),
+    ("POST",   "/swarmr/v1/volumes/{}/restore",      Operator, Proposal),
     ("GET",    "/plugins",                           Viewer,   Nothing),
     ("GET",    "/plugins/{..}/json",                 Viewer,   Nothing),
 ];

@@ -29,7 +29,7 @@ impl Autopilot {
     pub const LABEL: &'static str = "swarmr.manager";
     pub const NEVER: &'static str = "never";
     /// Node label that names the node's zone (failure domain).
-    const ZONE: &'static str = "zone";
+    pub const ZONE: &'static str = "zone";
 
     /// Returns how long a manager may be unreachable before another node replaces it.
     pub fn patience(&self) -> Nanos {

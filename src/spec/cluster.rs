@@ -68,6 +68,12 @@ impl ClusterSpec {
         self.swarmr.as_ref().map_or(&[], |it| &it.operator_mounts)
     }
 
+    /// Returns the addresses to which operators may send container logs.
+    pub fn operator_log_destinations(&self) -> &[String] {
+        let extension = self.swarmr.as_ref();
+        extension.map_or(&[], |it| &it.operator_log_destinations)
+    }
+
     /// Returns the autopilot settings, if managers are chosen automatically.
     pub fn autopilot(&self) -> Option<&Autopilot> {
         self.swarmr.as_ref()?.autopilot.as_ref()

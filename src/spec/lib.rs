@@ -43,6 +43,7 @@ pub mod topology;
 pub mod unlock_key;
 pub mod validate;
 pub mod volume;
+pub mod volume_name;
 
 pub use autopilot::Autopilot;
 pub use cluster::ClusterSpec;

@@ -78,6 +78,10 @@ pub struct ClusterExtension {
     /// could be a symlink to anywhere.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub operator_mounts: Vec<String>,
+    /// Addresses to which operators may send container logs. Each must equal the value of the log
+    /// driver's address option, such as `tcp://logs.example.com:514`.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub operator_log_destinations: Vec<String>,
     /// Chooses managers automatically. By default, users choose them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub autopilot: Option<Autopilot>,
@@ -124,7 +128,7 @@ impl ClusterExtension {
         };
         let mut found = Vec::new();
         for name in self.other.keys() {
-            let allowed = "expected RemoteAPI, OperatorMounts, Autopilot, HoldLevel, DenyTaskHostAccess or DaemonTimeout";
+            let allowed = "expected RemoteAPI, OperatorMounts, OperatorLogDestinations, Autopilot, HoldLevel, DenyTaskHostAccess or DaemonTimeout";
             found.push(problem("Swarmr".to_owned(), format!("{name:?}"), allowed));
         }
         if let Some(timeout) = self.daemon_timeout.filter(|timeout| timeout.0 < 0) {
@@ -148,6 +152,13 @@ impl ClusterExtension {
                 "expected an absolute directory path without . or .. components or a trailing /";
             found.push(problem(field, format!("{path:?}"), allowed));
         }
+        let destinations = self.operator_log_destinations.iter().enumerate();
+        for (place, address) in destinations.filter(|(_, it)| !is_log_destination(it)) {
+            let field = format!("Swarmr.OperatorLogDestinations[{place}]");
+            let allowed =
+                "expected [SCHEME://]HOST[:PORT] or unix://PATH, as in the log driver's option";
+            found.push(problem(field, format!("{address:?}"), allowed));
+        }
         found.extend(self.autopilot.iter().flat_map(Autopilot::problems));
         found
     }
@@ -170,6 +181,20 @@ pub fn is_host(text: &str) -> bool {
         .next()
         .is_some_and(|last| last.bytes().all(|byte| byte.is_ascii_digit()));
     text.parse::<IpAddr>().is_ok() || (is_name && !ends_with_number)
+}
+
+fn is_log_destination(text: &str) -> bool {
+    let address = match text.split_once("://") {
+        Some(("unix" | "unixgram", path)) => return is_plain_path(path),
+        Some(("tcp" | "tcp+tls" | "tls" | "udp", address)) => address,
+        Some(_) => return false,
+        None => text,
+    };
+    let host = match address.rsplit_once(':') {
+        Some((host, port)) if port.parse::<u16>().is_ok() => host,
+        _ => address,
+    };
+    is_host(host.trim_start_matches('[').trim_end_matches(']'))
 }
 
 fn is_plain_path(path: &str) -> bool {
@@ -231,5 +256,29 @@ mod tests {
         assert!(
             ClientRole::Viewer < ClientRole::Operator && ClientRole::Operator < ClientRole::Admin
         );
+    }
+
+    #[test]
+    fn log_destinations_are_single_addresses() {
+        for valid in [
+            "tcp://logs.example.com:514",
+            "udp://[fd00::1]:12201",
+            "tcp+tls://logs",
+            "localhost:24224",
+            "unix:///dev/log",
+        ] {
+            assert!(is_log_destination(valid), "{valid}");
+        }
+        for invalid in [
+            "",
+            "*",
+            "tcp://",
+            "tcp://*.a:1",
+            "http://a",
+            "a:99999",
+            "unix://log",
+        ] {
+            assert!(!is_log_destination(invalid), "{invalid}");
+        }
     }
 }

@@ -37,6 +37,19 @@ pub fn is_network_storage(driver: &str, options: &BTreeMap<String, String>) -> b
         || kind.starts_with("fuse.")
 }
 
+/// Returns the host directory or device that a volume with this driver and these driver options
+/// exposes, if any.
+pub fn host_path<'a>(driver: &str, options: &'a BTreeMap<String, String>) -> Option<&'a str> {
+    let option = |name: &str| options.get(name).map_or("", String::as_str);
+    // The kernel ignores the type of a bind mount.
+    let is_bind = option("o")
+        .split(',')
+        .any(|it| matches!(it, "bind" | "rbind"));
+    let is_elsewhere = option("type") == "tmpfs" || is_network_storage(driver, options);
+    let is_local = matches!(driver, "" | "local") && (is_bind || !is_elsewhere);
+    Some(option("device")).filter(|device| is_local && !device.is_empty())
+}
+
 /// The scope within which a volume name expands to the same text, as determined by its
 /// placeholders. For example, a name with `{{.Task.Slot}}` gives one volume per slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -138,6 +151,13 @@ impl Mount {
         if options.is_empty() {
             self.options.remove("VolumeOptions");
         }
+    }
+
+    /// Returns the host directory or device that the mount's driver options expose, if any.
+    pub fn volume_host_path(&self) -> Option<String> {
+        let config = self.options.get("VolumeOptions")?.get("DriverConfig")?;
+        let options = serde_json::from_value(config.get("Options")?.clone()).ok()?;
+        host_path(config["Name"].as_str().unwrap_or_default(), &options).map(str::to_owned)
     }
 
     /// Returns whether the mount's driver options show that the data is not on the node's disk,

@@ -258,6 +258,8 @@ async fn answer(mut request: Request<Incoming>) -> Response<Body> {
         (_, "/networks/theirs") => json_body(&json!({"Name": "theirs", "Scope": "swarm"})),
         ("GET", "/networks/bridge") => json_body(&json!({"Name": "bridge", "Scope": "local"})),
         ("POST", "/networks/create") => created(request).await,
+        ("GET", "/volumes/host-etc") => json_body(&json!({"Name": "host-etc", "Driver": "local",
+            "Options": {"type": "none", "o": "bind", "device": "/etc"}})),
         ("GET", "/events") => events(),
         ("GET", "/containers/c/logs") => lines(),
         ("GET", path) if path.starts_with("/containers/") && path.ends_with("/logs") => entries(),

@@ -19,6 +19,12 @@ fn every_operation_is_written_as_its_releases_understand_it() {
         networking::operations(),
         volumes::operations(),
         super::later::host_config(),
+        vec![Op::Conditional {
+            seen: 8,
+            op: Box::new(Op::RemoveService {
+                id: super::samples::WEB,
+            }),
+        }],
     ]
     .concat();
     let (mut changes, mut steers) = (Vec::<Change>::new(), Vec::new());

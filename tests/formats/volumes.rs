@@ -145,6 +145,7 @@ impl Cluster {
                 name: "rows".to_owned(),
                 driver: "local".to_owned(),
                 shared: false,
+                host_path: None,
             };
             description.volumes = Some(if number < 3 { vec![rows] } else { Vec::new() });
             (node(number), description)

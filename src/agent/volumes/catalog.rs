@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use futures::{FutureExt as _, StreamExt as _};
 use swarmr_protocol::volume::{HeldVolume, VolumeUser};
 use swarmr_runtime::{EngineVolume, Runtime, RuntimeError};
-use swarmr_spec::volume::is_network_storage;
+use swarmr_spec::volume::{host_path, is_network_storage};
 use swarmr_state::objects::node::NodeDescription;
 use swarmr_state::objects::volume::{NODE_VOLUMES_MAX, NodeVolume};
 use tokio::sync::{Semaphore, watch};
@@ -35,7 +35,8 @@ static MEASURING: Semaphore = Semaphore::const_new(2);
 pub async fn described_volumes(runtime: &dyn Runtime) -> Result<Vec<NodeVolume>, RuntimeError> {
     let mut volumes = named(runtime).await?;
     if volumes.len() > NODE_VOLUMES_MAX {
-        // There are too many volumes to list, so prefer those that tasks use.
+        // There are too many volumes to list, so prefer those that expose the host, which
+        // authorization must know, and then those that tasks use.
         let users = runtime.volume_users(None).await?;
         let is_of_task = |name| {
             users
@@ -45,12 +46,13 @@ pub async fn described_volumes(runtime: &dyn Runtime) -> Result<Vec<NodeVolume>,
                 .any(|it| it.task.is_some())
         };
         let mut ranked: Vec<_> = volumes.iter().collect();
-        ranked.sort_by_cached_key(|volume| !is_of_task(&volume.name));
+        ranked.sort_by_cached_key(|volume| (!exposes_host(volume), !is_of_task(&volume.name)));
         volumes = ranked.into_iter().take(NODE_VOLUMES_MAX).cloned().collect();
         volumes.sort_by(|a, b| a.name.cmp(&b.name));
     }
     let described = volumes.into_iter().map(|volume| NodeVolume {
         shared: is_network_storage(&volume.driver, &volume.options),
+        host_path: host_path(&volume.driver, &volume.options).map(str::to_owned),
         name: volume.name,
         driver: volume.driver,
     });
@@ -59,9 +61,14 @@ pub async fn described_volumes(runtime: &dyn Runtime) -> Result<Vec<NodeVolume>,
 
 async fn named(runtime: &dyn Runtime) -> Result<Vec<EngineVolume>, RuntimeError> {
     let mut volumes = runtime.list_volumes().await?;
-    volumes.retain(|volume| !volume.is_anonymous());
+    // An anonymous volume can be mounted by its generated name too.
+    volumes.retain(|volume| !volume.is_anonymous() || exposes_host(volume));
     volumes.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(volumes)
+}
+
+fn exposes_host(volume: &EngineVolume) -> bool {
+    host_path(&volume.driver, &volume.options).is_some()
 }
 
 impl Volumes {

@@ -248,3 +248,27 @@ async fn containers_that_a_killed_daemon_left_paused_are_unpaused() {
     assert_eq!(node.engine.set_paused(&container, false).await, Ok(false));
     assert!(!file.exists());
 }
+
+#[tokio::test]
+async fn volumes_that_bind_a_host_path_are_reported_even_if_anonymous() {
+    let (engine, anonymous) = (FakeRuntime::default(), "a".repeat(64));
+    let mut bound = EngineVolume::local(&anonymous);
+    let options = [("type", "none"), ("o", "bind"), ("device", "/etc")];
+    bound.options = options
+        .map(|(key, value)| (key.into(), value.into()))
+        .into();
+    for volume in [
+        bound,
+        EngineVolume::local(&"b".repeat(64)),
+        EngineVolume::local("data"),
+    ] {
+        engine.create_volume(&volume).await.unwrap();
+    }
+    let reported = described_volumes(&engine).await.unwrap();
+    let reported = Vec::from_iter(
+        reported
+            .iter()
+            .map(|it| (&*it.name, it.host_path.as_deref())),
+    );
+    assert_eq!(reported, [(&*anonymous, Some("/etc")), ("data", None)]);
+}

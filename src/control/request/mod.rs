@@ -5,6 +5,7 @@
 //! errors carry no HTTP status, so each front end maps them to its own protocol.
 
 pub mod caller;
+mod conditional;
 pub(crate) mod denials;
 pub mod idempotency;
 pub mod traces;
@@ -13,9 +14,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarmr_protocol::status::{LocalNodeState, ProposeError, Unavailable};
+use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{NodeId, OperationId};
 use swarmr_state::command::origin::Refusal;
-use swarmr_state::{Op, Rejected, Reply, State};
+use swarmr_state::{Op, Origin, Rejected, Reply, State};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -76,24 +78,47 @@ impl RequestContext {
                 return Ok(state);
             }
         }
+        self.read_linearizable().await
+    }
+
+    async fn read_linearizable(&self) -> Result<Arc<State>, Unavailable> {
         timeout(MANAGER_DEADLINE, self.control.read())
             .await
             .unwrap_or_else(|_| Err(Unavailable::NoQuorum(timed_out())))
     }
 
-    /// Checks that the caller's role permits an operation.
+    /// Checks early that the caller's role permits an operation. This uses the local state, so only
+    /// the check in [`Self::propose`] is authoritative.
     pub fn authorize(&self, op: &Op) -> Result<(), Forbidden> {
+        self.authorize_in(&self.control.local_state(), op)
+    }
+
+    fn authorize_in(&self, state: &State, op: &Op) -> Result<(), Forbidden> {
         self.caller
-            .check(|| swarmr_access::proposal(self.caller.role(), op, &self.control.local_state()))
+            .check(|| swarmr_access::proposal(self.caller.role(), op, state))
     }
 
     /// Authorizes, admits and commits an operation. If [`Self::write`] is `None`, a new operation
     /// ID is generated for it.
     pub async fn propose(&self, op: Op) -> Result<Reply, WriteError> {
-        self.authorize(&op)?;
-        admission::check(&op, &self.control.local_state())?;
         let write = self.write.clone().unwrap_or_else(|| self.new_write(None));
-        let origin = self.here().map(|here| write.origin(&self.caller, here));
+        if self.caller.role() < ClientRole::Admin {
+            return self.propose_conditionally(op, &write).await;
+        }
+        admission::check(&op, &self.control.local_state())?;
+        self.commit(op, self.origin(&write), &write).await
+    }
+
+    fn origin(&self, write: &IdempotentWrite) -> Option<Origin> {
+        self.here().map(|here| write.origin(&self.caller, here))
+    }
+
+    async fn commit(
+        &self,
+        op: Op,
+        origin: Option<Origin>,
+        write: &IdempotentWrite,
+    ) -> Result<Reply, WriteError> {
         let begin = self.control.now();
         let proposed = timeout(MANAGER_DEADLINE, self.control.propose(op, origin))
             .await

@@ -1,6 +1,7 @@
 //! The context of the handlers.
 
 mod image_warnings;
+mod policy;
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -10,6 +11,7 @@ use swarmr_control::request::caller::Caller;
 use swarmr_spec::NodeId;
 
 use self::image_warnings::PendingWarnings;
+pub(crate) use self::policy::PolicyState;
 use crate::engine::Engine;
 use crate::http::request_metrics::Requests;
 

@@ -47,13 +47,15 @@ pub(crate) async fn update(api: &Api, req: &BufferedRequest, name: &str) -> Hand
     let drain_limit = drain_limit(req)?;
     let state = api.read().await?;
     let node = state.find_node(name)?;
-    refuse_role(&state, node, spec.role)?;
+    let role = spec.role;
     let op = Op::UpdateNode {
         id: node.id,
         version,
         spec,
         drain_limit,
     };
+    api.authorize(&op)?;
+    refuse_role(&state, node, role)?;
     api.propose(op).await?;
     reply::empty(StatusCode::OK)
 }

@@ -184,6 +184,7 @@ impl From<Rejected> for ApiError {
             | Rejected::KeyInUse { .. }
             | Rejected::DoneBefore { .. }
             | Rejected::Stale { .. }
+            | Rejected::ConditionFailed { .. }
             | Rejected::NotNow { .. }
             | Rejected::RunGoesOn { .. }
             | Rejected::IngressPresent { .. }
@@ -217,7 +218,7 @@ impl From<Rejected> for ApiError {
         };
         let mut error = Self::new(status, rejected.to_string());
         error.body.code = match rejected {
-            Rejected::Stale { .. } => Some(ErrorCode::Stale),
+            Rejected::Stale { .. } | Rejected::ConditionFailed { .. } => Some(ErrorCode::Stale),
             Rejected::NoCluster => Some(ErrorCode::NotInCluster),
             Rejected::ClusterExists => Some(ErrorCode::AlreadyInCluster),
             Rejected::Denied { .. } => Some(ErrorCode::Denied),

@@ -5,6 +5,7 @@
 mod alerts;
 mod clients;
 mod cluster;
+mod condition;
 mod files;
 mod indexes;
 mod jobs;
@@ -54,6 +55,10 @@ impl State {
             return reply;
         }
         let reply = self.execute(index, at, command.op);
+        // Not recorded, so that the proposer can authorize the operation again and retry it.
+        if matches!(reply, Reply::Rejected(Rejected::ConditionFailed { .. })) {
+            return reply;
+        }
         self.clock = at;
         self.trail.add(at, *origin, subject, &reply);
         reply
@@ -219,6 +224,10 @@ impl State {
                 Ok(self.report_transfer(index, at, node, *report))
             }
             Op::NoteSilences(silences) => Ok(self.note_silences(index, silences)),
+            Op::Conditional { seen, op } => match self.check_unchanged(&op, seen) {
+                Ok(()) => return self.execute(index, at, *op),
+                Err(rejected) => Err(rejected),
+            },
         };
         match applied {
             Ok(reply) => {

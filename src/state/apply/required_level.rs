@@ -121,7 +121,9 @@ impl Op {
     pub fn needs(&self) -> ClusterVersion {
         match self {
             Self::UpdateCluster { spec, .. } | Self::ChangeRoot { spec, .. }
-                if spec.denies_task_host_access() || spec.daemon_timeout() != ClusterSpec::DAEMON_TIMEOUT =>
+                if spec.denies_task_host_access()
+                    || !spec.operator_log_destinations().is_empty()
+                    || spec.daemon_timeout() != ClusterSpec::DAEMON_TIMEOUT =>
             {
                 ClusterVersion::THIRD
             }
@@ -189,6 +191,7 @@ impl Op {
             | Self::ChangeAttachments { .. }
             | Self::ChangeVolume { .. }
             | Self::ReportTransfer { .. }
+            | Self::Conditional { .. }
             | Self::NoteSilences(_) => ClusterVersion::THIRD,
         }
     }

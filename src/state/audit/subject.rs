@@ -32,6 +32,7 @@ impl State {
     /// Describes the action and target of `op` in this state.
     pub fn subject(&self, op: &Op) -> Subject {
         match op {
+            Op::Conditional { op, .. } => self.subject(op),
             Op::InitCluster(init) => Subject::new("init", &init.id, ""),
             Op::UpdateCluster {
                 worker_token,

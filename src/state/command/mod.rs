@@ -297,6 +297,12 @@ pub enum Op {
     },
     /// How long nodes had been unresponsive when they were declared down.
     NoteSilences(Vec<(NodeId, Nanos)>),
+    /// An operation that was authorized against the state at log index `seen`. It is rejected if the
+    /// cluster's settings, or the spec of a service that it affects, have changed since.
+    Conditional {
+        seen: u64,
+        op: Box<Self>,
+    },
 }
 
 /// How a user changes a service.

@@ -153,6 +153,10 @@ pub enum Rejected {
     PoolOverlapsHosts { pools: String, with: String },
     #[error("volume {name}: {problem}")]
     Volume { name: String, problem: String },
+    #[error(
+        "{kind} {name} changed while the request was being authorized: nothing was changed; try again"
+    )]
+    ConditionFailed { kind: Kind, name: String },
 }
 
 /// Returns Docker's wording for an attempt to change an immutable field. Docker's clients match on

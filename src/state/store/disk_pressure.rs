@@ -88,6 +88,7 @@ impl Op {
             | Self::CreateToken(_)
             | Self::SetRegistry { .. }
             | Self::CreateWebhook { .. } => true,
+            Self::Conditional { op, .. } => op.takes_room(),
             Self::SteerService { steer, .. } => {
                 !matches!(steer, ServiceAction::Pause | ServiceAction::Stop)
             }

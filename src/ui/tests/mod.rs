@@ -226,6 +226,7 @@ fn volumes_are_listed_with_their_nodes_and_sizes() {
         name: name.clone(),
         driver: "local".to_owned(),
         shared: false,
+        host_path: None,
     }]);
     let observation = NodeObservation {
         node: node.id,

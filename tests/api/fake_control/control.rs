@@ -150,7 +150,8 @@ impl Control for FakeControl {
     }
 
     fn local_state(&self) -> Arc<State> {
-        self.state()
+        let stale = lock(&self.faults.stale_state).clone();
+        stale.unwrap_or_else(|| self.state())
     }
 
     fn watch_state(&self) -> watch::Receiver<Arc<State>> {
@@ -193,6 +194,10 @@ impl Control for FakeControl {
         let lost = || ProposeError::Unknown("the leader was lost".to_owned());
         if self.faults.unknown.load(Ordering::Relaxed) {
             return Err(lost());
+        }
+        let concurrent = lock(&self.faults.concurrent_write).take();
+        if let Some(concurrent) = concurrent {
+            self.apply(concurrent);
         }
         let reply = self.try_apply(op, origin);
         match self.faults.answers_lost.load(Ordering::Relaxed) {

@@ -35,6 +35,10 @@ pub(crate) struct Faults {
     /// Proposals report an unknown outcome but are applied.
     pub(crate) answers_lost: AtomicBool,
     pub(crate) panics: AtomicBool,
+    /// The local state of a follower that lags behind.
+    pub(crate) stale_state: Mutex<Option<Arc<State>>>,
+    /// Another client's operation, which is committed just before the next proposal.
+    pub(crate) concurrent_write: Mutex<Option<Op>>,
 }
 
 #[derive(Debug)]

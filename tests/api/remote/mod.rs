@@ -1,5 +1,6 @@
 //! Remote clients over TLS, each with a certificate and a role.
 
+mod objects;
 mod roles;
 
 use std::net::{Ipv4Addr, TcpListener};

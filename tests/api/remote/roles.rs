@@ -21,9 +21,9 @@ use crate::api::harness::PATIENCE;
 const THERE: NodeId = NodeId::from_bits(77);
 
 /// The status that `refused` returns for a success, because the client does not expose 2xx codes.
-const OK: u16 = 0;
+pub(super) const OK: u16 = 0;
 
-async fn ask(client: &Client, method: &str, path: &str, body: &Value) -> (u16, String) {
+pub(super) async fn ask(client: &Client, method: &str, path: &str, body: &Value) -> (u16, String) {
     match method {
         "GET" => refused(client.get_bytes(path).await),
         "POST" => refused(client.post_bytes(path, body).await),

@@ -151,6 +151,9 @@ pub(crate) struct SettingFlags {
     /// and replaces the existing list [default: none]
     #[arg(long, value_name = "PATH")]
     operator_mount: Vec<String>,
+    /// Log driver address that clients with the role operator may use; may be repeated; "" allows none
+    #[arg(long, value_name = "ADDRESS")]
+    operator_log_destination: Vec<String>,
 }
 
 impl SettingFlags {
@@ -167,6 +170,7 @@ impl SettingFlags {
             || self.api_port.is_some()
             || !self.api_name.is_empty()
             || !self.operator_mount.is_empty()
+            || !self.operator_log_destination.is_empty()
             || !self.external_ca.is_empty()
     }
 
@@ -233,6 +237,13 @@ impl SettingFlags {
 
     /// Applies the settings for remote clients. A given list replaces the existing one.
     fn apply_access(&self, spec: &mut ClusterSpec) -> Result<(), Failure> {
+        if !self.operator_log_destination.is_empty() {
+            let mut allowed = self.operator_log_destination.clone();
+            allowed.retain(|address| !address.is_empty());
+            spec.swarmr
+                .get_or_insert_default()
+                .operator_log_destinations = allowed;
+        }
         if self.api_port.is_none() && self.api_name.is_empty() && self.operator_mount.is_empty() {
             return Ok(());
         }

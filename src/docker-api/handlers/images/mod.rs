@@ -71,6 +71,7 @@ pub(crate) async fn list(api: &Api) -> HandlerResult {
 
 /// Removes an image, or one of its tags, from every node that has it.
 pub(crate) async fn remove(api: &Api, name: &str) -> HandlerResult {
+    api.check_policy(|policy| policy.change_image(name)).await?;
     let mut removed = ImageRemoved::default();
     for stock in stocks(api).await? {
         let Ok(images) = &stock.images else { continue };

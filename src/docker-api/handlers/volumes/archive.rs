@@ -57,6 +57,10 @@ pub(crate) async fn backup(api: &Api, request: Request<Upload>, name: &str) -> H
     let node = locate(&state, name, &query)?;
     let node = node
         .ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, format!("no such volume: {name}")))?;
+    match quiesce {
+        Quiesce::No => api.authorize(&change(name, VolumeAction::Backup { node }))?,
+        Quiesce::Stop | Quiesce::Pause => api.check_policy(|it| it.change_volume(name)).await?,
+    }
     let mut job = Job::connect(api, &state, name, node).await?;
     let (begun, beginning) = oneshot::channel();
     let (chunks, mut body) = mpsc::channel(QUEUE);
@@ -124,6 +128,8 @@ async fn restore_from(
             "no node has volume {name}; choose one for it with --node"
         ))
     })?;
+    // Refuse before the upload. The operation is authorized again when it is recorded.
+    api.authorize(&change(name, VolumeAction::Restore { node }))?;
     let mut job = Job::connect(api, &state, name, node).await?;
     let restored = job.restore(stop, force, body).await;
     job.finish(restored).await?;
@@ -327,8 +333,7 @@ impl Job {
     }
 
     async fn record(&mut self, action: VolumeAction) -> Result<(), ApiError> {
-        let name = self.name.clone();
-        self.propose(Op::ChangeVolume { name, action }).await
+        self.propose(change(&self.name, action)).await
     }
 
     /// Proposes `op` under its own operation ID. The request's idempotency key is not used, because
@@ -424,6 +429,11 @@ fn services_to_stop(
         }
     }
     Ok(services)
+}
+
+fn change(name: &str, action: VolumeAction) -> Op {
+    let name = name.to_owned();
+    Op::ChangeVolume { name, action }
 }
 
 const fn steer(id: ServiceId, steer: ServiceAction) -> Op {

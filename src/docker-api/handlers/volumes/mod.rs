@@ -25,7 +25,7 @@ use crate::http::filters::Filters;
 use crate::http::reply;
 use crate::http::request::BufferedRequest;
 
-pub(crate) use prune::prune;
+pub(crate) use prune::{ANONYMOUS_ONLY_SINCE, prune};
 pub(crate) use warnings::warnings;
 
 pub(crate) const FILTERS: [&str; 4] = ["driver", "name", "node", "service"];

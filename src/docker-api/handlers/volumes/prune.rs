@@ -16,7 +16,7 @@ use crate::http::query::ApiVersion;
 use crate::http::reply;
 use crate::http::request::BufferedRequest;
 
-const ANONYMOUS_ONLY_SINCE: ApiVersion = ApiVersion::new(1, 42);
+pub(crate) const ANONYMOUS_ONLY_SINCE: ApiVersion = ApiVersion::new(1, 42);
 /// Deadline for deleting one volume. It is long because the engine walks every file.
 const ENGINE_DEADLINE: Duration = Duration::from_secs(600);
 

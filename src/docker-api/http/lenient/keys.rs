@@ -146,6 +146,7 @@ const KEYS: &[&str] = &[
     "OomKillDisable",
     "OomScoreAdj",
     "OpenStdin",
+    "OperatorLogDestinations",
     "OperatorMounts",
     "Options",
     "Orchestration",

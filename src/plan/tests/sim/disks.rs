@@ -99,6 +99,7 @@ impl World {
                     name: name.clone(),
                     driver: "local".to_owned(),
                     shared: false,
+                    host_path: None,
                 })
                 .collect();
             if node.description.volumes.as_deref().unwrap_or_default() != listed {

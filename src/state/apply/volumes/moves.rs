@@ -98,7 +98,7 @@ impl State {
         Ok(Reply::Written { version: index })
     }
 
-    fn move_source(&self, name: &str) -> Result<NodeId, Rejected> {
+    pub(in crate::apply) fn move_source(&self, name: &str) -> Result<NodeId, Rejected> {
         match (self.volume_node(name), self.volume_holders(name).as_slice()) {
             (Some(node), _) | (None, &[node]) => Ok(node),
             (None, []) => Err(not_found(Kind::Volume, &name)),
@@ -114,7 +114,7 @@ impl State {
 
     /// Returns the volumes that must move together: `name` and, transitively, every volume on
     /// `from` that a slot mounts together with a member of the group.
-    fn move_group(&self, name: &str, from: NodeId) -> BTreeSet<String> {
+    pub(in crate::apply) fn move_group(&self, name: &str, from: NodeId) -> BTreeSet<String> {
         let mut group = BTreeSet::from([name.to_owned()]);
         let mut pending = vec![name.to_owned()];
         while let Some(member) = pending.pop() {

@@ -31,6 +31,9 @@ pub struct NodeVolume {
     pub driver: String,
     /// Whether the volume is network storage, whose data is not on this node.
     pub shared: bool,
+    /// The host directory or device that the volume exposes, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host_path: Option<String>,
 }
 
 /// The binding of a volume name to the node that holds its data. It outlives the services that mount it.

@@ -1,0 +1,73 @@
+//! Authorization of changes to an engine's images. Whoever controls the image of a service controls
+//! its containers.
+
+use swarmr_spec::{ServiceSpec, image};
+
+use crate::{Denied, Policy};
+
+/// Authorizes the sources of an image import. The engine downloads anything other than `-`.
+pub fn import_source<'a>(sources: impl IntoIterator<Item = &'a str>) -> Result<(), Denied> {
+    match sources.into_iter().all(|it| matches!(it, "" | "-")) {
+        true => Ok(()),
+        false => Err(Denied::unless_admin(
+            "the node would download the image from a URL; upload the archive instead",
+        )),
+    }
+}
+
+impl Policy<'_> {
+    /// Authorizes giving an image this name, or removing the image with this name or ID.
+    pub fn change_image(&self, reference: &str) -> Result<(), Denied> {
+        self.image_users(|used| is_same(used, reference), "is used by a service")
+    }
+
+    /// Authorizes loading an archive of images, which can contain any tag.
+    pub fn load_images(&self) -> Result<(), Denied> {
+        let is_unpinned = |used: &str| !used.contains('@') && !is_id(used);
+        let why = "could be replaced by the archive, because a service uses it without a digest";
+        self.image_users(is_unpinned, why)
+    }
+
+    /// Checks that the operator may act on every service with an image that `is_affected`.
+    fn image_users(&self, is_affected: impl Fn(&str) -> bool, why: &str) -> Result<(), Denied> {
+        self.state.services().try_for_each(|service| {
+            let mut used = service.specs.values().flat_map(|spec| images(spec));
+            match used.find(|used| is_affected(used)) {
+                Some(used) => self
+                    .existing_service(service)
+                    .map_err(|it| it.about(format_args!("image {used} {why}"))),
+                None => Ok(()),
+            }
+        })
+    }
+}
+
+fn images(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
+    let init = spec.swarmr.iter().flat_map(|it| &it.init_containers);
+    let main = spec.task_template.container_spec.image.as_str();
+    init.map(|it| it.image.as_str()).chain([main])
+}
+
+/// Returns whether `reference` is the tag of the image `used`, its digest or a prefix of its digest.
+fn is_same(used: &str, reference: &str) -> bool {
+    let has_digest = used.contains('@') || is_id(used);
+    let is_same_digest = has_digest && hex(used).starts_with(hex(reference));
+    is_same_digest || tag(used).is_some_and(|used| Some(used) == tag(reference))
+}
+
+/// Returns the tag of a reference as engines list it, unless the reference has only a digest.
+fn tag(reference: &str) -> Option<String> {
+    let name = reference.strip_prefix("index.docker.io/");
+    let name = name.unwrap_or(reference);
+    (image::has_tag(name) || !name.contains('@')).then(|| image::familiar(name))
+}
+
+fn hex(reference: &str) -> &str {
+    let digest = reference.rsplit('@').next().unwrap_or(reference);
+    digest.strip_prefix("sha256:").unwrap_or(digest)
+}
+
+fn is_id(reference: &str) -> bool {
+    let digits = reference.strip_prefix("sha256:").unwrap_or(reference);
+    digits.len() == 64 && digits.bytes().all(|byte| byte.is_ascii_hexdigit())
+}

@@ -1,0 +1,49 @@
+//! What operators may use in a cluster. The checks are in the modules for each kind of object.
+
+use std::cell::OnceCell;
+
+use swarmr_state::State;
+
+use crate::volume::HostVolume;
+
+/// The cluster's state and the admin's allow lists, against which an operator's request is checked.
+#[derive(Debug)]
+pub struct Policy<'a> {
+    pub(crate) state: &'a State,
+    /// The host paths that operators may mount.
+    pub(crate) mounts: &'a [String],
+    pub(crate) log_destinations: &'a [String],
+    /// Collected on first use, because that scans all nodes and services.
+    pub(crate) host_volumes: OnceCell<Vec<HostVolume<'a>>>,
+}
+
+impl<'a> Policy<'a> {
+    pub fn new(state: &'a State) -> Self {
+        let cluster = state.cluster();
+        Self {
+            mounts: state.operator_mounts(),
+            log_destinations: cluster.map_or(&[], |it| it.spec.operator_log_destinations()),
+            ..Self::without_allow_lists(state)
+        }
+    }
+
+    /// Returns the policy for a state that may be stale, whose allow lists an admin may have
+    /// shortened since.
+    pub const fn without_allow_lists(state: &'a State) -> Self {
+        Self {
+            state,
+            mounts: &[],
+            log_destinations: &[],
+            host_volumes: OnceCell::new(),
+        }
+    }
+}
+
+/// Runs a check that knows nothing about the cluster except the host paths that operators may mount.
+pub(crate) fn with_mounts<T>(mounts: &[String], check: impl FnOnce(&Policy<'_>) -> T) -> T {
+    let state = State::default();
+    check(&Policy {
+        mounts,
+        ..Policy::without_allow_lists(&state)
+    })
+}

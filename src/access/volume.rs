@@ -1,0 +1,117 @@
+//! Authorization of named volumes. A mount by name gets whatever volume has that name on the node,
+//! and a volume that an admin created can expose any host directory.
+
+use std::borrow::Cow;
+
+use serde_json::Value;
+use swarmr_spec::NodeId;
+use swarmr_spec::volume::host_path;
+use swarmr_spec::volume_name::NamePattern;
+
+use crate::allow_list::Verdict;
+use crate::{Denied, Policy};
+
+/// A volume that exposes a host path that operators may not mount.
+#[derive(Debug)]
+pub(crate) struct HostVolume<'a> {
+    /// The name as it was written, which may be a template.
+    name: &'a str,
+    pattern: NamePattern,
+    path: Cow<'a, str>,
+}
+
+impl<'a> Policy<'a> {
+    /// Checks that no volume with such a name exposes the host, on any node.
+    pub(crate) fn mount_volume(&self, name: &NamePattern) -> Verdict {
+        let mut volumes = self.host_volumes.get_or_init(|| self.collect()).iter();
+        match volumes.find(|volume| volume.pattern.overlaps(name)) {
+            Some(volume) => Err(exposes(volume.name, &volume.path)),
+            None => Ok(()),
+        }
+    }
+
+    /// Collects the volumes that nodes have reported, and those that services create when they start.
+    fn collect(&self) -> Vec<HostVolume<'a>> {
+        let nodes = self.state.nodes();
+        let reported = nodes.flat_map(|node| node.description.volumes.iter().flatten());
+        let reported = reported.filter_map(|volume| {
+            Some(HostVolume {
+                path: volume.host_path.as_deref()?.into(),
+                name: &volume.name,
+                pattern: NamePattern::Exact(volume.name.clone()),
+            })
+        });
+        let specs = self.state.services().flat_map(|it| it.specs.values());
+        let declared = specs.flat_map(|spec| {
+            spec.named_volumes().filter_map(move |mount| {
+                Some(HostVolume {
+                    path: mount.volume_host_path()?.into(),
+                    name: &mount.source,
+                    pattern: NamePattern::of(mount, spec),
+                })
+            })
+        });
+        let volumes = reported.chain(declared);
+        volumes.filter(|it| !self.may_mount(&it.path)).collect()
+    }
+
+    fn may_mount(&self, path: &str) -> bool {
+        self.mounts.iter().any(|allowed| allowed == path)
+    }
+
+    /// Authorizes the use of a volume, given the result of inspecting it on an engine.
+    pub fn engine_volume(&self, shown: &Value) -> Result<(), Denied> {
+        let text = |key: &str| shown[key].as_str().unwrap_or_default();
+        let options = serde_json::from_value(shown["Options"].clone()).unwrap_or_default();
+        match host_path(text("Driver"), &options).filter(|path| !self.may_mount(path)) {
+            Some(path) => Err(Denied::unless_admin(exposes(text("Name"), path))),
+            None => Ok(()),
+        }
+    }
+
+    /// Authorizes reading a volume.
+    pub(crate) fn read_volume(&self, name: &str) -> Result<(), Denied> {
+        self.mount_volume(&NamePattern::Exact(name.to_owned()))
+            .map_err(Denied::unless_admin)
+    }
+
+    /// Authorizes creating or removing a volume, or pausing the containers that mount it.
+    pub fn change_volume(&self, name: &str) -> Result<(), Denied> {
+        self.read_volume(name)?;
+        self.volume_users(&[name])
+    }
+
+    /// Authorizes the removal of all unused named volumes of a node.
+    pub fn prune_volumes(&self, node: NodeId) -> Result<(), Denied> {
+        let tasks = self.state.tasks_on(node).filter(|task| task.is_serving());
+        let mounted = tasks.flat_map(|task| self.state.task_volumes(task));
+        let mounted: Vec<String> = mounted.map(|used| used.name).collect();
+        let node = self.state.node(node).into_iter();
+        let volumes = node.flat_map(|node| node.description.volumes.iter().flatten());
+        // Engines do not prune volumes that have driver options.
+        let unused = volumes.filter(|it| it.host_path.is_none() && !mounted.contains(&it.name));
+        self.volume_users(&Vec::from_iter(unused.map(|it| it.name.as_str())))
+    }
+
+    /// Checks that the operator may act on every service that mounts one of these volumes.
+    fn volume_users(&self, names: &[&str]) -> Result<(), Denied> {
+        self.state.services().try_for_each(|service| {
+            let specs = service.specs.values();
+            let mounts = specs.flat_map(|spec| spec.named_volumes().map(move |it| (it, spec)));
+            let mut patterns = mounts.map(|(mount, spec)| NamePattern::of(mount, spec));
+            match patterns.find_map(|pattern| names.iter().find(|name| pattern.matches(name))) {
+                Some(name) => self
+                    .existing_service(service)
+                    .map_err(|it| it.about(format_args!("volume {name} belongs to a service"))),
+                None => Ok(()),
+            }
+        })
+    }
+}
+
+fn exposes(name: &str, path: &str) -> String {
+    format!(
+        "volume {name} binds the host path {path} (an admin can allow it with swarmr update \
+         --operator-mount)"
+    )
+}

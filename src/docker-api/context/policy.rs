@@ -1,0 +1,59 @@
+//! Authorization of requests that an engine carries out, and that therefore propose no operation.
+
+use std::sync::Arc;
+
+use swarmr_access::{Denied, Policy};
+use swarmr_protocol::status::Unavailable;
+use swarmr_spec::remote::ClientRole;
+use swarmr_state::State;
+
+use super::Api;
+use crate::http::error::ApiError;
+
+/// The state against which a request about a container is authorized.
+pub(crate) struct PolicyState {
+    pub(crate) state: Arc<State>,
+    /// Set if there is no quorum, so that `state` may be stale.
+    outage: Option<Unavailable>,
+}
+
+impl Api {
+    /// Runs `check` against the current state, unless the caller is an admin.
+    pub(crate) async fn check_policy(
+        &self,
+        check: impl FnOnce(&Policy<'_>) -> Result<(), Denied> + Send,
+    ) -> Result<(), ApiError> {
+        if self.caller.role() == ClientRole::Admin {
+            return Ok(());
+        }
+        let state = self.read().await?;
+        Ok(self.caller.check(|| check(&Policy::new(&state)))?)
+    }
+
+    /// Reads the current state, or the local one without a quorum, because operators must be able to
+    /// work with their containers during an outage.
+    pub(crate) async fn policy_state(&self) -> PolicyState {
+        let read = self.read().await;
+        PolicyState {
+            outage: read.as_ref().err().cloned(),
+            state: read.unwrap_or_else(|_| self.control.local_state()),
+        }
+    }
+}
+
+impl PolicyState {
+    /// Runs `check`. A request that passes only because of an allow list needs a quorum.
+    pub(crate) fn check(
+        &self,
+        api: &Api,
+        mut check: impl FnMut(&Policy<'_>) -> Result<(), Denied>,
+    ) -> Result<(), ApiError> {
+        api.caller.check(|| check(&Policy::new(&self.state)))?;
+        match &self.outage {
+            Some(outage) if check(&Policy::without_allow_lists(&self.state)).is_err() => {
+                Err(outage.clone().into())
+            }
+            _ => Ok(()),
+        }
+    }
+}
