@@ -28,7 +28,7 @@ const SUBJECTS: &[(&str, &str)] = &[
     ),
     (
         "plan",
-        "nodes reconcile autopilot autoscale convergence explain work_queue",
+        "clock nodes reconcile autopilot autoscale convergence explain work_queue",
     ),
     (
         "agent",

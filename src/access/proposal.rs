@@ -113,6 +113,7 @@ fn of_operator(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
         | Op::NoteBackup
         | Op::ReportTransfer { .. }
         | Op::NoteSilences(_)
+        | Op::SetClockOffset(_)
         | Op::CreateWebhook { .. }
         | Op::RemoveWebhook { .. }
         | Op::NoteDeliveries(_) => Err(Denied::unless_admin(

@@ -81,6 +81,12 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
     /// Returns the wall-clock time.
     fn now(&self) -> Timestamp;
 
+    /// Returns the current time on the scale of the timestamps in `state`. It differs from the
+    /// wall-clock time if this host's clock is not the leader's, or has just jumped.
+    fn cluster_time(&self, _state: &State) -> Timestamp {
+        self.now()
+    }
+
     /// Explains why a service's tasks are pending, and suggests fixes.
     fn explain(&self, state: &State, service: &Service) -> Explanation;
 

@@ -42,15 +42,26 @@ pub fn issue(
     cluster: &Cluster,
     csr_pem: &str,
     node: NodeId,
-    (role, as_of): (Role, Option<u64>),
+    role: (Role, Option<u64>),
     life: Option<Duration>,
+) -> Result<Issued, AuthorityError> {
+    let usual = cluster.certificate_life().to_std();
+    let life = life.map_or(usual, |life| life.min(usual));
+    issue_for(cluster, csr_pem, node, role, life)
+}
+
+/// Like [`issue`], for exactly `life`.
+pub(crate) fn issue_for(
+    cluster: &Cluster,
+    csr_pem: &str,
+    node: NodeId,
+    (role, as_of): (Role, Option<u64>),
+    life: Duration,
 ) -> Result<Issued, AuthorityError> {
     let rotation = cluster.rotation.as_ref();
     let authority = rotation.map_or(&cluster.authority, |it| &it.next.authority);
     let signer = Ca::from_pem(&authority.root_pem, &authority.key_pem)
         .map_err(|error| AuthorityError::Authority(error.to_string()))?;
-    let usual = cluster.certificate_life().to_std();
-    let life = life.map_or(usual, |life| life.min(usual));
     let subject = PeerIdentity {
         node_id: node.to_string(),
         role: certificate_role(role),

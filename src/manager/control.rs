@@ -52,6 +52,10 @@ pub(crate) async fn answer(
             Ok(()) => ControlResponse::Done,
             Err(why) => ControlResponse::Refused(why),
         },
+        ControlRequest::SteadyTime if store.status().is_leader() && store.clock().is_set() => {
+            ControlResponse::SteadyTime(store.clock().steady(&store.state()))
+        }
+        ControlRequest::SteadyTime => not_leader(store),
         ControlRequest::Ping
         | ControlRequest::Examine { .. }
         | ControlRequest::Images

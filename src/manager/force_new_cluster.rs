@@ -65,7 +65,9 @@ pub fn begin(
         label: node.id.to_string(),
         addr: node.addr.clone(),
     };
-    let recover = Command::new(now, Op::Recover(Box::new(Recovery { node, raft_id })));
+    machine.published(found.index);
+    let steady = states.borrow().to_steady_time(now);
+    let recover = Command::new(steady, Op::Recover(Box::new(Recovery { node, raft_id })));
     let failed = |error: &dyn std::fmt::Display| RecoveryError::State(error.to_string());
     let bytes = codec::encode(&recover).map_err(|error| failed(&error))?;
     let reply = machine.apply(at.index, at.term, &bytes);

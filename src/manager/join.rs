@@ -112,13 +112,14 @@ async fn grant(
             "this manager has not loaded the cluster state yet".to_owned(),
         );
     };
-    let ticket = match authority::validate_token(cluster, &request.token, store.now()) {
-        Ok(ticket) => ticket,
-        Err(why) => {
-            tracing::warn!(from = %peer.addr, why, "join request denied");
-            return JoinReply::Denied(why);
-        }
-    };
+    let ticket =
+        match authority::validate_token(cluster, &request.token, store.cluster_time(&state)) {
+            Ok(ticket) => ticket,
+            Err(why) => {
+                tracing::warn!(from = %peer.addr, why, "join request denied");
+                return JoinReply::Denied(why);
+            }
+        };
     let life = Some(FIRST_CERTIFICATE_LIFETIME);
     let role = (ticket.role, None);
     match authority::issue(cluster, &request.csr_pem, node, role, life) {

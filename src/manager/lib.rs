@@ -5,6 +5,7 @@
 //! |---------------------|--------------|---------------------------------------------------------|
 //! | `follow_leadership` | `Manager`    | starts and stops a `leader` as terms begin and end      |
 //! | `unresponsive`      | `Manager`    | tracks which nodes are unresponsive, and since when     |
+//! | `clock`             | `Manager`    | keeps the steady time in step with the leader's         |
 //! | `leader::Leader`    | one term     | plans, proposes and assigns; nothing else schedules     |
 //! | `leader::members`   | one term     | reconciles the Raft group with the nodes' roles         |
 //! | `leader::autopilot` | one term     | changes roles when managers are chosen automatically    |
@@ -15,6 +16,7 @@
 //! | `join`, `control`   | a connection | serves joins, and other managers' proposals and reads   |
 
 pub mod authority;
+mod clock;
 mod clone_detection;
 mod control;
 pub mod force_new_cluster;
@@ -33,7 +35,7 @@ mod unresponsive;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use swarmr_io::clock::Clock;
 use swarmr_net::gossip;
@@ -131,18 +133,18 @@ impl Manager {
         let here = config.node;
         let store = Store::new(here, raft.clone(), states, pool, clock.clone(), missing);
         let (tracker, stop) = (TaskTracker::new(), CancellationToken::new());
-        let view = membership.view();
-        tracker.spawn(unresponsive::follow(
-            view,
-            clock.clone(),
-            missed,
+        store.clock().load(&config.dir).await;
+        tracker.spawn(clock::follow(
+            store.clone(),
+            config.dir.clone(),
             stop.clone(),
         ));
+        let view = membership.view();
+        tracker.spawn(unresponsive::follow(view, clock, missed, stop.clone()));
         let (lead, leading) = watch::channel(None);
         let loads = Arc::new(LoadReader::new(config.loads.clone(), store.watch()));
         tracker.spawn(follow_leadership(
             store.clone(),
-            clock,
             loads.clone(),
             membership,
             lead,
@@ -232,11 +234,18 @@ impl Manager {
     /// Issues this manager a certificate from its local copy of the CA. Used when all managers'
     /// certificates have expired, so that none can contact another.
     pub fn certify_itself(&self, csr_pem: &str) -> Result<Issued, String> {
+        self.certify_itself_until(csr_pem, SystemTime::UNIX_EPOCH)
+    }
+
+    /// Like [`Self::certify_itself`], with a certificate that is valid at least until `end`.
+    pub fn certify_itself_until(&self, csr_pem: &str, end: SystemTime) -> Result<Issued, String> {
         let (state, me) = (self.state(), self.config.node);
         match (state.cluster(), state.node(me)) {
             (Some(cluster), Some(node)) => {
                 let as_of = Some(state.index());
-                authority::issue(cluster, csr_pem, me, (node.spec.role, as_of), None)
+                let left = end.duration_since(SystemTime::now()).unwrap_or_default();
+                let life = cluster.certificate_life().to_std().max(left);
+                authority::issue_for(cluster, csr_pem, me, (node.spec.role, as_of), life)
                     .map_err(|error| error.to_string())
             }
             _ => Err("this manager has not loaded the cluster CA".to_owned()),
@@ -282,7 +291,6 @@ impl Manager {
 /// another manager stops being the leader, makes gossip check whether that manager's node is alive.
 async fn follow_leadership(
     store: Store,
-    clock: Arc<dyn Clock>,
     loads: Arc<LoadReader>,
     membership: Arc<Membership>,
     lead: watch::Sender<Option<LeaderHandle>>,
@@ -317,7 +325,6 @@ async fn follow_leadership(
             let over = stop.child_token();
             let handle = leader::lead(
                 store.clone(),
-                clock.clone(),
                 term,
                 loads.clone(),
                 Liveness::new(membership.view(), former.take()),

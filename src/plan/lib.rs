@@ -8,6 +8,7 @@
 
 mod autopilot;
 mod autoscale;
+mod clock;
 mod convergence;
 mod explain;
 mod nodes;
@@ -16,6 +17,7 @@ mod work_queue;
 
 pub use autopilot::{AutopilotStatus, Voters, choose_managers};
 pub use autoscale::{Advice, Measured, Need, Restraint, ScalingMetrics, autoscale, wake};
+pub use clock::{ClockReading, SteadyClock, correct_report_times};
 pub use convergence::{Settled, current_tasks, settled};
 pub use explain::dry_run::{DryRun, Step, dry_run};
 pub use explain::filter_failures::{FilterFailure, Verdict};

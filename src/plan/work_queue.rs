@@ -65,10 +65,7 @@ impl WorkQueue {
 
     /// Computes the changes to make to `state`.
     ///
-    /// `now` is the leader's clock, which must be monotonic while it leads. If the state's clock is
-    /// ahead, the pass uses that instead. If the previous leader's clock was fast, delays are
-    /// therefore longer by the difference between the clocks, unless the new leader starts its
-    /// clock from `State::clock`.
+    /// `now` is the cluster time. If the state's clock is ahead, the pass uses that instead.
     pub fn pass(&mut self, state: &State, now: Timestamp) -> Plan {
         let Some(cluster) = state.cluster() else {
             return Plan::default();

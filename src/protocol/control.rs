@@ -1,7 +1,7 @@
 //! Request-response calls between nodes.
 
 use serde::{Deserialize, Serialize};
-use swarmr_spec::NodeId;
+use swarmr_spec::{NodeId, Timestamp};
 use swarmr_state::assignment::ManagerAddr;
 use swarmr_state::objects::standalone::{AttachRequest, AttachmentChanges};
 use swarmr_state::{ClusterVersion, Op, Origin, Reply};
@@ -72,6 +72,8 @@ pub enum ControlRequest {
     Volumes,
     /// From a manager to any node: remove a volume, unless a container uses it.
     RemoveVolume { name: String },
+    /// From a follower to the leader: return the cluster's steady time.
+    SteadyTime,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -109,6 +111,7 @@ pub enum ControlResponse {
     /// Number of the requesting node's tasks that have not exited.
     TasksLeft(u64),
     Volumes(Vec<HeldVolume>),
+    SteadyTime(Timestamp),
 }
 
 /// The result of probing a node at its recorded address.

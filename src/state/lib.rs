@@ -122,8 +122,8 @@ impl State {
     }
 
     /// Returns the time of the last command that was accepted or left an audit record. Each command
-    /// is at least a nanosecond later than the previous one, so timestamps in the state also define
-    /// an order.
+    /// is at least a nanosecond later than the previous one, so the timestamps of tasks and rollouts
+    /// also define an order. When the clock is set back, they all move with it.
     pub const fn clock(&self) -> Timestamp {
         self.clock
     }

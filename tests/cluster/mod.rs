@@ -8,6 +8,7 @@ mod autopilot;
 mod autoscale;
 mod bad_input;
 mod certificates;
+mod clocks;
 mod disks;
 mod emergency;
 mod failover;

@@ -134,6 +134,7 @@ impl Thief {
             Request::RemoveImage => ControlRequest::RemoveImage {
                 image: "app:1".to_owned(),
             },
+            Request::SteadyTime => ControlRequest::SteadyTime,
             Request::Volumes => ControlRequest::Volumes,
             Request::RemoveVolume => ControlRequest::RemoveVolume {
                 name: "data".to_owned(),

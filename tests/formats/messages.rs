@@ -114,6 +114,7 @@ fn calls_are_written_as_their_releases_understand_them() {
         ControlRequest::ChangeAttachments(attachment_changes()),
         ControlRequest::Volumes,
         ControlRequest::RemoveVolume { name: text("data") },
+        ControlRequest::SteadyTime,
     ];
     let drift = Drift {
         part: text("overlay"),
@@ -175,6 +176,7 @@ fn calls_are_written_as_their_releases_understand_them() {
                 running: true,
             }],
         }]),
+        ControlResponse::SteadyTime(Timestamp(5_000)),
     ];
     hold_all(&mut group, ("protocol/control.rs", "Ask"), &asks);
     hold_all(&mut group, ("protocol/control.rs", "Answer"), &answers);

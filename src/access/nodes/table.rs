@@ -90,6 +90,7 @@ table! {
         RemoveVolume     Manager   Any
         Missing          Manager   Any
         HasTwin          Manager   Any
+        SteadyTime       Manager   Any
     }
     SESSION {
         Hello            Member    Own
@@ -186,6 +187,7 @@ impl From<&ControlRequest> for Request {
             ControlRequest::Superseded { .. } => Self::Superseded,
             ControlRequest::HandOver { .. } => Self::HandOver,
             ControlRequest::Examine { .. } => Self::Examine,
+            ControlRequest::SteadyTime => Self::SteadyTime,
             ControlRequest::Images => Self::Images,
             ControlRequest::RemoveImage { .. } => Self::RemoveImage,
             ControlRequest::Volumes => Self::Volumes,
@@ -300,6 +302,7 @@ mod tests {
                 RestoreVolume,
                 Missing,
                 HasTwin,
+                SteadyTime,
                 ListContainers,
                 FollowEvents,
                 UseContainer,

@@ -55,7 +55,8 @@ impl TunnelKeys {
         if !known.contains(&public(&newest.key)) {
             return Self(keys);
         }
-        if now >= newest.since + LIFETIME {
+        // A key that was made while the clock was ahead must not live until that time comes.
+        if now >= newest.since + LIFETIME || now + LIFETIME < newest.since {
             keys.truncate(1);
             made(&mut keys);
         } else if now >= newest.since + OVERLAP {
@@ -167,6 +168,11 @@ mod tests {
         assert_eq!(first.secrets(), [key(1)]);
         let told = known(&first);
         assert_eq!(first.at(at(23), &told, || key(2)), first);
+        assert_eq!(first.at(at(-23), &told, || key(2)), first);
+        assert_eq!(
+            first.at(at(-25), &told, || key(2)).secrets(),
+            [key(2), key(1)]
+        );
         let second = first.at(at(24), &told, || key(2));
         assert_eq!(second.secrets(), [key(2), key(1)]);
         assert_eq!(second.at(at(24), &known(&second), || key(3)), second);

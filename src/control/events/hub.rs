@@ -5,6 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use swarmr_api_types::Event;
+use swarmr_spec::{Nanos, Timestamp};
+use swarmr_state::State;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -34,11 +36,11 @@ struct Kept {
     tasks: VecDeque<Numbered>,
 }
 
-/// An event with its sequence number.
-type Numbered = (u64, Arc<Event>);
+/// An event with its sequence number and its steady time.
+type Numbered = (u64, Arc<Event>, Timestamp);
 
 impl EventHub {
-    fn publish(&self, events: Vec<Event>) {
+    fn publish(&self, events: Vec<Event>, steady: impl Fn(&Event) -> Timestamp) {
         let mut kept = self.kept();
         let mut next = *self.next.borrow();
         for event in events {
@@ -49,7 +51,8 @@ impl EventHub {
             if events.len() == most {
                 events.pop_front();
             }
-            events.push_back((next, Arc::new(event)));
+            let at = steady(&event);
+            events.push_back((next, Arc::new(event), at));
             next += 1;
         }
         drop(kept);
@@ -64,11 +67,11 @@ impl EventHub {
     fn since(&self, number: u64) -> VecDeque<Numbered> {
         let kept = self.kept();
         let wanted = |events: &VecDeque<Numbered>| {
-            let first = events.partition_point(|(it, _)| *it < number);
+            let first = events.partition_point(|(it, ..)| *it < number);
             events.range(first..).cloned().collect::<Vec<_>>()
         };
         let mut found = [wanted(&kept.objects), wanted(&kept.tasks)].concat();
-        found.sort_unstable_by_key(|(number, _)| *number);
+        found.sort_unstable_by_key(|(number, ..)| *number);
         found.into()
     }
 }
@@ -79,6 +82,8 @@ pub struct Reader {
     hub: Arc<EventHub>,
     read: VecDeque<Numbered>,
     next: u64,
+    /// The steady time of the event that was taken last.
+    at: Timestamp,
     news: watch::Receiver<u64>,
 }
 
@@ -92,6 +97,7 @@ impl Reader {
             hub,
             read: VecDeque::new(),
             next,
+            at: Timestamp::default(),
             news,
         }
     }
@@ -101,8 +107,8 @@ impl Reader {
         if self.read.is_empty() {
             self.read = self.hub.since(self.next);
         }
-        let (number, event) = self.read.pop_front()?;
-        self.next = number + 1;
+        let (number, event, at) = self.read.pop_front()?;
+        (self.next, self.at) = (number + 1, at);
         Some(event)
     }
 
@@ -118,8 +124,8 @@ impl Reader {
     }
 
     /// Waits for the next event and returns all events with its timestamp, that is, those of one
-    /// change.
-    pub(crate) async fn next_moment(&mut self) -> Option<Vec<Arc<Event>>> {
+    /// change, and their steady time.
+    pub(crate) async fn next_moment(&mut self) -> Option<(Vec<Arc<Event>>, Timestamp)> {
         let first = self.next().await?;
         let at = first.time_nano;
         let mut moment = vec![first];
@@ -128,12 +134,21 @@ impl Reader {
         while self
             .read
             .front()
-            .is_some_and(|(_, event)| event.time_nano == at)
+            .is_some_and(|(_, event, _)| event.time_nano == at)
         {
             moment.extend(self.take());
         }
-        Some(moment)
+        Some((moment, self.at))
     }
+}
+
+/// Returns the steady time of an event between two states. If the clock jumped between them, the
+/// event's time may be on the scale of either.
+fn steady_time(event: &Event, former: &State, state: &State) -> Timestamp {
+    let at = Timestamp(event.time_nano);
+    let between = former.steady_clock()..=state.steady_clock();
+    let before_jump = Some(former.to_steady_time(at)).filter(|it| between.contains(it));
+    before_jump.unwrap_or_else(|| state.to_steady_time(at))
 }
 
 /// Converts every state that is published after this call into events, until `shutdown`.
@@ -145,15 +160,18 @@ pub fn follow(
     let mut states = control.watch_state();
     let mut former = states.borrow_and_update().clone();
     // A starting manager replays its log, and those old changes must not become events.
-    let started = control.now();
+    let (started, start) = (control.now(), Instant::now());
     let followed = async move {
         while states.changed().await.is_ok() {
             let state = states.borrow_and_update().clone();
             let began = Instant::now();
             let mut events = differences(&former, &state, TASKS_KEPT);
+            // The clock may have been set back since the start.
+            let running = i64::try_from(start.elapsed().as_nanos()).unwrap_or(i64::MAX);
+            let started = started.min(control.cluster_time(&state) + Nanos(-running));
             events.retain(|event| event.time_nano >= started.0);
             if !events.is_empty() {
-                hub.publish(events);
+                hub.publish(events, |event| steady_time(event, &former, &state));
             }
             former = state;
             let pause = (began.elapsed() * SHARE).max(SHORTEST_PAUSE);
@@ -189,13 +207,14 @@ mod tests {
     #[test]
     fn a_slow_reader_misses_nothing_that_is_kept() {
         let hub = Arc::new(EventHub::default());
+        let steady = |event: &Event| Timestamp(event.time_nano);
         let mut reader = Reader::new(hub.clone(), false);
-        hub.publish(vec![event("service", 0)]);
+        hub.publish(vec![event("service", 0)], steady);
         let mut late = Reader::new(hub.clone(), false);
         // Excess task events evict older task events and nothing else.
         let tasks = TASKS_KEPT as i64 + 10;
-        hub.publish((1..=tasks).map(|time| event(TASK, time)).collect());
-        hub.publish(vec![event("service", tasks + 1)]);
+        hub.publish((1..=tasks).map(|time| event(TASK, time)).collect(), steady);
+        hub.publish(vec![event("service", tasks + 1)], steady);
         let kept: Vec<i64> = (11..=tasks + 1).collect();
         assert_eq!(times(&mut reader), [&[0], &kept[..]].concat());
         assert_eq!(times(&mut late), kept);

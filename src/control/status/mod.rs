@@ -47,7 +47,8 @@ pub async fn findings(context: &RequestContext) -> StatusReport {
         }
     }
     let state = context.control.local_state();
-    let (standing, now) = (context.control.standing(), context.control.now());
+    let standing = context.control.standing();
+    let now = context.control.cluster_time(&state);
     let mut report = StatusReport {
         at: now,
         ..examine(&state, &consensus, &standing, now)

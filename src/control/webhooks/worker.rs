@@ -78,10 +78,13 @@ impl DeliveryWorker {
 
 impl Work {
     async fn run(self, mut reader: Reader) {
-        while let Some(moment) = reader.next_moment().await {
-            let at = Timestamp(moment.first().map_or(0, |event| event.time_nano));
+        while let Some((moment, at)) = reader.next_moment().await {
+            let shown = Timestamp(moment.first().map_or(0, |event| event.time_nano));
             let former = self.webhook.progress.until;
-            if at <= self.webhook.meta.created_at || at + SLACK <= former {
+            // `at` and `former` are steady times. After the clock was set back, a new event may be
+            // dated before the webhook's creation.
+            let is_older = shown <= self.webhook.meta.created_at && at <= former;
+            if is_older || at + SLACK <= former {
                 continue;
             }
             let kinds = &self.webhook.want.events;
@@ -89,7 +92,7 @@ impl Work {
             let wanted: Vec<&Arc<Event>> = wanted.collect();
             let mut given_up = None;
             for event in &wanted {
-                given_up = self.deliver(event).await;
+                given_up = self.deliver(event, at).await;
             }
             // Advance the progress only for events that the webhook subscribes to, because all
             // managers persist each progress update.
@@ -104,7 +107,8 @@ impl Work {
     }
 
     /// Delivers an event with retries. Returns `None` on success, or the reason why it was dropped.
-    async fn deliver(&self, event: &Event) -> Option<String> {
+    /// `at` is the event's steady time.
+    async fn deliver(&self, event: &Event, at: Timestamp) -> Option<String> {
         let Webhook { name, want, .. } = &*self.webhook;
         let delivery = Delivery::new(name, event);
         let (mut pause, mut refusals) = (RETRY.0, 0);
@@ -120,7 +124,9 @@ impl Work {
                 "webhook delivery failed"
             );
             refusals += u32::from(is_refusal(&error));
-            if refusals == REFUSALS_MAX || now - Timestamp(event.time_nano) > OLD {
+            let state = self.control.local_state();
+            let age = self.control.cluster_time(&state) - state.to_cluster_time(at);
+            if refusals == REFUSALS_MAX || age > OLD {
                 tracing::warn!(
                     webhook = name,
                     id = delivery.id,

@@ -249,16 +249,21 @@ impl Control for Daemon {
         self.clock.now()
     }
 
+    fn cluster_time(&self, state: &State) -> Timestamp {
+        let manager = self.manager();
+        manager.map_or_else(|_| self.now(), |it| it.store().cluster_time(state))
+    }
+
     fn explain(&self, state: &State, service: &Service) -> Explanation {
-        swarmr_preview::explain(state, service, self.now())
+        swarmr_preview::explain(state, service, self.cluster_time(state))
     }
 
     fn current_tasks(&self, state: &State, service: &Service) -> BTreeSet<TaskId> {
-        swarmr_plan::current_tasks(state, service.id, self.now())
+        swarmr_plan::current_tasks(state, service.id, self.cluster_time(state))
     }
 
     fn settled(&self, state: &State, service: &Service) -> Option<Settled> {
-        swarmr_preview::settled(state, service, self.now())
+        swarmr_preview::settled(state, service, self.cluster_time(state))
     }
 
     fn rehearse(
@@ -267,7 +272,7 @@ impl Control for Daemon {
         op: Op,
         service: (ServiceId, &str),
     ) -> Result<DryRun, Rejected> {
-        swarmr_preview::dry_run(state, op, service, self.now())
+        swarmr_preview::dry_run(state, op, service, self.cluster_time(state))
     }
 
     async fn examine(&self, node: NodeId, addr: &str, mend: bool) -> Result<DriftReport, String> {
@@ -415,7 +420,7 @@ impl Control for Daemon {
             return Vec::new();
         }
         let measured = manager.loads().of_tasks(state, &[service.id]).await;
-        swarmr_preview::scaling(state, service, &measured, self.now())
+        swarmr_preview::scaling(state, service, &measured, self.cluster_time(state))
     }
 
     async fn load_history(
@@ -447,7 +452,7 @@ impl Control for Daemon {
             nodes: consensus.voters,
             leader: consensus.leader,
         };
-        let outlook = swarmr_plan::choose_managers(state, &voters, self.now());
+        let outlook = swarmr_plan::choose_managers(state, &voters, self.cluster_time(state));
         outlook.map(|outlook| outlook.to_string())
     }
 

@@ -9,7 +9,7 @@ use rand::seq::SliceRandom as _;
 use swarmr_io::clock::timestamp;
 use swarmr_manager::peers::ask;
 use swarmr_manager::returning::hexadecimal;
-use swarmr_net::identity::NodeIdentity;
+use swarmr_net::identity::{BACKDATE, NodeIdentity};
 use swarmr_net::in_words;
 use swarmr_net::quic::{Connection, DialError, call};
 use swarmr_protocol::control::{ControlRequest, ControlResponse};
@@ -42,7 +42,15 @@ enum Refused {
 /// Returns whether the certificate should be renewed. `since` is the log index of the cluster's
 /// last change to certificates.
 pub(crate) fn is_due(node: &Node, identity: &NodeIdentity, since: u64) -> bool {
-    identity.renew_at() <= SystemTime::now() || node.settings().certificates_since < since
+    identity.renew_at() <= SystemTime::now()
+        || is_premature(identity)
+        || node.settings().certificates_since < since
+}
+
+/// Returns whether the certificate is not valid yet, as when it was issued while the manager's
+/// clock was ahead. Peers reject it like an expired one.
+fn is_premature(identity: &NodeIdentity) -> bool {
+    identity.signed_at() > SystemTime::now() + BACKDATE
 }
 
 /// Gets a new certificate for the same key from the first manager that issues one.
@@ -52,15 +60,15 @@ pub(crate) async fn renew(
     managers: &[ManagerAddr],
 ) -> Result<(), String> {
     let csr_pem = identity.key().csr().map_err(|error| in_words(&error))?;
-    let has_expired = identity.not_after() <= SystemTime::now();
+    let is_invalid = identity.not_after() <= SystemTime::now() || is_premature(identity);
     let mut managers = managers.to_vec();
     // Spread the load when all nodes renew at once.
     managers.shuffle(&mut rand::rng());
     let mut why = "no manager is known".to_owned();
     for manager in &managers {
-        let renewed = match has_expired {
+        let renewed = match is_invalid {
             false => request_renewal(node, manager, &csr_pem).await,
-            // Skip this node's own manager, whose endpoint would present the same expired
+            // Skip this node's own manager, whose endpoint would present the same invalid
             // certificate and be rejected.
             true if manager.node == node.id => continue,
             true => renew_expired(node, identity, manager, &csr_pem).await,
@@ -73,10 +81,11 @@ pub(crate) async fn renew(
             Err(Refused::Here(reason)) => why = reason,
         }
     }
-    if has_expired && let Some(manager) = node.manager() {
+    if is_invalid && let Some(manager) = node.manager() {
         // After a long outage of the whole cluster, all certificates have expired and no manager
-        // can contact another. A manager then signs its own.
-        match manager.certify_itself(&csr_pem) {
+        // can contact another. A manager then signs its own. It keeps a later expiry, because it
+        // may be this host's clock that is behind.
+        match manager.certify_itself_until(&csr_pem, identity.not_after()) {
             Ok(issued) => {
                 let renewed = Renewed {
                     chain_pem: issued.chain_pem,

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use super::{Node, certificate, group};
 
 /// Maximum interval between checks of the certificate's age, because the clock may be changed.
-const EVERY: Duration = Duration::from_secs(60);
+const EVERY: Duration = Duration::from_secs(10);
 /// Initial retry delay, doubled after each failure.
 const RETRY: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(30);

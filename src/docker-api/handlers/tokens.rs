@@ -19,7 +19,8 @@ const MAX_LABEL_BYTES: usize = 200;
 pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let filters = Filters::parse(req.query.get("filters"), &FILTERS)?;
     filters.check_words("role", &["worker", "manager"])?;
-    let (state, now) = (api.read().await?, api.control.now());
+    let state = api.read().await?;
+    let now = api.control.cluster_time(&state);
     let tokens = state.tokens().iter().filter(|token| {
         filters.fits_part("label", &token.label)
             && filters.fits("role", |role| token.role.to_string() == role)
@@ -48,7 +49,7 @@ pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
     }
     let (id, now) = (
         TokenId::from_bits(api.control.fresh_id()),
-        api.control.now(),
+        api.control.cluster_time(&api.control.local_state()),
     );
     let token = JoinToken {
         id,

@@ -1,7 +1,7 @@
 //! Endpoints that manage webhooks.
 
 use hyper::StatusCode;
-use swarmr_api_types::webhook::{WebhookTested, render};
+use swarmr_api_types::webhook::{Webhook, WebhookTested, render};
 use swarmr_control::webhooks::send_test;
 use swarmr_state::Op;
 
@@ -20,7 +20,11 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let webhooks = state
         .webhooks()
         .filter(|webhook| filters.fits_part("name", &webhook.name));
-    let webhooks: Vec<_> = webhooks.map(|webhook| render(webhook)).collect();
+    let webhooks = webhooks.map(|webhook| Webhook {
+        delivered_until: state.to_cluster_time(webhook.progress.until),
+        ..render(webhook)
+    });
+    let webhooks: Vec<_> = webhooks.collect();
     reply::ok(&webhooks)
 }
 

@@ -39,7 +39,7 @@ pub(crate) fn repeat(api: &Api, state: &State, route: &Route, record: &Record) -
         }
         Route::ConfigRenew(_) => files::renewed::<ConfigSpec>(state, &id),
         Route::SecretRenew(_) => files::renewed::<SecretSpec>(state, &id),
-        Route::TokenCreate => tokens::made(state, &id, api.control.now()),
+        Route::TokenCreate => tokens::made(state, &id, api.control.cluster_time(state)),
         Route::ClientCreate => Err(ApiError::new(
             StatusCode::CONFLICT,
             format!(

@@ -38,7 +38,7 @@ async fn reconcile(store: &Store, state: &State) -> Duration {
         None => return IDLE_WAIT,
         Some(outlook) if outlook.change.is_none() => {
             let wake_at = outlook.wake_at;
-            return wake_at.map_or(IDLE_WAIT, |at| (at - store.now()).to_std());
+            return wake_at.map_or(IDLE_WAIT, |at| (at - store.cluster_time(state)).to_std());
         }
         Some(_) => {}
     }
@@ -57,7 +57,7 @@ fn outlook(store: &Store, state: &State) -> Option<AutopilotStatus> {
         nodes: status.members.iter().filter_map(id_of).collect(),
         leader: status.leader.as_ref().and_then(id_of),
     };
-    choose_managers(state, &voters, store.now())
+    choose_managers(state, &voters, store.cluster_time(state))
 }
 
 async fn change(store: &Store, state: &State) {

@@ -1,6 +1,7 @@
 //! The leader's handling of events from agent sessions.
 
 use swarmr_access::nodes;
+use swarmr_plan::correct_report_times;
 use swarmr_protocol::session::ToManager;
 use swarmr_spec::NodeId;
 use swarmr_state::objects::node::NodeDescription;
@@ -66,7 +67,9 @@ impl Leader {
                     }
                     ToManager::Described(description) => self.described(node, None, description),
                     ToManager::Reports(reports) => {
-                        let own = nodes::own_reports(&self.store.state(), node, reports);
+                        let state = self.store.state();
+                        let mut own = nodes::own_reports(&state, node, reports);
+                        correct_report_times(&state, &mut own, self.store.cluster_time(&state));
                         self.reporter.report(own);
                     }
                     ToManager::Transfer(report) => {

@@ -5,6 +5,7 @@
 //! rebuilds sessions and liveness itself.
 
 mod autopilot;
+mod clock_jumps;
 mod clones;
 mod disk_pressure;
 mod draining;
@@ -23,7 +24,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarmr_io::clock::Clock;
 use swarmr_plan::WorkQueue;
 use swarmr_protocol::session::ToManager;
 use swarmr_spec::NodeId;
@@ -36,6 +36,7 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use self::clock_jumps::ClockJumps;
 use self::clones::CloneTracker;
 use self::draining::Draining;
 use self::reporter::Reporter;
@@ -89,7 +90,7 @@ pub(crate) struct LeaderHandle {
 /// The leader's state for one term.
 pub(crate) struct Leader {
     store: Store,
-    clock: Arc<dyn Clock>,
+    clock_jumps: ClockJumps,
     term: u64,
     agenda: WorkQueue,
     sessions: Sessions,
@@ -113,7 +114,6 @@ pub(crate) struct Leader {
 /// Spawns the leader's tasks, which run until `over` is cancelled. Returns the handle for sessions.
 pub(crate) fn lead(
     store: Store,
-    clock: Arc<dyn Clock>,
     term: u64,
     loads: Arc<LoadReader>,
     liveness: Liveness,
@@ -134,7 +134,7 @@ pub(crate) fn lead(
     tracker.spawn(scaling::run(store.clone(), loads, called, over.clone()));
     let leader = Leader {
         store,
-        clock,
+        clock_jumps: ClockJumps::default(),
         term,
         agenda: WorkQueue::new_leader(),
         sessions: Sessions::default(),
@@ -205,7 +205,10 @@ impl Leader {
     /// Runs one pass: plan, propose, assign. Returns when the next pass is due if nothing else
     /// happens.
     async fn turn(&mut self, state: &Arc<State>) -> Option<Instant> {
-        let (now, begun) = (self.clock.now(), Instant::now());
+        if !self.clock_jumps.settle(&self.store, state).await {
+            return Some(Instant::now() + RETRY_AFTER);
+        }
+        let (now, begun) = (self.store.cluster_time(state), Instant::now());
         let plan = self.agenda.pass(state, now);
         let is_change = !plan.changes.is_empty();
         if is_change {

@@ -22,7 +22,7 @@ pub(super) async fn run(store: Store, over: CancellationToken) {
     let mut states = store.watch();
     loop {
         let state = states.borrow_and_update().clone();
-        let end = end_of_rotation(&state, store.now());
+        let end = end_of_rotation(&state, store.cluster_time(&state));
         if let Some(end) = end {
             let proposed = tokio::select! {
                 () = over.cancelled() => return,

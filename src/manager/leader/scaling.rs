@@ -55,7 +55,8 @@ async fn recheck(store: &Store, loads: &LoadReader) {
             continue;
         }
         let measured = loads.of_tasks(&state, &services).await;
-        let (state, now) = (store.state(), store.now());
+        let state = store.state();
+        let now = store.cluster_time(&state);
         let change = |id: &ServiceId| autoscale(&state, *id, &measured, now)?.change;
         propose(store, services.iter().filter_map(change).collect()).await;
     }
@@ -63,7 +64,8 @@ async fn recheck(store: &Store, loads: &LoadReader) {
 
 async fn wake_called(store: &Store, mut called: mpsc::Receiver<BTreeSet<ServiceId>>) {
     while let Some(services) = called.recv().await {
-        let (state, now) = (store.state(), store.now());
+        let state = store.state();
+        let now = store.cluster_time(&state);
         let woken = services.iter().filter_map(|id| wake(&state, *id, now));
         propose(store, woken.collect()).await;
     }

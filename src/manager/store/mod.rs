@@ -19,6 +19,7 @@ use swarmr_state::State;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
+use crate::clock::ClusterClock;
 use crate::metrics::Counters;
 use crate::peers::ask;
 use crate::unresponsive::Missing;
@@ -50,7 +51,7 @@ pub struct Store {
     raft: Raft,
     state: watch::Receiver<Arc<State>>,
     pool: Pool,
-    clock: Arc<dyn Clock>,
+    clock: Arc<ClusterClock>,
     missing: watch::Receiver<Missing>,
     counters: Arc<Counters>,
 }
@@ -75,7 +76,7 @@ impl Store {
             raft,
             state,
             pool,
-            clock,
+            clock: Arc::new(ClusterClock::new(clock)),
             missing,
             counters: Arc::default(),
         }
@@ -86,8 +87,18 @@ impl Store {
         self.here
     }
 
+    /// Returns this host's wall-clock time.
     pub fn now(&self) -> Timestamp {
-        self.clock.now()
+        self.clock.wall()
+    }
+
+    /// Returns the current time on the scale of the timestamps in `state`.
+    pub fn cluster_time(&self, state: &State) -> Timestamp {
+        state.to_cluster_time(self.clock.steady(state))
+    }
+
+    pub(crate) fn clock(&self) -> &ClusterClock {
+        &self.clock
     }
 
     pub fn raft(&self) -> &Raft {

@@ -235,9 +235,9 @@ impl Store {
         &self,
         mut proposal: Proposal,
     ) -> Result<(Reply, u64), LocalProposeError> {
-        if self.state().permits(&proposal.op).is_err() {
-            // A new leader may not yet have applied the entry that permits this operation, so catch
-            // up and check again.
+        if self.state().permits(&proposal.op).is_err() || !self.clock.is_set() {
+            // A new leader may not yet have applied the entry that permits this operation, or the
+            // latest jump of the clock, so catch up and check again.
             let caught_up = self.raft.read_barrier().await;
             caught_up.map_err(|error| match error {
                 ReadError::NotLeader { .. } | ReadError::Stopped => LocalProposeError::NotLeader,
@@ -258,7 +258,7 @@ impl Store {
             proposal.origin = None;
         }
         let command = Command {
-            at: self.clock.now(),
+            at: self.clock.stamp(&self.state()),
             op: proposal.op,
             origin: proposal.origin,
         };

@@ -25,7 +25,7 @@ pub(super) fn placeable(
         peaks: Vec::new(),
         scale: Some((replicas, String::new())),
     };
-    let scaled = Command::new(now, Op::ScaleServices(vec![scaled]));
+    let scaled = Command::new(state.to_steady_time(now), Op::ScaleServices(vec![scaled]));
     copy.apply(state.index() + 1, scaled);
     let waiting = copy.tasks_of(service.id).filter(|it| it.is_unplaced());
     let mut unplaced: BTreeSet<TaskId> = waiting.map(|task| task.id).collect();

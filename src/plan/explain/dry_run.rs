@@ -113,7 +113,8 @@ impl Simulation {
 
     fn apply(&mut self, op: Op) -> Reply {
         let index = self.state.index() + 1;
-        self.state.apply(index, Command::new(self.now, op))
+        let at = self.state.to_steady_time(self.now);
+        self.state.apply(index, Command::new(at, op))
     }
 
     /// Runs the planner until it has no more changes, and returns its next wake time.

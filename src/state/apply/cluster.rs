@@ -7,6 +7,7 @@ use swarmr_spec::{ClusterSpec, NetworkSpec, Timestamp, UnlockKey};
 use super::{Applied, check_version};
 use crate::State;
 use crate::command::{InitCluster, Reply};
+use crate::objects::clock::ClockAdjustment;
 use crate::objects::cluster::{Cluster, JoinTokens};
 use crate::objects::level::ClusterVersion;
 use crate::objects::meta::Meta;
@@ -36,6 +37,7 @@ impl State {
             revoked: Vec::new(),
             tokens: Vec::new(),
             level: init.first_node.description.level(),
+            clock: ClockAdjustment::default(),
         }));
         let node = init.first_node.id;
         self.add_node(index, at, init.first_node)?;

@@ -26,7 +26,7 @@ impl State {
                 sent: raise.seen,
             });
         }
-        Arc::make_mut(cluster).level = raise.level;
+        Arc::make_mut(cluster).raise_level(raise.level, at);
         for (id, description) in raise.nodes {
             if let Some(node) = self.nodes.get_mut(&id) {
                 let node = Arc::make_mut(node);

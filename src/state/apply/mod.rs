@@ -4,6 +4,7 @@
 
 mod alerts;
 mod clients;
+mod clock;
 mod cluster;
 mod condition;
 mod files;
@@ -46,7 +47,8 @@ impl State {
     /// if it is proposed several times, and leaves an audit record even if it is rejected.
     pub fn apply(&mut self, index: u64, command: Command) -> Reply {
         self.index = index;
-        let at = command.at.max(self.clock + Nanos(1));
+        let steady = command.at.max(self.steady_clock() + Nanos(1));
+        let at = self.to_cluster_time(steady);
         let Some(origin) = command.origin else {
             return self.execute(index, at, command.op);
         };
@@ -59,7 +61,7 @@ impl State {
         if matches!(reply, Reply::Rejected(Rejected::ConditionFailed { .. })) {
             return reply;
         }
-        self.clock = at;
+        self.clock = self.to_cluster_time(steady);
         self.trail.add(at, *origin, subject, &reply);
         reply
     }
@@ -228,6 +230,7 @@ impl State {
                 Ok(()) => return self.execute(index, at, *op),
                 Err(rejected) => Err(rejected),
             },
+            Op::SetClockOffset(offset) => return self.set_clock_offset(index, at, offset),
         };
         match applied {
             Ok(reply) => {

@@ -26,7 +26,7 @@ impl State {
         let cluster = Arc::make_mut(cluster);
         // Raise the format level to this node's. It is the only Raft member, so no other manager
         // has to support that level.
-        cluster.level = cluster.level.max(node.description.level());
+        cluster.raise_level(node.description.level(), at);
         // Tasks that were created in lost log entries may still have running containers. Change the
         // seed so that the planner does not generate their IDs again.
         cluster.seed = cluster.seed.wrapping_add(raft_id);

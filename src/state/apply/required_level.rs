@@ -192,6 +192,7 @@ impl Op {
             | Self::ChangeVolume { .. }
             | Self::ReportTransfer { .. }
             | Self::Conditional { .. }
+            | Self::SetClockOffset(_)
             | Self::NoteSilences(_) => ClusterVersion::THIRD,
         }
     }

@@ -38,7 +38,7 @@ impl State {
             want,
             // Events from before the webhook's creation are not delivered.
             progress: Delivered {
-                until: at,
+                until: self.to_steady_time(at),
                 trouble: String::new(),
             },
         };

@@ -22,7 +22,7 @@ pub struct AuditLog {
     numbers: OrdMap<OperationId, u64>,
     /// The position in the hash chain that precedes the oldest entry.
     base: Link,
-    /// The time of the newest record that has been evicted.
+    /// The latest time of a record that has been evicted.
     forgotten: Option<Timestamp>,
 }
 
@@ -163,7 +163,8 @@ impl AuditLog {
             && let Some(oldest) = self.entries.pop_front()
         {
             self.base = oldest.link();
-            self.forgotten = Some(oldest.record.at);
+            // Times of records decrease when the clock is set back.
+            self.forgotten = self.forgotten.max(Some(oldest.record.at));
             self.numbers.remove(&oldest.record.operation);
         }
     }

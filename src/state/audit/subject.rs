@@ -153,6 +153,7 @@ impl State {
             | Op::NoteBackup
             | Op::ReportTransfer { .. }
             | Op::NoteSilences(_)
+            | Op::SetClockOffset(_)
             | Op::NoteDeliveries(_) => Subject::new("manage", &"", ""),
         }
     }

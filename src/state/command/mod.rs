@@ -39,8 +39,8 @@ pub use change::{Change, NewTask};
 /// One replicated log entry.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Command {
-    /// The leader's time when it proposed the command. `apply` advances this time if necessary, so
-    /// that it is later than the times of earlier commands.
+    /// The steady time when the leader proposed the command; see [`crate::objects::clock`]. `apply`
+    /// advances this time if necessary, so that it is later than the times of earlier commands.
     pub at: Timestamp,
     pub op: Op,
     /// The client request behind the command. `None` for the managers' internal commands.
@@ -303,6 +303,9 @@ pub enum Op {
         seen: u64,
         op: Box<Self>,
     },
+    /// Sets how far cluster time is ahead of steady time, because the leader's wall clock jumped.
+    /// Pending timers keep their remaining time.
+    SetClockOffset(Nanos),
 }
 
 /// How a user changes a service.

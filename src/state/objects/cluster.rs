@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use swarmr_spec::network::Subnet;
+use swarmr_spec::nullable::is_default;
 use swarmr_spec::{ClusterId, ClusterSpec, NodeId, UnlockKey};
 
 use super::certificate::Revocation;
+use super::clock::ClockAdjustment;
 use super::level::ClusterVersion;
 use super::meta::Meta;
 use super::rotation::{FormerRoot, Rotation};
@@ -57,6 +59,8 @@ pub struct Cluster {
     /// The format level that all managers support.
     #[serde(default)]
     pub level: ClusterVersion,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub clock: ClockAdjustment,
 }
 
 /// A manager of a Raft group that permanently lost its quorum. It may come back online without

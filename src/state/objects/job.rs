@@ -5,9 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use swarmr_spec::{RequestId, Schedule, ServiceSpec, Timestamp};
+use swarmr_spec::{Nanos, RequestId, Schedule, ServiceSpec, Timestamp};
 
 use super::task::{Slot, Task, TaskState};
+
+/// When the clock is set back by up to this much, a schedule waits for the clock to catch up, so
+/// that no time runs twice. After a longer step, it follows the clock at once.
+const CATCH_UP_MAX: Nanos = Nanos::from_secs(5 * 60);
 
 /// The complete state of a job. It is replicated, so that a new leader starts no run twice.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -216,6 +220,30 @@ impl Job {
             count,
             why,
         }));
+    }
+
+    /// Decides where the schedule continues after the clock has jumped to `now`. `specified_at` is
+    /// when the job's spec was last changed.
+    pub(crate) fn follow_clock(&mut self, now: Timestamp, specified_at: Option<Timestamp>) {
+        let horizon = now + CATCH_UP_MAX;
+        if self.decided_until > horizon {
+            self.decided_until = now;
+            return;
+        }
+        // A clock that was behind for a while passes times again that the history already covers,
+        // or that came before the schedule existed.
+        let decided = self.records.iter().filter_map(|record| match record {
+            Record::Run(Run {
+                cause: Cause::Due(at),
+                ..
+            }) => Some(*at),
+            Record::Run(_) => None,
+            Record::Omission(omission) => Some(omission.last),
+        });
+        self.decided_until = decided
+            .filter(|at| *at <= horizon)
+            .chain(specified_at.filter(|at| *at <= now))
+            .fold(self.decided_until.min(now), Timestamp::max);
     }
 
     /// Drops the oldest records beyond `keep`. The newest run is never dropped. Neither are active

@@ -4,6 +4,7 @@ pub mod alert;
 pub mod certificate;
 pub mod claims;
 pub mod client;
+pub mod clock;
 pub mod cluster;
 pub mod condition;
 pub mod container;

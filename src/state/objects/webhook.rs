@@ -32,7 +32,7 @@ pub struct WebhookSpec {
 /// resume from there.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delivered {
-    /// All events up to this time have been delivered or abandoned.
+    /// All events up to this steady time have been delivered or abandoned.
     pub until: Timestamp,
     /// Why the last delivery attempt failed.
     pub trouble: String,

@@ -107,6 +107,7 @@ impl Op {
             | Self::ChangeVolume { .. }
             | Self::ReportTransfer { .. }
             | Self::NoteSilences(_)
+            | Self::SetClockOffset(_)
             | Self::RemoveConfig { .. }
             | Self::RemoveSecret { .. }
             | Self::RemoveClient { .. }

@@ -4,6 +4,7 @@ mod addresses;
 mod any;
 mod certificates;
 mod clients;
+mod clock;
 mod fence;
 mod files;
 mod host_networks;

@@ -20,6 +20,7 @@ pub(super) struct Debouncer(BTreeMap<AlertKey, Seen>);
 
 #[derive(Debug, Clone, Copy)]
 struct Seen {
+    /// Both times are steady times, so that a jump of the clock raises and resolves nothing.
     since: Timestamp,
     last: Timestamp,
 }
@@ -33,6 +34,7 @@ impl Debouncer {
         found: Vec<Alert>,
         now: Timestamp,
     ) -> Option<Op> {
+        let now = state.to_steady_time(now);
         let mut current: BTreeMap<AlertKey, Alert> = BTreeMap::new();
         for alert in found {
             let seen = self.0.entry(alert.key()).or_insert(Seen {
@@ -40,7 +42,7 @@ impl Debouncer {
                 last: now,
             });
             *seen = Seen {
-                since: seen.since.min(alert.since),
+                since: seen.since.min(state.to_steady_time(alert.since)),
                 last: now,
             };
             // If one alert has two causes, report the first.
@@ -49,7 +51,7 @@ impl Debouncer {
         for alert in state.alerts() {
             // If a previous leader raised the alert, the delay before resolving it starts now.
             self.0.entry(alert.key()).or_insert(Seen {
-                since: alert.since,
+                since: state.to_steady_time(alert.since),
                 last: now,
             });
         }
@@ -58,7 +60,7 @@ impl Debouncer {
             let patience = kind.map_or(Nanos::ZERO, |kind| kind.ends_after);
             let is_removed = || match state.alert(key) {
                 Some(alert) => subject::is_obsolete(state, alert),
-                None => !subject::existed(state, &key.0, &key.1, seen.last),
+                None => !subject::existed(state, &key.0, &key.1, state.to_cluster_time(seen.last)),
             };
             !current.contains_key(key) && (now - seen.last >= patience || is_removed())
         };
@@ -75,7 +77,10 @@ impl Debouncer {
         };
         let raised = current.into_iter().filter_map(|(key, alert)| {
             let since = self.0.get(&key)?.since;
-            is_due(&alert, since).then_some(Alert { since, ..alert })
+            is_due(&alert, since).then_some(Alert {
+                since: state.to_cluster_time(since),
+                ..alert
+            })
         });
         let mut raised: Vec<Alert> = raised.collect();
         // Critical alerts may exceed `MAX_ALERTS`. They stay few, because there are few critical
@@ -116,7 +121,8 @@ mod tests {
             });
             if let Some(op) = self.memory.update(&self.state, found.collect(), now) {
                 let index = self.state.index() + 1;
-                self.state.apply(index, Command::new(now, op));
+                self.state
+                    .apply(index, Command::new(self.state.to_steady_time(now), op));
             }
             let standing = self.state.alerts();
             let told = standing.map(|it| (it.about.clone(), it.since.0 / 1_000_000_000));
@@ -139,6 +145,24 @@ mod tests {
             state,
             memory: Debouncer::default(),
         }
+    }
+
+    #[test]
+    fn a_jump_of_the_clock_neither_raises_nor_resolves_an_alert() {
+        let mut story = story();
+        let jump = |story: &mut Story, second: i64, offset| {
+            let op = Op::SetClockOffset(Nanos::from_secs(offset));
+            let command = Command::new(Timestamp(second * 1_000_000_000), op);
+            story.state.apply(story.state.index() + 1, command);
+        };
+        let off = |second| [(CLOCK_OFF, "h2", second)];
+        assert_eq!(story.at(10, &off(10)), []);
+        jump(&mut story, 20, 3_600);
+        assert_eq!(story.at(3_669, &off(3_669)), []);
+        assert_eq!(story.at(3_670, &off(3_670)), [("h2".to_owned(), 3_610)]);
+        jump(&mut story, 80, -3_600);
+        assert_eq!(story.at(-3_471, &[]), [("h2".to_owned(), -3_590)]);
+        assert_eq!(story.at(-3_470, &[]), []);
     }
 
     #[test]

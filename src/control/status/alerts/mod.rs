@@ -74,7 +74,8 @@ pub(crate) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToke
             };
         }
         count = count.wrapping_add(1);
-        let (state, now) = (control.local_state(), control.now());
+        let state = control.local_state();
+        let now = control.cluster_time(&state);
         let report = super::examine(&state, &consensus, &standing, now);
         if !report.has_quorum {
             // A proposal would only be committed after the outage has ended.
@@ -82,7 +83,11 @@ pub(crate) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToke
         }
         let mut found = report.alerts;
         full_disks.retain(|alert| subject::existed(&state, &alert.id, &alert.about, now));
-        found.extend_from_slice(&full_disks);
+        // The findings are up to a minute old, and the clock may have jumped since.
+        found.extend(full_disks.iter().map(|alert| Alert {
+            since: now,
+            ..alert.clone()
+        }));
         let Some(change) = memory.update(&state, found, now) else {
             continue;
         };

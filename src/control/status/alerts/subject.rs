@@ -42,10 +42,12 @@ pub(super) fn is_obsolete(state: &State, alert: &Alert) -> bool {
 /// Returns whether the object named `about` exists and was created no later than `by`. Always true
 /// for alerts about the cluster as a whole.
 pub(super) fn existed(state: &State, kind: &str, about: &str, by: Timestamp) -> bool {
+    // An object can be dated in the future after the clock was set back. Its age is then unknown.
+    let is_older = |created_at: Timestamp| created_at <= by || created_at > state.clock();
     let is_among = |kinds: &[&Kind]| kinds.iter().any(|it| it.id == kind);
     let meta = if is_among(OF_NODES) {
         let mut nodes = state.nodes();
-        return nodes.any(|it| name(it) == about && it.meta.created_at <= by);
+        return nodes.any(|it| name(it) == about && is_older(it.meta.created_at));
     } else if is_among(OF_SERVICES) {
         let service = state.find_service(about).ok();
         service.filter(|it| it.name() == about).map(|it| it.meta)
@@ -59,5 +61,5 @@ pub(super) fn existed(state: &State, kind: &str, about: &str, by: Timestamp) -> 
     } else {
         return true;
     };
-    meta.is_some_and(|meta| meta.created_at <= by)
+    meta.is_some_and(|meta| is_older(meta.created_at))
 }

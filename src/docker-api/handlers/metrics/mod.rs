@@ -41,7 +41,7 @@ async fn text(api: &Api, by_task: bool) -> String {
     let state = control.local_state();
     if let (Some(here), Some(_)) = (api.here(), state.cluster()) {
         let (consensus, standing) = (control.consensus(), control.standing());
-        let report = status_report(&state, &consensus, &standing, control.now());
+        let report = status_report(&state, &consensus, &standing, control.cluster_time(&state));
         cluster::collect(&state, &report, &mut page);
         if let Some(manager) = &figures.manager {
             cluster::collect_manager(here, &consensus, manager, &mut page);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use swarmr_spec::schedule::{Clock, Concurrency};
-use swarmr_spec::{Schedule, Timestamp};
+use swarmr_spec::{Nanos, Schedule, Timestamp};
 use swarmr_state::Job;
 use swarmr_state::objects::job::{Cause, Why, completed_by_run};
 
@@ -13,6 +13,9 @@ use crate::reconcile::wait::Wait;
 /// Maximum number of missed scheduled times that are counted. If there are more, the reported count
 /// is a lower bound.
 const MISSED_MAX: usize = 1_000;
+/// How long schedules wait after a jump of the clock, so that a clock that is wrong only for a
+/// moment starts no run.
+const AFTER_JUMP: Nanos = Nanos::from_secs(10);
 
 /// Starts the run that is due, or records why it was skipped. Returns whether a run was started.
 ///
@@ -40,7 +43,15 @@ pub(super) fn start(reconciler: &mut ServiceReconciler<'_>) -> bool {
     let Some(since) = reconciler.job.as_ref().map(|job| job.decided_until) else {
         return false;
     };
+    // The wait must not make a run miss its window.
+    let wait = AFTER_JUMP.min(Nanos(schedule.missed_window().0 / 2));
+    let held_until = reconciler.state.clock_jumped_at().map(|at| at + wait);
     let due = Due::at(now, since, &clock, schedule);
+    if let Some(until) = held_until.filter(|until| *until > now && due.is_some()) {
+        reconciler.wake(until);
+        reconciler.wait(Wait::NextRun(until));
+        return false;
+    }
     let completed = match &due {
         Some(_) => completed_by_run(reconciler.tasks()),
         None => BTreeMap::new(),

@@ -46,7 +46,7 @@ impl World {
     pub(crate) fn look_at_loads(&mut self) -> bool {
         let measured = self.measured();
         let services: Vec<ServiceId> = self.state.services().map(|it| it.id).collect();
-        let advice = |id| autoscale(&self.state, id, &measured, self.now)?.change;
+        let advice = |id| autoscale(&self.state, id, &measured, self.time())?.change;
         let found: Vec<_> = services.into_iter().filter_map(advice).collect();
         let any = !found.is_empty();
         if any {
@@ -58,7 +58,7 @@ impl World {
     /// Simulates an incoming connection to a service.
     pub(crate) fn call(&mut self, name: &str) -> Reply {
         let id = self.state.find_service(name).expect("the service").id;
-        match wake(&self.state, id, self.now) {
+        match wake(&self.state, id, self.time()) {
             Some(scaling) => self.propose(Op::ScaleServices(vec![scaling])),
             None => Reply::Done,
         }
@@ -68,7 +68,7 @@ impl World {
     pub(crate) fn scaling(&self, name: &str) -> String {
         let service = self.state.find_service(name).expect("the service");
         let mut text = String::new();
-        let advice = autoscale(&self.state, service.id, &self.measured(), self.now);
+        let advice = autoscale(&self.state, service.id, &self.measured(), self.time());
         for line in advice.map(|it| it.lines()).unwrap_or_default() {
             let _ = writeln!(text, "  {line}");
         }

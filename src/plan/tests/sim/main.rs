@@ -6,6 +6,7 @@
 mod agents;
 mod apart;
 mod autoscale;
+mod clock_jumps;
 mod disks;
 mod goldens;
 mod history;

@@ -14,7 +14,7 @@ impl World {
         let Ok(service) = self.state.find_service(name) else {
             return format!("no service {name}\n");
         };
-        let explanation = planning::explain(&self.state, service, self.now);
+        let explanation = planning::explain(&self.state, service, self.time());
         let mut text = String::new();
         for wait in explanation.rollout {
             let _ = writeln!(text, "rollout: {}", self.without_ids(&wait));
@@ -66,7 +66,7 @@ impl World {
                 )
             }
         };
-        let rehearsal = match planning::dry_run(&self.state, op, (id, name), self.now) {
+        let rehearsal = match planning::dry_run(&self.state, op, (id, name), self.time()) {
             Ok(rehearsal) => rehearsal,
             Err(why) => return format!("refused: {why}\n"),
         };

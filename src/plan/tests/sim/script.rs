@@ -19,6 +19,7 @@
 //! explain NAME                       why its tasks wait
 //! service run NAME                   runs a job now
 //! clock TIME · jump LENGTH           time passes without a leader and without reports
+//! wall clock +LENGTH|-LENGTH         from now on, the leader's clock is wrong by that much
 //! image works|missing|fails|hangs|stalls|stays NAME · image crashes|exits NAME after=3s
 //! fail NAME.SLOT · complete NAME.SLOT
 //! late NAME.SLOT                     an abandoned task turns out to have completed
@@ -187,6 +188,7 @@ impl Script {
                 self.world.jump(time.parse().expect("a time of RFC 3339"));
                 Reply::Done
             }
+            ["wall", "clock", error] => self.world.set_wall_clock(length(error)),
             ["jump", time] => {
                 self.world.jump(self.world.now + length(time));
                 Reply::Done

@@ -168,7 +168,7 @@ impl World {
         };
         let mut text = format!("{} {mode}", service.name());
         if let Some(autoscale) = service.spec.autoscale() {
-            let _ = write!(text, " (autoscaled {})", autoscale.bounds(self.now));
+            let _ = write!(text, " (autoscaled {})", autoscale.bounds(self.time()));
         }
         if service.stopped {
             text.push_str(" · stopped");
@@ -177,7 +177,7 @@ impl World {
             let _ = write!(text, " · {}", self.rollout_text(rollout));
         }
         text.push('\n');
-        for wait in waits(&self.state, service.id, self.now) {
+        for wait in waits(&self.state, service.id, self.time()) {
             match wait {
                 Wait::Delay(until) => {
                     let _ = writeln!(text, "  next step at {}", clock(until));

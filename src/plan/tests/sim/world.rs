@@ -43,6 +43,7 @@ pub(crate) struct World {
     pub(crate) state: State,
     pub(crate) agents: Agents,
     pub(crate) disks: Disks,
+    /// The steady time. See [`World::time`] for the time on the leader's wall clock.
     pub(crate) now: Timestamp,
     /// The level that new nodes support.
     pub(crate) node_level: ClusterVersion,
@@ -137,7 +138,7 @@ impl World {
     pub(crate) fn plan(&mut self) {
         self.last.clear();
         for _ in 0..PASSES {
-            let plan = self.agenda.pass(&self.state, self.now);
+            let plan = self.agenda.pass(&self.state, self.time());
             let changes = plan.changes.clone();
             let rests = self.look_at_everything(&changes);
             self.last.push(plan.clone());
@@ -156,7 +157,7 @@ impl World {
 
     /// Checks that a plan that is lost before it is committed is computed again.
     fn lose(&mut self, changes: &[Change]) {
-        let again = self.agenda.clone().pass(&self.state, self.now).changes;
+        let again = self.agenda.clone().pass(&self.state, self.time()).changes;
         assert_eq!(decisions(changes), decisions(&again), "a plan is forgotten");
     }
 
@@ -169,7 +170,9 @@ impl World {
             return true;
         }
         self.looked = (self.state.index(), 0);
-        let whole = WorkQueue::new_leader().pass(&self.state, self.now).changes;
+        let whole = WorkQueue::new_leader()
+            .pass(&self.state, self.time())
+            .changes;
         assert_eq!(
             decisions(changes),
             decisions(&whole),
@@ -197,7 +200,11 @@ impl World {
             let is_quiet = quiet > QUIET && self.loads.is_empty();
             let ticks = if is_quiet { 60 } else { 1 };
             let tick = START + Nanos((passed + ticks) * TICK.0);
-            let wake = self.agenda.wake_at().filter(|wake| *wake <= end + slack);
+            let wake = self
+                .agenda
+                .wake_at()
+                .map(|at| self.state.to_steady_time(at));
+            let wake = wake.filter(|wake| *wake <= end + slack);
             let next = wake.map_or(tick, |wake| wake.min(tick));
             if next > end + slack {
                 self.now = self.now.max(end);
@@ -262,7 +269,7 @@ impl World {
 
     /// Lets the leader plan, and crashes it after only the first `count` changes are committed.
     pub(crate) fn crash_halfway(&mut self, count: usize) {
-        let mut plan = self.agenda.pass(&self.state, self.now);
+        let mut plan = self.agenda.pass(&self.state, self.time());
         plan.changes.truncate(count);
         if !plan.changes.is_empty() {
             if let Some(observer) = &mut self.observer {

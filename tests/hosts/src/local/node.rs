@@ -18,6 +18,10 @@ const START_LIMIT: Duration = Duration::from_secs(30);
 const COMMAND_LIMIT: Duration = Duration::from_secs(120);
 
 const HOSTNAME_FILE: &str = "hostname";
+/// The error of the wall clock, as libfaketime reads it.
+const CLOCK_FILE: &str = "clock";
+/// A link to libfaketime, if the wall clock can be set.
+const FAKETIME_LINK: &str = "faketime";
 
 /// One daemon: its folder, port and socket stay the same over restarts.
 #[derive(Debug)]
@@ -230,6 +234,19 @@ impl LocalNode {
         self.start()
     }
 
+    /// Makes the daemon's wall clock wrong by `seconds`, within a second. The first call must come
+    /// before the daemon starts.
+    pub fn set_clock_error(&self, seconds: i64) -> Result<()> {
+        let link = self.folder.join(FAKETIME_LINK);
+        if !link.exists() {
+            std::os::unix::fs::symlink(crate::unpacked("libfaketime")?, link)?;
+        }
+        // The daemon must not read a partly written file.
+        let next = self.folder.join("clock.next");
+        fs::write(&next, format!("{seconds:+}\n"))?;
+        Ok(fs::rename(next, self.folder.join(CLOCK_FILE))?)
+    }
+
     fn daemon_command(&self) -> Command {
         let hostname = self.folder.join(HOSTNAME_FILE);
         let mut command = Command::new(self.program());
@@ -237,6 +254,16 @@ impl LocalNode {
             command = Command::new("unshare");
             command.args(["--uts", "sh", "-c", r#"hostname -F "$0" && exec "$@""#]);
             command.arg(hostname).arg(self.program());
+        }
+        let faketime = self.folder.join(FAKETIME_LINK);
+        if faketime.exists() {
+            // The dynamic loader expands `$LIB` for this machine.
+            let library = faketime.join("usr/$LIB/faketime/libfaketimeMT.so.1");
+            command
+                .env("LD_PRELOAD", library)
+                .env("FAKETIME_TIMESTAMP_FILE", self.folder.join(CLOCK_FILE))
+                .env("FAKETIME_CACHE_DURATION", "1")
+                .env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
         }
         self.environment(&mut command);
         command

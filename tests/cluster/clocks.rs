@@ -1,0 +1,102 @@
+//! Tests of daemons whose wall clocks jump.
+
+use std::time::SystemTime;
+
+use anyhow::ensure;
+use swarmr::spec::{Nanos, Timestamp};
+use testhosts::{Local, LocalNode, eventually};
+
+use super::look::{SOON, create_config, leader, run, settled, tasks, text};
+
+const HOUR: i64 = 3_600;
+
+fn real_time() -> Timestamp {
+    let since = SystemTime::UNIX_EPOCH.elapsed().unwrap();
+    Timestamp(i64::try_from(since.as_nanos()).unwrap())
+}
+
+/// Waits until new objects are dated `error` seconds from the real time.
+fn dates_objects(node: &LocalNode, error: i64) {
+    eventually("new objects have the leader's time", SOON, || {
+        let api = node.api();
+        let id = create_config(&api, &format!("c{}", real_time().0), "x")?;
+        let at: Timestamp = text(&api.get(&format!("/configs/{id}"))?, "/CreatedAt").parse()?;
+        let off = at - (real_time() + Nanos::from_secs(error));
+        ensure!(off.0.abs() < Nanos::from_secs(60).0, "off by {off}");
+        Ok(())
+    })
+    .unwrap();
+}
+
+/// Creates a service that fails, and waits for a restart of half an hour.
+fn create_waiting(node: &LocalNode) {
+    run(
+        node,
+        "service create -d --name waits --restart-delay 30m broken:1",
+    );
+    eventually("the restart is delayed", SOON, || {
+        ensure!(tasks(&node.api(), "waits")?.len() == 2);
+        Ok(())
+    })
+    .unwrap();
+}
+
+/// Checks that a short delay ends, and that the long one of `create_waiting` has not.
+fn delays_hold(node: &LocalNode, name: &str) {
+    let create = format!("service create -q --name {name} --update-monitor 1s web:1");
+    run(node, &create);
+    run(node, &format!("service update -q --image web:2 {name}"));
+    let tasks = tasks(&node.api(), "waits").unwrap();
+    let mut desired: Vec<String> = tasks.iter().map(|it| text(it, "/DesiredState")).collect();
+    desired.sort();
+    assert_eq!(desired, ["ready", "shutdown"]);
+}
+
+#[test]
+fn delays_survive_jumps_of_the_only_manager_and_its_restart() {
+    let local = Local::new(env!("CARGO_BIN_EXE_swarmr"), 1).unwrap();
+    let node = &local[0];
+    node.set_clock_error(0).unwrap();
+    local.form(1).unwrap();
+    create_waiting(node);
+
+    node.set_clock_error(HOUR).unwrap();
+    dates_objects(node, HOUR);
+    node.set_clock_error(0).unwrap();
+    dates_objects(node, 0);
+    delays_hold(node, "corrected");
+    assert!(node.log(1_000).contains("the clock jumped"));
+
+    // The certificate seems to have expired, so the manager issues one that starts in a year.
+    node.kill().unwrap();
+    node.set_clock_error(365 * 24 * HOUR).unwrap();
+    node.start().unwrap();
+    dates_objects(node, 365 * 24 * HOUR);
+    delays_hold(node, "ahead");
+    node.kill().unwrap();
+    node.set_clock_error(0).unwrap();
+    node.start().unwrap();
+    dates_objects(node, 0);
+    delays_hold(node, "back");
+}
+
+#[test]
+fn delays_survive_a_change_to_a_leader_whose_clock_is_ahead() {
+    let local = Local::new(env!("CARGO_BIN_EXE_swarmr"), 3).unwrap();
+    let all: Vec<&LocalNode> = local.iter().collect();
+    for node in &all {
+        node.set_clock_error(0).unwrap();
+    }
+    local.form(3).unwrap();
+    settled(&all, 3).unwrap();
+    let mut others = all.clone();
+    let first = others.remove(leader(&local).unwrap());
+    create_waiting(first);
+    for node in &others {
+        node.set_clock_error(HOUR).unwrap();
+    }
+    delays_hold(first, "before");
+    first.kill().unwrap();
+    dates_objects(others[0], HOUR);
+    delays_hold(others[0], "after");
+}
