@@ -162,7 +162,9 @@ pub mod cli {
 
 pub mod daemon {
     pub use swarmr_daemon::host::dataplane;
-    pub use swarmr_daemon::{DaemonOptions, LogFormat, run, saved_identity};
+    pub use swarmr_daemon::{
+        DaemonOptions, LogFormat, run, run_with_min_election_timeout, saved_identity,
+    };
     pub use swarmr_preview as planning;
 }
 /// Entry points to private decoders, only for `tests/fuzz`. Each takes arbitrary bytes and returns `None` if

@@ -30,7 +30,11 @@ fn run_daemon(args: DaemonArgs) -> ExitCode {
     {
         eprintln!("swarmr: cannot start a new session (setsid): {error}");
     }
-    finish(daemon::run(options(args)))
+    let timeout = args.min_election_timeout;
+    finish(daemon::run_with_min_election_timeout(
+        options(args),
+        timeout,
+    ))
 }
 
 fn run_dataplane(args: DataplaneArgs) -> ExitCode {

@@ -1,6 +1,8 @@
 //! The wire format of calls between members. Only this module depends on the serialization library.
 //! Frames are never stored, and both sides check the leading version byte.
 
+use std::time::Duration;
+
 use bincode::config::{Configuration, Limit, LittleEndian, Varint};
 use bytes::Bytes;
 use openraft::raft::{
@@ -13,7 +15,8 @@ use serde::{Deserialize, Serialize};
 use crate::member::{Member, MemberId};
 use crate::types::{TypeConfig, Vote};
 
-/// Incremented whenever the frame layout changes.
+/// Incremented whenever the frame layout changes. A variant that is appended to an enum needs no new
+/// version, because an older member refuses it as malformed.
 pub(crate) const VERSION: u8 = 1;
 
 /// Maximum frame size. Fits an append request (1 MiB, or one entry of up to 8 MiB) with headroom.
@@ -41,6 +44,8 @@ pub(crate) enum RequestBody {
     Transfer(TransferLeaderRequest<TypeConfig>),
     Snapshot(SnapshotChunk),
     ReadIndex,
+    /// Measures the round trip. The response does not wait for the disk.
+    Probe,
 }
 
 /// A chunk of a snapshot file. Chunks are sent in order, one at a time.
@@ -70,6 +75,10 @@ pub(crate) enum Response {
     SnapshotDone(SnapshotResponse<TypeConfig>),
     ReadIndex(u64),
     Refused(Refusal),
+    /// `flush` is the member's estimate of its own flush time.
+    Probe {
+        flush: Duration,
+    },
 }
 
 /// The reason why a member refused a request.

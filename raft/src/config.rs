@@ -15,20 +15,24 @@ pub struct Config<Dir = PathBuf> {
     /// Directory for the log and the snapshots. Created if absent, and locked while in use. Tests
     /// put it on a simulated disk.
     pub dir: Dir,
+    /// The shortest timing. A member lengthens it to fit its network and the disks.
     pub timing: Timing,
     /// Number of entries between snapshots. If the log has grown by less than the size of the last
-    /// snapshot, the next one is postponed by another interval.
+    /// snapshot, the next one is postponed.
     pub snapshot_every: u64,
     /// Number of entries that are kept in the log although a snapshot covers them, so that a
-    /// slightly lagging member can catch up without the snapshot.
+    /// slightly lagging member can catch up without the snapshot. At most `segment_bytes` of them
+    /// are kept.
     pub keep_behind: u64,
-    /// Size at which a log segment is closed. Segments are deleted whole.
+    /// Size at which a log segment is closed. Segments are deleted whole. A snapshot is also taken
+    /// when the log has grown by two segments and by the size of the last snapshot.
     pub segment_bytes: u64,
     /// Encryption for the log and the snapshots. `None` stores them in plain text.
     pub sealing: Option<Sealing>,
 }
 
-/// Heartbeat and election timing. All members should use the same values.
+/// Heartbeat and election timing. All members must use the same `heartbeat`, because read leases
+/// rely on it. They may differ in the timeouts.
 ///
 /// A member grants no vote for `lease` after the last message from a leader. If heartbeats have
 /// been regular, a follower starts an election right after that, so a failover takes `lease`, a few
@@ -39,12 +43,14 @@ pub struct Timing {
     /// Interval between an idle leader's heartbeats. At most a third of `lease`.
     pub heartbeat: Duration,
     pub lease: Duration,
-    /// Maximum election timeout; at least twice `lease`. It is also the timeout of a vote request,
-    /// so a vote that a slow disk delays for longer is not counted.
+    /// Maximum election timeout; at least twice `lease`.
     pub election_max: Duration,
 }
 
 impl Timing {
+    /// The longest lease that measurements can lead to.
+    pub(crate) const ADAPTIVE_LEASE_MAX: Duration = Duration::from_secs(10);
+
     /// Timing for a local network: failover in about 200 ms.
     pub const fn lan() -> Self {
         Self {
@@ -60,6 +66,17 @@ impl Timing {
             heartbeat: Duration::from_millis(400),
             lease: Duration::from_millis(1500),
             election_max: Duration::from_millis(4000),
+        }
+    }
+
+    /// Lengthens the timeouts so that a follower waits at least `lease` for its leader.
+    #[must_use]
+    pub fn with_lease_at_least(self, lease: Duration) -> Self {
+        let extra = lease.saturating_sub(self.lease);
+        Self {
+            heartbeat: self.heartbeat,
+            lease: self.lease + extra,
+            election_max: self.election_max + extra * 2,
         }
     }
 
@@ -96,7 +113,7 @@ impl Timing {
     ///
     /// Followers refuse to vote for another leader for at least three heartbeat intervals, even
     /// after a restart. The read lease is three quarters of that, which allows for clock drift. It
-    /// does not depend on `lease`, so members may temporarily differ in that setting.
+    /// does not depend on `lease`, so members may differ in that setting.
     pub(crate) fn read_lease(&self) -> Duration {
         self.heartbeat * 9 / 4
     }
@@ -120,25 +137,22 @@ impl<Dir: Into<DiskPath>> Config<Dir> {
 impl Config<DiskPath> {
     pub(crate) fn openraft(&self) -> Result<openraft::Config, StartError> {
         let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        let longest = millis(self.timing.election_max);
+        let longest = self.timing.with_lease_at_least(Timing::ADAPTIVE_LEASE_MAX);
         let config = openraft::Config {
             cluster_name: "raft".into(),
             // With ticks disabled, openraft uses the intervals below only as timeouts for
-            // heartbeats and vote requests, and for its own leader lease, which `serve.rs`
-            // bypasses.
+            // heartbeats and vote requests, and for its own leader lease. They cannot change later,
+            // so they are upper bounds. `network` and `quorum_contact` apply the timing in use.
             enable_tick: false,
-            heartbeat_interval: millis(self.timing.lease),
-            election_timeout_min: longest.saturating_sub(1),
-            election_timeout_max: longest,
-            install_snapshot_timeout: millis(self.timing.bulk_deadline()),
+            heartbeat_interval: millis(longest.lease),
+            election_timeout_min: millis(longest.election_max).saturating_sub(1),
+            election_timeout_max: millis(longest.election_max),
+            install_snapshot_timeout: millis(longest.bulk_deadline()),
             max_payload_entries: 4096,
-            snapshot_policy: openraft::SnapshotPolicy::LogsSinceLast(self.snapshot_every),
-            max_in_snapshot_log_to_keep: self.keep_behind,
-            purge_batch_size: 64,
+            // `compaction` decides on snapshots and purges.
+            snapshot_policy: openraft::SnapshotPolicy::Never,
+            max_in_snapshot_log_to_keep: u64::MAX,
             replication_lag_threshold: 1024,
-            // A leader that can send but not receive stops sending heartbeats, so that its
-            // followers can elect a new leader.
-            quorum_loss_probe_interval: Some(longest * 2),
             // A leader sends entries before they are on its own disk. If it resumed the same term
             // after a crash, it could assign one index to two entries, so it must be re-elected.
             enable_leader_restore: Some(false),

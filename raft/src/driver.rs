@@ -16,21 +16,13 @@ use openraft::{OptionalSend, RaftSnapshotBuilder};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::log;
-use crate::machine::Machine;
-use crate::snapshot::{SnapshotFile, SnapshotStore};
+use crate::machine::{Machine, SnapshotEncoder};
+use crate::snapshot::{SnapshotFile, SnapshotStore, StateReader};
 use crate::threads::blocking;
 use crate::types::{Entry, LogId, Payload, Reply, SnapshotMeta, StoredMembership, TypeConfig};
 
 /// Maximum number of entries applied in one batch.
 const BATCH: usize = 1024;
-
-/// Log growth, in entries and in bytes, that triggers a snapshot regardless of the state's size.
-/// The log must stay bounded because startup reads all of it, and the location of each entry is
-/// kept in memory.
-const MAX_ENTRIES: u64 = 50_000;
-const MAX_BYTES: u64 = 64 << 20;
-
-type Encode = Box<dyn FnOnce() -> io::Result<Vec<u8>> + Send>;
 
 /// A job for the state machine's thread.
 enum Job {
@@ -39,12 +31,12 @@ enum Job {
         done: oneshot::Sender<io::Result<()>>,
     },
     Capture {
-        done: oneshot::Sender<Encode>,
+        done: oneshot::Sender<SnapshotEncoder>,
     },
     Restore {
         last_index: u64,
-        state: Vec<u8>,
-        done: oneshot::Sender<io::Result<Vec<u8>>>,
+        state: StateReader,
+        done: oneshot::Sender<io::Result<()>>,
     },
 }
 
@@ -63,28 +55,30 @@ pub(crate) struct Driver {
     snapshots: Arc<SnapshotStore>,
     last_applied: Option<LogId>,
     membership: StoredMembership,
-    since_snapshot: LogGrowth,
+    growth: Arc<Mutex<LogGrowth>>,
 }
 
-/// Log growth since a snapshot was last started or installed.
-#[derive(Debug, Default)]
-struct LogGrowth {
-    entries: u64,
+/// The applied entries that the newest snapshot does not cover.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct LogGrowth {
+    pub(crate) entries: u64,
     /// Size of those entries in the log.
-    bytes: u64,
-    /// Whether a snapshot was explicitly requested.
-    is_asked: bool,
+    pub(crate) bytes: u64,
 }
 
 impl LogGrowth {
-    /// Returns whether another snapshot is worth its cost. A snapshot rewrites the whole state, so
-    /// it waits until the log has grown by about as much.
-    const fn is_enough(&self, snapshot_bytes: u64) -> bool {
-        self.is_asked
-            || self.entries >= MAX_ENTRIES
-            || self.bytes >= MAX_BYTES
-            || self.bytes >= snapshot_bytes
+    pub(crate) const fn subtract(&mut self, covered: Self) {
+        self.entries = self.entries.saturating_sub(covered.entries);
+        self.bytes = self.bytes.saturating_sub(covered.bytes);
     }
+}
+
+/// The state at one point in the log, not yet encoded.
+pub(crate) struct Capture {
+    pub(crate) meta: SnapshotMeta,
+    /// The log's growth at that point.
+    pub(crate) growth: LogGrowth,
+    pub(crate) encode: SnapshotEncoder,
 }
 
 /// Connects a state machine to openraft. `applied` receives the index of the last applied entry.
@@ -104,7 +98,7 @@ pub(crate) fn connect<M: Machine>(
         snapshots,
         last_applied: None,
         membership: StoredMembership::default(),
-        since_snapshot: LogGrowth::default(),
+        growth: Arc::default(),
     };
     (engine, driver)
 }
@@ -118,19 +112,19 @@ impl<M: Machine> Engine<M> {
                     let _ = done.send(self.apply(entries));
                 }
                 Job::Capture { done } => {
-                    let _ = done.send(self.machine.snapshot());
+                    let _ = done.send(self.machine.snapshot_encoder());
                 }
                 Job::Restore {
                     last_index,
-                    state,
+                    mut state,
                     done,
                 } => {
-                    let result = self.machine.restore(last_index, &state);
+                    let result = self.machine.restore_from(last_index, &mut state);
                     if result.is_ok() {
                         self.machine.published(last_index);
                         self.applied.send_replace(last_index);
                     }
-                    let _ = done.send(result.map(|()| state));
+                    let _ = done.send(result);
                 }
             }
         }
@@ -172,9 +166,21 @@ impl<M: Machine> Engine<M> {
 }
 
 impl Driver {
-    /// Forces the next snapshot, regardless of log growth.
-    pub(crate) fn request_snapshot(&mut self) {
-        self.since_snapshot.is_asked = true;
+    pub(crate) fn growth(&self) -> Arc<Mutex<LogGrowth>> {
+        self.growth.clone()
+    }
+
+    pub(crate) async fn capture(&self) -> io::Result<Capture> {
+        let encode = self.ask(|done| Job::Capture { done }).await?;
+        let meta = SnapshotMeta {
+            last_log_id: self.last_applied,
+            last_membership: self.membership.clone(),
+        };
+        Ok(Capture {
+            meta,
+            growth: *self.growth.lock().expect("lock poisoned"),
+            encode,
+        })
     }
 
     /// Sends a job and waits for its outcome.
@@ -184,14 +190,6 @@ impl Driver {
         let (done, outcome) = oneshot::channel();
         self.jobs.send(job(done)).await.map_err(|_| gone())?;
         outcome.await.map_err(|_| gone())
-    }
-
-    /// Returns the metadata for a snapshot of the current state.
-    fn meta(&self) -> SnapshotMeta {
-        SnapshotMeta {
-            last_log_id: self.last_applied,
-            last_membership: self.membership.clone(),
-        }
     }
 }
 
@@ -212,8 +210,9 @@ impl RaftStateMachine<TypeConfig> for Driver {
             let entries = batch.into_iter().collect::<io::Result<Vec<_>>>()?;
             for (entry, _) in &entries {
                 self.last_applied = Some(entry.log_id);
-                self.since_snapshot.entries += 1;
-                self.since_snapshot.bytes += log::record_bytes(entry) as u64;
+                let mut growth = self.growth.lock().expect("lock poisoned");
+                growth.entries += 1;
+                growth.bytes += log::record_bytes(entry) as u64;
                 if let Payload::Membership(membership) = &entry.payload {
                     self.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
                 }
@@ -223,25 +222,18 @@ impl RaftStateMachine<TypeConfig> for Driver {
         Ok(())
     }
 
-    /// Called by openraft every `snapshot_every` entries, and when a snapshot is requested through
-    /// [`Raft`](crate::Raft).
+    /// Without `force`, this is the compactor's request to register the snapshot that it has saved.
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
-        let newest = self.snapshots.newest();
-        let newest_bytes = newest.map_or(0, |(_, snapshot)| snapshot.bytes());
-        if !force && !self.since_snapshot.is_enough(newest_bytes) {
-            return None;
+        if force {
+            return Some(self.get_snapshot_builder().await);
         }
-        Some(self.get_snapshot_builder().await)
+        let (meta, snapshot) = self.snapshots.newest()?;
+        Some(Builder::Saved(meta, snapshot))
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
-        self.since_snapshot = LogGrowth::default();
-        let encode = self.ask(|done| Job::Capture { done }).await;
-        Builder {
-            encode: Mutex::new(Some(encode)),
-            meta: self.meta(),
-            snapshots: self.snapshots.clone(),
-        }
+        let capture = Mutex::new(Some(self.capture().await));
+        Builder::Captured(capture, self.snapshots.clone())
     }
 
     async fn install_snapshot(
@@ -250,23 +242,22 @@ impl RaftStateMachine<TypeConfig> for Driver {
         snapshot: SnapshotFile,
     ) -> io::Result<()> {
         let file = snapshot.clone();
-        let (found, state) = blocking(move || file.load()).await??;
+        let (found, state) = blocking(move || file.open_state()).await??;
         if found != *meta {
             return Err(io::Error::other("the snapshot does not match its metadata"));
         }
         let last_index = meta.last_log_id.map_or(0, |id| id.index);
-        let state = self
-            .ask(|done| Job::Restore {
-                last_index,
-                state,
-                done,
-            })
-            .await??;
+        self.ask(|done| Job::Restore {
+            last_index,
+            state,
+            done,
+        })
+        .await??;
         let (snapshots, described) = (self.snapshots.clone(), meta.clone());
-        blocking(move || snapshots.adopt(&described, &snapshot, &state)).await??;
+        blocking(move || snapshots.adopt(&described, &snapshot)).await??;
         self.last_applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
-        self.since_snapshot = LogGrowth::default();
+        *self.growth.lock().expect("lock poisoned") = LogGrowth::default();
         Ok(())
     }
 
@@ -278,55 +269,28 @@ impl RaftStateMachine<TypeConfig> for Driver {
     }
 }
 
-/// Turns a captured state into a snapshot file.
-pub(crate) struct Builder {
-    /// `None` once built. The mutex exists only to make the type `Sync`.
-    encode: Mutex<Option<io::Result<Encode>>>,
-    meta: SnapshotMeta,
-    snapshots: Arc<SnapshotStore>,
+/// Provides a snapshot file to openraft.
+pub(crate) enum Builder {
+    Saved(SnapshotMeta, SnapshotFile),
+    /// The capture is `None` once built. The mutex exists only to make the type `Sync`.
+    Captured(Mutex<Option<io::Result<Capture>>>, Arc<SnapshotStore>),
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for Builder {
     type SnapshotData = SnapshotFile;
 
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<TypeConfig, SnapshotFile>> {
-        let encode = self
-            .encode
-            .get_mut()
-            .expect("lock poisoned")
-            .take()
-            .ok_or_else(|| io::Error::other("this snapshot was already built"))??;
-        let (snapshots, meta) = (self.snapshots.clone(), self.meta.clone());
-        let snapshot = blocking(move || snapshots.save(&meta, &encode()?)).await??;
-        Ok(openraft::Snapshot {
-            meta: self.meta.clone(),
-            snapshot,
-        })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn snapshot_waits_for_log_growth_unless_overdue_or_requested() {
-        let since = |entries, bytes, is_asked| LogGrowth {
-            entries,
-            bytes,
-            is_asked,
+        let (meta, snapshot) = match self {
+            Self::Saved(meta, snapshot) => (meta.clone(), snapshot.clone()),
+            Self::Captured(capture, snapshots) => {
+                let capture = capture.get_mut().expect("lock poisoned").take();
+                let Capture { meta, encode, .. } = capture
+                    .ok_or_else(|| io::Error::other("this snapshot was already built"))??;
+                let snapshots = snapshots.clone();
+                blocking(move || snapshots.save_with(&meta, encode).map(|file| (meta, file)))
+                    .await??
+            }
         };
-        let mib = 1 << 20;
-        for (since, snapshot_bytes, is_enough) in [
-            (since(1, 50, false), 0, true),
-            (since(10_000, 3 * mib, false), 3 * mib, true),
-            (since(10_000, 3 * mib, false), 9 * mib, false),
-            (since(10_000, 3 * mib, true), 9 * mib, true),
-            (since(MAX_ENTRIES, 3 * mib, false), 9 * mib, true),
-            (since(10_000, MAX_BYTES, false), 900 * mib, true),
-        ] {
-            let said = since.is_enough(snapshot_bytes);
-            assert_eq!(said, is_enough, "{since:?} after {snapshot_bytes} bytes");
-        }
+        Ok(openraft::Snapshot { meta, snapshot })
     }
 }

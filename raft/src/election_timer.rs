@@ -17,11 +17,12 @@ use tokio::time::Instant;
 
 use crate::clock;
 use crate::codec::{RequestBody, Response};
-use crate::config::Timing;
 use crate::leader_contact::LeaderContact;
 use crate::member::{Member, MemberId};
 use crate::network::Network;
+use crate::quorum_contact;
 use crate::status::{Role, Status};
+use crate::timing::AdaptiveTiming;
 use crate::transport::CallKind;
 use crate::types::{Consensus, LeaderId, TypeConfig, Vote};
 
@@ -30,10 +31,12 @@ pub(crate) struct ElectionTimer {
     pub(crate) id: MemberId,
     pub(crate) consensus: Consensus,
     pub(crate) network: Network,
-    pub(crate) timing: Timing,
+    pub(crate) timing: AdaptiveTiming,
     pub(crate) status: watch::Receiver<Status>,
     pub(crate) heard: Arc<Mutex<LeaderContact>>,
     pub(crate) called: Arc<Notify>,
+    /// The last term in which this member was the leader, and when that began.
+    pub(crate) elected: Option<(u64, std::time::Instant)>,
 }
 
 impl ElectionTimer {
@@ -45,16 +48,34 @@ impl ElectionTimer {
     async fn keep(&mut self) -> Option<()> {
         let status = self.status.borrow_and_update().clone();
         match status.role {
-            Role::Leader => {
-                if self.rest(self.timing.heartbeat).await? {
-                    self.consensus.trigger().heartbeat().await.ok()?;
-                }
-                Some(())
-            }
+            Role::Leader => self.lead(&status).await,
             _ if !self.may_campaign(&status) => self.status.changed().await.ok(),
             Role::Candidate => self.await_votes(&status).await,
             Role::Follower | Role::Learner => self.listen(&status).await,
         }
+    }
+
+    /// Waits for one heartbeat interval, then sends a heartbeat unless they are paused.
+    async fn lead(&mut self, status: &Status) -> Option<()> {
+        let elected = match self.elected {
+            Some((term, at)) if term == status.term => at,
+            _ => {
+                self.network.pause_heartbeats(false);
+                self.elected.insert((status.term, clock::now())).1
+            }
+        };
+        let timing = self.timing.current();
+        if !self.rest(timing.heartbeat).await? {
+            return Some(());
+        }
+        let silence = quorum_contact::silence(&self.consensus)
+            .unwrap_or_else(|| clock::now().saturating_duration_since(elected));
+        let is_paused = quorum_contact::pauses_heartbeats(silence, &timing);
+        self.network.pause_heartbeats(is_paused);
+        if is_paused {
+            return Some(());
+        }
+        self.consensus.trigger().heartbeat().await.ok()
     }
 
     /// Returns whether this member is a voter in the latest or the last committed membership. The
@@ -71,10 +92,12 @@ impl ElectionTimer {
     /// pre-vote requests do not restart the wait, because frequent requests would then prevent
     /// another attempt.
     async fn await_votes(&mut self, status: &Status) -> Option<()> {
-        match tokio::time::timeout(self.timing.election_max, self.status.changed()).await {
-            Ok(changed) => changed.ok(),
-            Err(_) => self.campaign(status).await,
+        tokio::select! {
+            biased;
+            changed = self.status.changed() => return changed.ok(),
+            () = self.timing.expired(Instant::now(), |timing| timing.election_max) => {}
         }
+        self.campaign(status).await
     }
 
     /// Sleeps for `time` and returns `true`, or returns `false` if woken early.
@@ -94,23 +117,25 @@ impl ElectionTimer {
         let before = others.filter(|id| *id > self.id && Some(*id) != leader);
         let turn = u32::try_from(before.count()).unwrap_or(u32::MAX);
         let is_alone = status.members.iter().all(|member| member.id == self.id);
-        let election_deadline = self.heard().election_deadline(&self.timing, turn, is_alone);
+        let timing = self.timing.current();
+        self.heard().borne = timing.election_max;
+        let election_deadline = self.heard().election_deadline(&timing, turn, is_alone);
         let left = match election_deadline {
             Some(at) => at.saturating_duration_since(clock::now()),
-            None => self.timing.election_max,
+            None => timing.election_max,
         };
         if left.is_zero() {
             return self.campaign(status).await;
         }
         // Wake up periodically to recompute the deadline, because the election timeout gets shorter
         // once a new leader has been followed for a while.
-        let left = left.min(self.timing.lease);
+        let left = left.min(timing.lease);
         let wakes_at = Instant::now() + left;
-        if self.rest(left).await? && wakes_at.elapsed() > self.timing.lease / 8 {
+        if self.rest(left).await? && wakes_at.elapsed() > timing.lease / 8 {
             // A late wake-up means that this host was paused or short of CPU. Postpone the
             // election, because the leader's messages may still be unread, and the leader may have
             // been paused too.
-            self.heard().hold(clock::now() + self.timing.heartbeat);
+            self.heard().hold(clock::now() + timing.heartbeat);
         }
         Some(())
     }
@@ -120,13 +145,15 @@ impl ElectionTimer {
     async fn campaign(&mut self, status: &Status) -> Option<()> {
         let began = clock::now();
         self.heard().stands = true;
+        // The silence may mean that the network has become slower.
+        self.timing.probe_all();
         let pre_vote_granted = self.pre_vote_granted(status, began).await;
+        let timing = self.timing.current();
         // Postpone the next campaign, because `status` may not show this attempt's result
         // immediately.
-        self.heard()
-            .end_campaign(clock::now() + self.timing.lease / 4);
+        self.heard().end_campaign(clock::now() + timing.lease / 4);
         let now = clock::now();
-        if pre_vote_granted? && self.heard().begin_self_vote(began, now, &self.timing) {
+        if pre_vote_granted? && self.heard().begin_self_vote(began, now, &timing) {
             let silence = self.heard().silence(began);
             tracing::info!(
                 ?silence,
@@ -140,7 +167,11 @@ impl ElectionTimer {
             // Wait for the term to increase. openraft may take a while to start the election, and
             // triggering it again would increment the term again.
             let begun = self.status.wait_for(|now| now.term > status.term);
-            let _ = tokio::time::timeout(self.timing.election_max, begun).await;
+            tokio::select! {
+                biased;
+                _ = begun => {}
+                () = self.timing.expired(Instant::now(), |timing| timing.election_max) => {}
+            }
         }
         Some(())
     }
@@ -150,12 +181,14 @@ impl ElectionTimer {
         status: &Status,
         began: std::time::Instant,
     ) -> Option<bool> {
-        let (network, request, timing) = (self.network.clone(), self.request(), self.timing);
+        let (network, request, timing) =
+            (self.network.clone(), self.request(), self.timing.clone());
         let others = status.members.iter().filter(|member| member.id != self.id);
         let ask = |member: Member, pause: Duration| {
-            let (network, request) = (network.clone(), request.clone());
+            let (network, request, timing) = (network.clone(), request.clone(), timing.clone());
             async move {
                 tokio::time::sleep(pause).await;
+                let timing = timing.towards(member.id);
                 let ask = RequestBody::PreVote(request);
                 let answer = network.ask(&member, CallKind::Vote, ask, timing.election_max);
                 let would = matches!(answer.await, Ok(Response::Vote(vote)) if vote.vote_granted);

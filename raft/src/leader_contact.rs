@@ -15,7 +15,7 @@ const MEMORY: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(crate) struct LeaderContact {
     began: Instant,
-    /// When a leader's message last arrived, whether or not it was accepted.
+    /// When a leader's message last arrived, whether or not it was accepted, or was acknowledged.
     spoken: Option<Instant>,
     /// When a leader's message was last accepted.
     pub(crate) at: Option<Instant>,
@@ -28,7 +28,10 @@ pub(crate) struct LeaderContact {
     /// the previous window.
     longest: [Duration; 2],
     /// Upper limit for recorded gaps. Gaps of this length or more are ignored.
-    borne: Duration,
+    pub(crate) borne: Duration,
+    /// Number of a leader's messages that this member has not responded to yet, usually because it
+    /// waits for its own disk. The leader sends no more until then, so that time is no silence.
+    pub(crate) unanswered: usize,
     stretch_began: Instant,
     /// Whether this member is campaigning.
     pub(crate) stands: bool,
@@ -59,6 +62,7 @@ impl LeaderContact {
             former: None,
             longest: [Duration::ZERO; 2],
             borne,
+            unanswered: 0,
             stretch_began: now,
             stands: false,
             is_called: false,
@@ -115,6 +119,7 @@ impl LeaderContact {
             self.leader = Some((leader, now));
         }
         self.at = Some(now);
+        self.spoken = self.spoken.max(Some(now));
     }
 
     /// Records a message that was rejected because its sender is no longer the leader. If the
@@ -142,8 +147,10 @@ impl LeaderContact {
 
     /// Returns whether every leader lease that could rely on this member has expired.
     pub(crate) fn is_over(&self, now: Instant, timing: &Timing) -> bool {
-        self.spoken
-            .is_none_or(|spoken| now.saturating_duration_since(spoken) >= timing.lease)
+        self.unanswered == 0
+            && self
+                .spoken
+                .is_none_or(|spoken| now.saturating_duration_since(spoken) >= timing.lease)
     }
 
     /// Returns when this member starts an election if no leader's message arrives first, or `None`
@@ -156,7 +163,7 @@ impl LeaderContact {
         turn: u32,
         is_alone: bool,
     ) -> Option<Instant> {
-        if self.lost.is_some() {
+        if self.lost.is_some() || self.unanswered > 0 {
             return None;
         }
         let spoken = self.spoken.unwrap_or(self.began);

@@ -10,9 +10,11 @@
 //! - [`Machine`], [`Transport`], [`Config`], [`Status`] and the errors: the public interface;
 //! - `raft`: the handle; `runner`: its threads; `propose`, `read`, `members`: its operations;
 //! - `leader_contact` and `election_timer`: leader failure detection and the election timer;
+//!   `quorum_contact`: a leader without a quorum; `timing`: the measurements that timeouts follow;
 //! - `serve` and `network`: the server and client sides of a call between members; `appends`: the
 //!   replication stream; `codec`: the wire format;
-//! - `driver`: the state machine's thread; `snapshot`: snapshot files;
+//! - `driver`: the state machine's thread; `snapshot`: snapshot files; `compaction`: when they are
+//!   taken and what is deleted;
 //! - `disk`: the file system interface, and a simulated disk for power-cut tests;
 //! - `log`: the log on disk, and recovery from torn writes and corruption;
 //! - `recovery`: restarting from one member after a permanent loss of quorum;
@@ -31,6 +33,7 @@
 mod appends;
 mod clock;
 mod codec;
+mod compaction;
 mod config;
 #[doc(hidden)]
 pub mod disk;
@@ -46,6 +49,7 @@ mod member;
 mod members;
 mod network;
 mod propose;
+mod quorum_contact;
 mod raft;
 mod read;
 mod recovery;
@@ -57,13 +61,14 @@ mod snapshot;
 mod status;
 mod store_dir;
 mod threads;
+mod timing;
 mod transport;
 mod types;
 
 pub use config::{Config, Timing};
 pub use error::{InitializeError, MembershipError, ProposeError, ReadError, StartError, WaitError};
 pub use log::LogStats;
-pub use machine::Machine;
+pub use machine::{Machine, SnapshotEncoder};
 pub use member::{Member, MemberId};
 pub use propose::{Applied, MAX_PROPOSAL_BYTES};
 pub use raft::Raft;

@@ -4,6 +4,9 @@ use std::io;
 
 use bytes::Bytes;
 
+/// Writes a captured state as a snapshot.
+pub type SnapshotEncoder = Box<dyn FnOnce(&mut dyn io::Write) -> io::Result<()> + Send>;
+
 /// A deterministic state machine. It runs on its own thread, and calls never overlap.
 pub trait Machine: Send + 'static {
     /// Applies one committed entry and returns the reply for the proposer. The same entries must
@@ -22,4 +25,18 @@ pub trait Machine: Send + 'static {
     /// Replaces the state with a snapshot that ends at `last_index`. An error stops this member, so
     /// return one only if a retry cannot help.
     fn restore(&mut self, last_index: u64, bytes: &[u8]) -> io::Result<()>;
+
+    /// Like [`snapshot`](Self::snapshot), but the closure streams its output. Override this and
+    /// [`restore_from`](Self::restore_from) if the encoded state is too large to hold in memory.
+    fn snapshot_encoder(&self) -> SnapshotEncoder {
+        let encode = self.snapshot();
+        Box::new(move |output| output.write_all(&encode()?))
+    }
+
+    /// Like [`restore`](Self::restore), but reads the snapshot from a stream.
+    fn restore_from(&mut self, last_index: u64, input: &mut dyn io::Read) -> io::Result<()> {
+        let mut bytes = Vec::new();
+        input.read_to_end(&mut bytes)?;
+        self.restore(last_index, &bytes)
+    }
 }

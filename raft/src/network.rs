@@ -2,7 +2,7 @@
 //! application's [`Transport`].
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, Either};
@@ -26,7 +26,8 @@ use crate::member::{Member, MemberId};
 use crate::snapshot::SnapshotFile;
 use crate::status::Status;
 use crate::threads;
-use crate::transport::{CallKind, Transport};
+use crate::timing::AdaptiveTiming;
+use crate::transport::{CallKind, Transport, TransportError};
 use crate::types::{Contact, Entry, Payload, TypeConfig, Vote};
 
 /// Size of a snapshot chunk.
@@ -36,7 +37,7 @@ const CHUNK_BYTES: usize = 1 << 20;
 #[derive(Clone)]
 pub(crate) struct Network {
     from: MemberId,
-    timing: Timing,
+    timing: AdaptiveTiming,
     transport: Arc<dyn Transport>,
     transfers: Arc<AtomicU64>,
     /// The source of members' current addresses, which are looked up on each call. openraft creates
@@ -44,6 +45,8 @@ pub(crate) struct Network {
     status: watch::Receiver<Status>,
     /// The highest index whose commit notification another member is waiting for.
     announced: watch::Sender<u64>,
+    /// See `quorum_contact::pauses_heartbeats`.
+    heartbeats_paused: Arc<AtomicBool>,
 }
 
 /// The client for one type of traffic to one member: replication, heartbeats or snapshots.
@@ -59,7 +62,7 @@ pub(crate) struct Link {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CallError {
     #[error(transparent)]
-    Transport(#[from] crate::transport::TransportError),
+    Transport(#[from] TransportError),
     #[error(transparent)]
     Codec(#[from] codec::CodecError),
     #[error("the Raft request was refused: {0}")]
@@ -73,7 +76,7 @@ pub(crate) enum CallError {
 impl Network {
     pub(crate) fn new(
         from: MemberId,
-        timing: Timing,
+        timing: AdaptiveTiming,
         transport: Arc<dyn Transport>,
         status: watch::Receiver<Status>,
     ) -> Self {
@@ -84,7 +87,16 @@ impl Network {
             transfers: Arc::default(),
             status,
             announced: watch::Sender::new(0),
+            heartbeats_paused: Arc::default(),
         }
+    }
+
+    pub(crate) fn pause_heartbeats(&self, are_paused: bool) {
+        self.heartbeats_paused.store(are_paused, Ordering::Relaxed);
+    }
+
+    pub(crate) fn are_heartbeats_paused(&self) -> bool {
+        self.heartbeats_paused.load(Ordering::Relaxed)
     }
 
     /// See [`Raft::announce`](crate::Raft::announce).
@@ -96,8 +108,25 @@ impl Network {
         });
     }
 
-    /// Sends a request to a member and waits for the response until the deadline.
+    /// Like `call`, and has the member measured again if the outcome suggests that it has changed.
     pub(crate) async fn ask(
+        &self,
+        to: &Member,
+        kind: CallKind,
+        ask: RequestBody,
+        deadline: Duration,
+    ) -> Result<Response, CallError> {
+        let outcome = self.call(to, kind, ask, deadline).await;
+        match outcome {
+            Ok(_) | Err(CallError::Refused(_)) => self.timing.on_call(to.id, false),
+            Err(CallError::Transport(TransportError::TimedOut)) => self.timing.on_call(to.id, true),
+            Err(_) => {}
+        }
+        outcome
+    }
+
+    /// Sends a request to a member and waits for the response until the deadline.
+    pub(crate) async fn call(
         &self,
         to: &Member,
         kind: CallKind,
@@ -147,6 +176,10 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 }
 
 impl Link {
+    fn timing(&self) -> Timing {
+        self.network.timing.towards(self.to.id)
+    }
+
     async fn ask(
         &self,
         kind: CallKind,
@@ -166,13 +199,12 @@ impl Link {
     pub(crate) async fn append(
         &self,
         request: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         let deadline = match self.appends {
-            CallKind::Heartbeat => option.hard_ttl(),
+            CallKind::Heartbeat => self.timing().lease,
             _ => {
                 let bytes = request.entries.iter().map(payload_bytes).sum();
-                self.network.timing.append_deadline(bytes)
+                self.timing().append_deadline(bytes)
             }
         };
         let answer = self
@@ -188,9 +220,10 @@ impl Link {
     async fn vote_call(
         &self,
         ask: RequestBody,
-        option: &RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let answer = self.ask(CallKind::Vote, ask, option.hard_ttl()).await;
+        // A vote waits for the voter's disk, which may be slower than this member knows yet.
+        let deadline = self.timing().bulk_deadline();
+        let answer = self.ask(CallKind::Vote, ask, deadline).await;
         match answer.map_err(unreachable)? {
             Response::Vote(response) => Ok(response),
             _ => Err(unreachable(CallError::Mismatch)),
@@ -222,7 +255,7 @@ impl Link {
             };
             // After the last chunk the receiver installs the snapshot, which takes extra time.
             let installed_bytes = if last { total } else { 0 };
-            let deadline = self.network.timing.snapshot_deadline(installed_bytes);
+            let deadline = self.timing().snapshot_deadline(installed_bytes);
             match self
                 .ask(CallKind::Snapshot, RequestBody::Snapshot(piece), deadline)
                 .await?
@@ -241,36 +274,36 @@ impl RaftNetworkV2<TypeConfig> for Link {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.append(request, option).await
+        self.append(request).await
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         requests: S,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> BoxFuture<'s, Result<BoxStream<'s, appends::Answer>, RPCError<TypeConfig>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
-        std::future::ready(Ok(appends::send(self, requests, option))).boxed()
+        std::future::ready(Ok(appends::send(self, requests))).boxed()
     }
 
     async fn vote(
         &mut self,
         request: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.vote_call(RequestBody::Vote(request), &option).await
+        self.vote_call(RequestBody::Vote(request)).await
     }
 
     async fn pre_vote(
         &mut self,
         request: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.vote_call(RequestBody::PreVote(request), &option).await
+        self.vote_call(RequestBody::PreVote(request)).await
     }
 
     async fn full_snapshot(
@@ -295,13 +328,13 @@ impl RaftNetworkV2<TypeConfig> for Link {
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         let answer = self
             .ask(
                 CallKind::Other,
                 RequestBody::Transfer(request),
-                option.hard_ttl(),
+                self.timing().election_max,
             )
             .await
             .map_err(unreachable)?;
@@ -319,8 +352,8 @@ impl RaftNetworkV2<TypeConfig> for Link {
     /// Returns an exponential backoff, so that retries are quick after a short outage and rare
     /// during a long one.
     fn backoff(&self) -> Option<Backoff> {
-        let first = self.network.timing.heartbeat / 2;
-        let last = self.network.timing.election_max;
+        let timing = self.timing();
+        let (first, last) = (timing.heartbeat / 2, timing.election_max);
         Some(Backoff::new((0..).map(move |attempt: u32| {
             (first * 2u32.saturating_pow(attempt.min(16))).min(last)
         })))

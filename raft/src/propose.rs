@@ -18,8 +18,10 @@ use tokio::time::Instant;
 
 use crate::config::Timing;
 use crate::error::ProposeError;
+use crate::quorum_contact;
 use crate::read::leader_of;
 use crate::status::Status;
+use crate::timing::AdaptiveTiming;
 use crate::types::{Consensus, Data, TypeConfig};
 
 /// Maximum size of a proposal.
@@ -61,7 +63,7 @@ type Results = BoxStream<'static, Result<WriteResult<TypeConfig>, Fatal<TypeConf
 #[derive(Clone, Debug)]
 pub(crate) struct Proposer {
     queue: mpsc::Sender<Proposal>,
-    patience: Duration,
+    timing: AdaptiveTiming,
 }
 
 struct Proposal {
@@ -82,21 +84,21 @@ pub(crate) struct ProposeTask {
 #[derive(Clone)]
 struct Lane {
     consensus: Consensus,
-    timing: Timing,
+    timing: AdaptiveTiming,
     status: watch::Receiver<Status>,
 }
 
 impl Proposer {
     pub(crate) fn new(
         consensus: Consensus,
-        timing: Timing,
+        timing: AdaptiveTiming,
         status: watch::Receiver<Status>,
         paused: watch::Receiver<bool>,
     ) -> (Self, ProposeTask) {
         let (queue, receiver) = mpsc::channel(QUEUE);
         let proposer = Self {
             queue,
-            patience: timing.patience(),
+            timing: timing.clone(),
         };
         let task = ProposeTask {
             queue: receiver,
@@ -126,7 +128,7 @@ impl Proposer {
             Err(mpsc::error::TrySendError::Closed(_)) => return Err(ProposeError::Stopped),
             Err(mpsc::error::TrySendError::Full(proposal)) => {
                 let send = self.queue.send(proposal);
-                match tokio::time::timeout(self.patience, send).await {
+                match tokio::time::timeout(self.timing.current().patience(), send).await {
                     Ok(Ok(())) => {}
                     Ok(Err(_)) => return Err(ProposeError::Stopped),
                     Err(_) => return Err(ProposeError::Busy),
@@ -183,28 +185,34 @@ fn take_batch(waiting: &mut Vec<Proposal>) -> Vec<Proposal> {
 }
 
 impl Lane {
-    async fn submit(&self, batch: &[Proposal]) -> Result<Results, Fatal<TypeConfig>> {
+    /// Submits a batch. Returns `None` if it was not submitted, because this leader has no quorum.
+    async fn submit(&self, batch: &[Proposal]) -> Result<Option<Results>, Fatal<TypeConfig>> {
+        if quorum_contact::is_lost(&self.consensus, &self.timing.current()) {
+            return Ok(None);
+        }
         let data: Vec<Data> = batch.iter().map(|p| Data(p.data.clone())).collect();
-        self.consensus.client_write_many(data).await
+        self.consensus.client_write_many(data).await.map(Some)
     }
 
     /// Waits for the results of a batch and delivers them to the proposers.
     async fn carry(
-        mut self,
+        self,
         mut batch: Vec<Proposal>,
-        mut results: Results,
+        mut results: Option<Results>,
         _room: OwnedSemaphorePermit,
     ) {
-        let give_up = Instant::now() + self.timing.patience();
-        let retry_until = Instant::now() + self.timing.election_max;
+        let began = Instant::now();
         loop {
-            let refused = self.collect(batch, results, give_up).await;
+            let refused = match results {
+                Some(results) => self.collect(batch, results, began).await,
+                None => batch,
+            };
             if refused.is_empty() {
                 return;
             }
             // These proposals were not appended, because the leader's lease has expired. Retry them
             // for a while, because the lease may be renewed shortly.
-            if Instant::now() >= retry_until {
+            if began.elapsed() >= self.timing.current().election_max {
                 for proposal in refused {
                     proposal.answer(Err(ProposeError::NoQuorum));
                 }
@@ -227,15 +235,15 @@ impl Lane {
     /// Replies to a batch's proposals, and returns those that were refused because the lease had
     /// expired.
     async fn collect(
-        &mut self,
+        &self,
         batch: Vec<Proposal>,
         mut results: Results,
-        give_up: Instant,
+        began: Instant,
     ) -> Vec<Proposal> {
         let mut refused = Vec::new();
         let mut waiting = batch.into_iter();
-        let mut lost = std::pin::pin!(leadership_lost(self.status.clone(), self.timing));
-        let mut late = std::pin::pin!(tokio::time::sleep_until(give_up));
+        let mut lost = std::pin::pin!(leadership_lost(self.status.clone(), &self.timing));
+        let mut late = std::pin::pin!(self.timing.expired(began, Timing::patience));
         while waiting.len() > 0 {
             let result = tokio::select! {
                 // A fixed polling order keeps simulations deterministic.
@@ -288,10 +296,10 @@ impl Proposal {
 /// Completes three maximum election timeouts after this member loses leadership. The new leader
 /// usually commits the old leader's pending entries, and the delay lets their proposers receive
 /// that result.
-async fn leadership_lost(mut status: watch::Receiver<Status>, timing: Timing) {
+async fn leadership_lost(mut status: watch::Receiver<Status>, timing: &AdaptiveTiming) {
     loop {
         let _ = status.wait_for(|status| !status.is_leader()).await;
-        tokio::time::sleep(timing.election_max * 3).await;
+        tokio::time::sleep(timing.current().election_max * 3).await;
         // The status may have lagged behind an election that this member had just won.
         if !status.borrow().is_leader() {
             return;

@@ -15,7 +15,7 @@ use openraft::errors::{InitializeError as OpenraftInitializeError, RaftError};
 use tokio::sync::{oneshot, watch};
 
 use crate::clock;
-use crate::config::Config;
+use crate::config::{Config, Timing};
 use crate::disk::DiskPath;
 use crate::error::{
     InitializeError, MembershipError, ProposeError, ReadError, StartError, WaitError,
@@ -92,16 +92,20 @@ impl Raft {
             Some(Err(error)) => return Err(InitializeError::Stopped(error.to_string())),
             None => return Err(InitializeError::Stopped("while starting".into())),
         }
-        let (mut status, patience) = (parts.status.clone(), parts.reader.timing.patience());
-        let leads = status.wait_for(Status::is_leader);
-        match tokio::time::timeout(patience, leads).await {
-            Ok(Ok(_)) => {}
-            Ok(Err(_)) => return Err(InitializeError::Stopped("while starting".into())),
-            Err(_) => return Err(InitializeError::TimedOut),
+        let mut status = parts.status.clone();
+        let timing = &parts.reader.timing;
+        tokio::select! {
+            biased;
+            leads = status.wait_for(Status::is_leader) => if leads.is_err() {
+                return Err(InitializeError::Stopped("while starting".into()));
+            },
+            () = timing.expired(tokio::time::Instant::now(), Timing::patience) => {
+                return Err(InitializeError::TimedOut);
+            }
         }
         // Entry 0 is the membership, and entry 1 is the leader's blank entry. Proposals come after
         // that.
-        match self.wait_applied(1, patience).await {
+        match self.wait_applied(1, self.timing().patience()).await {
             Ok(()) => Ok(()),
             Err(WaitError::Stopped) => Err(InitializeError::Stopped("while starting".into())),
             Err(WaitError::TimedOut) => Err(InitializeError::TimedOut),
@@ -223,14 +227,21 @@ impl Raft {
         self.inner.parts.status.clone()
     }
 
+    /// Returns the timing in use: the configured one, lengthened to fit the measured round trips and
+    /// flush times.
+    pub fn timing(&self) -> Timing {
+        self.inner.parts.reader.timing.current()
+    }
+
     /// Returns the log's write statistics since this member started.
     pub fn log_stats(&self) -> LogStats {
         (self.inner.parts.log_stats)()
     }
 
     /// On the leader: adds a voter. The new member joins as a learner and is promoted once it has
-    /// caught up with the log. If it has not caught up by the deadline, it is removed again. Its
-    /// `Raft` must already be running and reachable.
+    /// caught up with the log. If it has not caught up by the deadline, it is removed again. While
+    /// it responds, the deadline is extended by a second for each MB of the snapshot. Its `Raft`
+    /// must already be running and reachable.
     pub async fn add_member(
         &self,
         member: Member,
@@ -268,21 +279,17 @@ impl Raft {
 
     /// Requests a snapshot, which is taken in the background.
     pub async fn trigger_snapshot(&self) -> Result<(), WaitError> {
-        let consensus = &self.inner.parts.consensus;
-        // Mark the snapshot as explicitly requested. Otherwise the driver could not distinguish it
-        // from openraft's periodic snapshots, which it may postpone.
-        let asked = consensus.external_state_machine_request(|driver| {
-            driver.request_snapshot();
-            Box::pin(async {})
-        });
-        let triggered = async {
-            asked.await.map_err(|_| WaitError::Stopped)?;
-            let triggered = consensus.trigger().snapshot().await;
-            triggered.map_err(|_| WaitError::Stopped)
-        };
-        self.while_running(triggered)
-            .await
-            .unwrap_or(Err(WaitError::Stopped))
+        if *self.inner.stopped.borrow() || self.status().failed.is_some() {
+            return Err(WaitError::Stopped);
+        }
+        self.inner.parts.compaction.snapshot();
+        Ok(())
+    }
+
+    /// Frees as much disk space as possible, in the background. It keeps no entries for lagging
+    /// members, and takes a snapshot if that frees space. Call it periodically while space is low.
+    pub fn reclaim_space(&self) {
+        self.inner.parts.compaction.reclaim_space();
     }
 
     /// Transfers leadership if this member has it and another can take over, then shuts down. The

@@ -8,11 +8,11 @@ use openraft::errors::{ForwardToLeader, LinearizableReadError, RaftError};
 use tokio::sync::watch;
 
 use crate::codec::{Refusal, RequestBody, Response};
-use crate::config::Timing;
 use crate::error::{ReadError, WaitError};
 use crate::member::{Member, MemberId};
 use crate::network::{CallError, Network};
 use crate::status::Status;
+use crate::timing::AdaptiveTiming;
 use crate::transport::CallKind;
 use crate::types::{Consensus, TypeConfig};
 
@@ -21,7 +21,7 @@ use crate::types::{Consensus, TypeConfig};
 pub(crate) struct Reader {
     pub(crate) consensus: Consensus,
     pub(crate) network: Network,
-    pub(crate) timing: Timing,
+    pub(crate) timing: AdaptiveTiming,
     /// Index of the last entry that the state machine has applied and published.
     pub(crate) applied: watch::Receiver<u64>,
 }
@@ -30,7 +30,7 @@ impl Reader {
     /// On the leader: waits for the state machine to reach an index that covers every acknowledged
     /// write, and returns it. Needs no round trip while the lease is valid.
     pub(crate) async fn barrier(&self) -> Result<u64, ReadError> {
-        let index = self.read_index(self.timing.read_lease()).await?;
+        let index = self.read_index(self.timing.current().read_lease()).await?;
         self.reach(index).await
     }
 
@@ -78,7 +78,10 @@ impl Reader {
     }
 
     async fn reach(&self, index: u64) -> Result<u64, ReadError> {
-        match self.wait_applied(index, self.timing.patience()).await {
+        match self
+            .wait_applied(index, self.timing.current().patience())
+            .await
+        {
             Ok(()) => Ok(index),
             Err(WaitError::TimedOut) => Err(ReadError::TimedOut),
             Err(WaitError::Stopped) => Err(ReadError::Stopped),
@@ -86,8 +89,8 @@ impl Reader {
     }
 
     async fn read_index(&self, lease: Duration) -> Result<u64, ReadError> {
-        let option =
-            LinearizerOption::new(Some(lease), true).with_wait_timeout(self.timing.election_max);
+        let option = LinearizerOption::new(Some(lease), !self.network.are_heartbeats_paused())
+            .with_wait_timeout(self.timing.current().election_max);
         let linearizer = self
             .consensus
             .get_read_linearizer(option)
@@ -97,7 +100,7 @@ impl Reader {
     }
 
     async fn ask_leader(&self, leader: &Member) -> Result<u64, ReadError> {
-        let deadline = self.timing.bulk_deadline();
+        let deadline = self.timing.towards(leader.id).bulk_deadline();
         let answer = self
             .network
             .ask(leader, CallKind::Other, RequestBody::ReadIndex, deadline)

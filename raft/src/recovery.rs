@@ -109,9 +109,10 @@ async fn read(
     let first = known.last_purged_log_id.map_or(0, |id| id.index + 1);
     let mut last = None;
     if let Some((meta, file)) = SnapshotStore::open(&snapshots_dir, first, sealing)?.newest() {
-        let (_, state) = file.load().map_err(at(&snapshots_dir))?;
+        let (_, mut state) = file.open_state().map_err(at(&snapshots_dir))?;
         let index = meta.last_log_id.map_or(0, |id| id.index);
-        machine.restore(index, &state).map_err(at(&snapshots_dir))?;
+        let restored = machine.restore_from(index, &mut state);
+        restored.map_err(at(&snapshots_dir))?;
         last = meta.last_log_id;
     }
     let mut reader = log.get_log_reader().await;

@@ -12,6 +12,7 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::{Notify, oneshot, watch};
 
 use crate::clock;
+use crate::compaction::{CompactionProgress, CompactionRequests, Compactor};
 use crate::config::Config;
 use crate::disk::DiskPath;
 use crate::driver;
@@ -29,6 +30,7 @@ use crate::snapshot::SnapshotStore;
 use crate::status::Status;
 use crate::store_dir::{StoreDir, at};
 use crate::threads::{self, Worker};
+use crate::timing::{self, AdaptiveTiming};
 use crate::transport::Transport;
 use crate::types::{Consensus, TypeConfig};
 
@@ -52,6 +54,7 @@ pub(crate) struct Parts {
     pub(crate) reader: Reader,
     pub(crate) members: Members,
     pub(crate) server: Server,
+    pub(crate) compaction: Arc<CompactionRequests>,
     pub(crate) status: watch::Receiver<Status>,
     pub(crate) log_stats: Box<dyn Fn() -> LogStats + Send + Sync>,
 }
@@ -172,22 +175,43 @@ async fn build(
     let machine_thread =
         Worker::start("raft-machine", move || engine.run()).map_err(at(&config.dir))?;
     let (status_now, status) = watch::channel(Status::unknown(config.id));
-    let network = Network::new(config.id, config.timing, transport, status.clone());
+    let timing = AdaptiveTiming::new(config.timing, log_thread.flush_times());
+    let (log_space, growth) = (log.space(), driver.growth());
+    let network = Network::new(config.id, timing.clone(), transport, status.clone());
     let log_stats = Box::new(log_thread.stats());
     let consensus = Consensus::new(config.id, Arc::new(settings), network.clone(), log, driver)
         .await
         .map_err(|fatal| StartError::Stopped(fatal.to_string()))?;
     TypeConfig::spawn(publish_status(consensus.clone(), status_now));
+    TypeConfig::spawn(timing::probe_peers(
+        timing.clone(),
+        network.clone(),
+        status.clone(),
+    ));
+    let compaction = Arc::new(CompactionRequests::default());
+    let compactor = Compactor {
+        config: config.clone(),
+        consensus: consensus.clone(),
+        snapshots: snapshots.clone(),
+        log: log_space,
+        growth,
+        applied: applied.clone(),
+        requests: compaction.clone(),
+        progress: CompactionProgress::default(),
+    };
+    TypeConfig::spawn(compactor.run());
     let (pause, paused) = watch::channel(false);
     let members = Members::new(
         config.id,
         consensus.clone(),
-        config.timing,
+        timing.clone(),
+        snapshots.clone(),
         Handle::current(),
         pause,
     );
     TypeConfig::spawn(members.clone().finish_abandoned_changes(status.clone()));
-    let (proposer, task) = Proposer::new(consensus.clone(), config.timing, status.clone(), paused);
+    TypeConfig::spawn(members.clone().step_down_when_removed(status.clone()));
+    let (proposer, task) = Proposer::new(consensus.clone(), timing.clone(), status.clone(), paused);
     TypeConfig::spawn(task.run());
     let heard = Arc::new(Mutex::new(LeaderContact::new(
         clock::now(),
@@ -198,16 +222,17 @@ async fn build(
         id: config.id,
         consensus: consensus.clone(),
         network: network.clone(),
-        timing: config.timing,
+        timing: timing.clone(),
         status: status.clone(),
         heard: heard.clone(),
         called: called.clone(),
+        elected: None,
     };
     TypeConfig::spawn(timekeeper.run());
     let reader = Reader {
         consensus: consensus.clone(),
         network,
-        timing: config.timing,
+        timing: timing.clone(),
         applied,
     };
     let server = Server {
@@ -219,7 +244,7 @@ async fn build(
         incoming: Arc::default(),
         heard,
         called,
-        timing: config.timing,
+        timing,
     };
     let parts = Parts {
         consensus,
@@ -227,6 +252,7 @@ async fn build(
         reader,
         members,
         server,
+        compaction,
         status,
         log_stats,
     };

@@ -20,6 +20,9 @@ const VERSION: u32 = 1;
 const HEADER_BYTES: usize = 32;
 const BLOCK_BYTES: usize = 64 << 10;
 const SEALED_BLOCK_BYTES: usize = BLOCK_BYTES + Seal::EXTRA_BYTES;
+/// A file is synced whenever it has grown by this much. One large sync at the end would stall the
+/// log's flushes on the same disk.
+const SYNC_BYTES: u64 = 16 << 20;
 
 /// A random ID that, with the block number, forms each block's associated data.
 type FileId = [u8; 16];
@@ -45,6 +48,8 @@ pub(crate) struct SealedWriter {
     /// Buffered bytes that do not fill a block yet.
     rest: Vec<u8>,
     blocks: u64,
+    /// The plaintext of the first block, once that is written.
+    first_block: Vec<u8>,
 }
 
 impl SealedFile {
@@ -133,6 +138,7 @@ impl SealedWriter {
             sealed: None,
             rest: Vec::new(),
             blocks: 0,
+            first_block: Vec::new(),
         };
         if let Some(seal) = seal {
             let mut id = FileId::default();
@@ -158,6 +164,22 @@ impl SealedWriter {
         Ok(())
     }
 
+    /// Replaces the first bytes of the content. They must have been appended, and fit in a block.
+    pub(crate) fn overwrite_start(&mut self, bytes: &[u8]) -> io::Result<()> {
+        let Some((seal, id)) = &self.sealed else {
+            return self.file.write_all_at(bytes, 0);
+        };
+        if self.blocks == 0 {
+            self.rest[..bytes.len()].copy_from_slice(bytes);
+            return Ok(());
+        }
+        self.first_block[..bytes.len()].copy_from_slice(bytes);
+        // Each encryption uses a new random nonce, so a block can be encrypted twice.
+        let mut block = self.first_block.clone();
+        seal.seal(&place(*id, 0), 0, &mut block);
+        self.file.write_all_at(&block, HEADER_BYTES as u64)
+    }
+
     /// Writes the last block and syncs the file.
     pub(crate) fn finish(mut self) -> io::Result<()> {
         if !self.rest.is_empty() {
@@ -168,12 +190,19 @@ impl SealedWriter {
 
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.file.write_all_at(bytes, self.length)?;
+        let before = self.length;
         self.length += bytes.len() as u64;
+        if before / SYNC_BYTES < self.length / SYNC_BYTES {
+            self.file.sync_data()?;
+        }
         Ok(())
     }
 
     fn write_block(&mut self) -> io::Result<()> {
         let mut block = std::mem::take(&mut self.rest);
+        if self.blocks == 0 {
+            self.first_block.clone_from(&block);
+        }
         if let Some((seal, id)) = &self.sealed {
             seal.seal(&place(*id, self.blocks), 0, &mut block);
         }

@@ -14,13 +14,13 @@ use tokio::sync::Notify;
 
 use crate::clock;
 use crate::codec::{self, CodecError, Refusal, Request, RequestBody, Response, SnapshotChunk};
-use crate::config::Timing;
 use crate::error::ReadError;
 use crate::leader_contact::LeaderContact;
 use crate::member::MemberId;
 use crate::read::Reader;
 use crate::snapshot::{Received, SnapshotStore};
 use crate::threads;
+use crate::timing::AdaptiveTiming;
 use crate::types::{Consensus, LogId, TypeConfig};
 
 /// Handles incoming calls for one member.
@@ -36,7 +36,7 @@ pub(crate) struct Server {
     pub(crate) heard: Arc<Mutex<LeaderContact>>,
     /// Wakes the election timer when this member should campaign immediately.
     pub(crate) called: Arc<Notify>,
-    pub(crate) timing: Timing,
+    pub(crate) timing: AdaptiveTiming,
 }
 
 /// A snapshot that is being received.
@@ -46,6 +46,22 @@ pub(crate) struct Incoming {
     file: Received,
     /// Number of bytes received.
     bytes: u64,
+}
+
+/// Counts a leader's message as unanswered until it is dropped.
+struct Unanswered<'a>(&'a Server);
+
+impl<'a> Unanswered<'a> {
+    fn new(server: &'a Server) -> Self {
+        server.heard().unanswered += 1;
+        Self(server)
+    }
+}
+
+impl Drop for Unanswered<'_> {
+    fn drop(&mut self) {
+        self.0.heard().unanswered -= 1;
+    }
 }
 
 impl Server {
@@ -71,6 +87,7 @@ impl Server {
                 if !self.heard().on_leader_message(request.from, clock::now()) {
                     return Err(Refusal::NotNow);
                 }
+                let _unanswered = Unanswered::new(self);
                 let response = consensus.append_entries(append).await.map_err(refusal)?;
                 self.hear(request.from, &response, is_heartbeat, last);
                 Ok(Response::Append(response))
@@ -90,6 +107,9 @@ impl Server {
                 })
             }
             RequestBody::Snapshot(piece) => self.receive_chunk(request.from, piece).await,
+            RequestBody::Probe => Ok(Response::Probe {
+                flush: self.timing.flush_time(),
+            }),
             RequestBody::ReadIndex => match self.reader.confirm().await {
                 Ok(index) => Ok(Response::ReadIndex(index)),
                 Err(ReadError::NotLeader { leader }) => Err(Refusal::NotLeader { leader }),
@@ -149,7 +169,7 @@ impl Server {
             if !is_wanted && !heard.is_silent_since(asked) {
                 return Err(Refusal::NotNow);
             }
-            heard.yields(from > self.id, clock::now() + self.timing.lease);
+            heard.yields(from > self.id, clock::now() + self.timing.current().lease);
         }
         Ok(response)
     }
@@ -167,7 +187,7 @@ impl Server {
         response.vote_granted = last >= response.last_log_id;
         let mut heard = self.heard();
         if response.vote_granted {
-            heard.yields(from > self.id, clock::now() + self.timing.lease);
+            heard.yields(from > self.id, clock::now() + self.timing.current().lease);
         } else {
             heard.calls();
             self.called.notify_one();
@@ -181,7 +201,7 @@ impl Server {
             return Err(Refusal::NotNow);
         }
         // If this member is the leader, its own lease must have expired too.
-        let is_over = heard.is_over(now, &self.timing) && !self.leads(&heard, now);
+        let is_over = heard.is_over(now, &self.timing.current()) && !self.leads(&heard, now);
         if is_over || request.leadership_transfer {
             Ok(())
         } else {
@@ -192,13 +212,13 @@ impl Server {
     /// Returns whether this member is the leader and either has a recent quorum acknowledgement or
     /// was only just elected.
     fn leads(&self, heard: &LeaderContact, now: Instant) -> bool {
-        let metrics = self.consensus.metrics();
+        let (timing, metrics) = (self.timing.current(), self.consensus.metrics());
         let metrics = metrics.borrow_watched();
         let answered = metrics.last_quorum_acked.as_ref();
         metrics.state == ServerState::Leader
             && match answered {
-                Some(at) => at.elapsed() < self.timing.lease,
-                None => heard.may_be_new(now, &self.timing),
+                Some(at) => at.elapsed() < timing.lease,
+                None => heard.may_be_new(now, &timing),
             }
     }
 
@@ -231,6 +251,7 @@ impl Server {
         if !self.heard().on_leader_message(from, clock::now()) {
             return Err(Refusal::NotNow);
         }
+        let _unanswered = Unanswered::new(self);
         let response = self
             .consensus
             .install_full_snapshot(vote, openraft::Snapshot { meta, snapshot })

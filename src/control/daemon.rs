@@ -205,6 +205,11 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
         None
     }
 
+    /// Returns the election timeout that this node's manager uses now, if it runs one.
+    fn election_timeout(&self) -> Option<std::time::Duration> {
+        None
+    }
+
     /// Returns the trace collector, if one is configured.
     fn traces(&self) -> Option<Target> {
         None

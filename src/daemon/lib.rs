@@ -24,6 +24,7 @@ use swarmr_agent::TaskSockets;
 use swarmr_io::clock::{Clock, SystemClock};
 use swarmr_io::http::Target;
 use swarmr_net::identity::NodeIdentity;
+use swarmr_raft::Timing;
 use swarmr_spec::Nanos;
 use swarmr_state::{ClusterVersion, State};
 use swarmr_ui::WebUi;
@@ -52,6 +53,8 @@ pub(crate) struct Daemon {
     disk: StateDirectory,
     engine: Engine,
     clock: Arc<dyn Clock>,
+    /// The shortest timing of a manager on this host.
+    raft_timing: Timing,
     certificate_life: Option<Nanos>,
     is_alongside_swarm: bool,
     /// The address that serves `/metrics` without authentication.
@@ -80,6 +83,15 @@ pub fn saved_identity(state_dir: &Path) -> anyhow::Result<Option<NodeIdentity>> 
 
 /// Runs the daemon until it receives a signal or fails.
 pub fn run(options: DaemonOptions) -> anyhow::Result<()> {
+    run_with_min_election_timeout(options, Duration::ZERO)
+}
+
+/// Like [`run`]. A manager waits at least `timeout` for its leader before it starts an election.
+pub fn run_with_min_election_timeout(
+    options: DaemonOptions,
+    timeout: Duration,
+) -> anyhow::Result<()> {
+    let raft_timing = Timing::lan().with_lease_at_least(timeout);
     logging::start(&options.log_level, options.log_format)?;
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(worker_threads())
@@ -87,7 +99,7 @@ pub fn run(options: DaemonOptions) -> anyhow::Result<()> {
         .on_thread_start(raise_priority)
         .build()
         .context("cannot start the async runtime")?
-        .block_on(serve(options))
+        .block_on(serve(options, raft_timing))
 }
 
 /// Returns the number of runtime threads: half of the cores, which leaves the rest to containers.
@@ -107,7 +119,7 @@ fn raise_priority() {
     }
 }
 
-async fn serve(options: DaemonOptions) -> anyhow::Result<()> {
+async fn serve(options: DaemonOptions, raft_timing: Timing) -> anyhow::Result<()> {
     let disk = StateDirectory::open(&options.state_dir)?;
     let mut engine = Engine::connect(&options, &disk).await?;
     let listener = socket::listen(&options.socket, &options.group)?;
@@ -129,6 +141,7 @@ async fn serve(options: DaemonOptions) -> anyhow::Result<()> {
         disk,
         engine,
         clock: Arc::new(SystemClock),
+        raft_timing,
         certificate_life: options.certificate_life,
         is_alongside_swarm: options.alongside_swarm,
         metrics: options.metrics,

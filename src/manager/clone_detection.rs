@@ -22,9 +22,11 @@ use crate::returning::is_impostor;
 use crate::session::send_final;
 use crate::store::Store;
 
-/// Deadline for one probe. Together with `PAUSE`, it is shorter than the time after which the
+/// Deadline for one probe, in addition to its round trips. Together with `PAUSE`, it is shorter than the time after which the
 /// waiting agent gives up on the leader.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+/// A probe takes two round trips to connect and one for its request.
+const PROBE_ROUND_TRIPS: u32 = 3;
 /// Number of unanswered probes after which the caller is accepted as the node.
 const ATTEMPTS: u32 = 5;
 const PAUSE: Duration = Duration::from_millis(200);
@@ -68,7 +70,8 @@ pub(crate) async fn reject_if_clone(
             .close("the key does not match the node's registered key");
         return true;
     }
-    if !is_twin && !is_clone(store, node, description.start, caller.sender).await {
+    let deadline = PROBE_TIMEOUT + caller.connection.rtt() * PROBE_ROUND_TRIPS;
+    if !is_twin && !is_clone(store, node, description.start, deadline, caller.sender).await {
         return caller.connection.lost().is_some();
     }
     // A daemon that restarted in the meantime is not a clone.
@@ -94,13 +97,19 @@ pub(crate) async fn reject_if_clone(
 
 /// Returns whether the node is alive at its address with another start ID, which makes the caller a
 /// clone.
-async fn is_clone(store: &Store, node: &Node, start: u64, sender: &mut FramedSender) -> bool {
+async fn is_clone(
+    store: &Store,
+    node: &Node,
+    start: u64,
+    deadline: Duration,
+    sender: &mut FramedSender,
+) -> bool {
     let known = node.description.start;
     if start == 0 || known == 0 || start == known {
         return false;
     }
     for _ in 0..ATTEMPTS {
-        let found = start_of(store.pool().door(), node.id, &node.addr, PROBE_TIMEOUT).await;
+        let found = start_of(store.pool().door(), node.id, &node.addr, deadline).await;
         if found == Some(start) || found.is_none() && node.is_down() {
             return false;
         }

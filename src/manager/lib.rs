@@ -59,11 +59,13 @@ use self::store::Store;
 use self::transport::QuicTransport;
 use self::unresponsive::Missing;
 
-/// Entries between snapshots; the same as Docker's default.
+/// Entries between snapshots, unless they are large; the same as Docker's default.
 const SNAPSHOT_EVERY: u64 = 10_000;
 /// Log entries that are kept although a snapshot covers them, so that lagging members can catch up
 /// from the log.
 const KEEP_BEHIND: u64 = 5_000;
+/// Size of a log segment. The log is compacted when it has grown by two of them, and at most one
+/// segment's worth of entries is kept behind a snapshot.
 pub const SEGMENT_BYTES: u64 = 16 << 20;
 /// Deadline for the manager's tasks to exit during shutdown.
 const STOP_DEADLINE: Duration = Duration::from_secs(3);

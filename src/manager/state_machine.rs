@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use swarmr_net::in_words;
-use swarmr_raft::Machine;
+use swarmr_raft::{Machine, SnapshotEncoder};
 use swarmr_state::encoding::codec;
 use swarmr_state::{Command, State};
 use tokio::sync::watch;
@@ -54,8 +54,18 @@ impl Machine for StateMachine {
         Box::new(move || state.to_snapshot().map_err(io::Error::other))
     }
 
-    fn restore(&mut self, _last_index: u64, bytes: &[u8]) -> io::Result<()> {
-        let state = State::from_snapshot(bytes).map_err(io::Error::other)?;
+    fn restore(&mut self, last_index: u64, mut bytes: &[u8]) -> io::Result<()> {
+        self.restore_from(last_index, &mut bytes)
+    }
+
+    fn snapshot_encoder(&self) -> SnapshotEncoder {
+        let state = self.state.clone();
+        let failed = |error| io::Error::other(in_words(&error));
+        Box::new(move |output| state.write_snapshot(output).map_err(failed))
+    }
+
+    fn restore_from(&mut self, _last_index: u64, input: &mut dyn io::Read) -> io::Result<()> {
+        let state = State::read_snapshot(input).map_err(io::Error::other)?;
         state.check_level().map_err(refuse)?;
         self.state = state;
         Ok(())

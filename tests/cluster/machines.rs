@@ -1,6 +1,9 @@
-//! Tests how a cluster handles hosts with nearly full disks or wrong clocks.
+//! Tests how a cluster handles hosts with nearly full disks, wrong clocks or a slow network.
+
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use serde_json::json;
 use testhosts::{Host, Hosts, Output, Setup, config_body, eventually};
 
 use super::look::{BOUNDED, SOON, all_run, spread, text};
@@ -118,4 +121,63 @@ fn while_most_managers_disks_are_nearly_full_only_what_can_wait_waits() {
     let again = || api.create_config("with-room-again");
     eventually("everything is written again", SOON, again).unwrap();
     status_says(node, "behind the leader's").unwrap();
+}
+
+#[test]
+fn removed_configs_give_their_disk_space_back() {
+    let hosts = Hosts::new(&Setup::swarmr(1, env!("CARGO_BIN_EXE_swarmr"))).unwrap();
+    let host = &hosts[0];
+    // The disk has only 14 MiB more than a manager requires.
+    let mount = format!("mkdir -p {DISK} && mount -t tmpfs -o size=270m,mode=700 disk {DISK}");
+    host.sh(&mount).unwrap().ok().unwrap();
+    host.start_daemon_alone(&[]).unwrap();
+    run(host, &format!("init --advertise-addr {}", host.address())).unwrap();
+    let api = host.swarmr_api().unwrap().within(BOUNDED);
+    let large = json!({"Name": "large", "Data": "AAAA".repeat(330_000)});
+    for _ in 0..24 {
+        api.post("/configs/create", &large).unwrap();
+        api.delete("/configs/large").unwrap();
+    }
+    eventually("the log is compacted", SOON, || {
+        let used = host.sh(&format!("du -sm {DISK}/raft | cut -f1"))?.ok()?;
+        ensure!(used.parse::<u32>()? < 14, "{used} MiB");
+        Ok(())
+    })
+    .unwrap();
+    api.create_config("small").unwrap();
+}
+
+#[test]
+fn distant_managers_lengthen_their_election_timeout_and_elect_after_a_restart() {
+    let hosts = Hosts::new(&Setup::swarmr(2, env!("CARGO_BIN_EXE_swarmr"))).unwrap();
+    let (first, second) = (&hosts[0], &hosts[1]);
+    let start = || {
+        first.start_daemon_alone(&[]).unwrap();
+        let flags = ["--min-election-timeout=5s"];
+        second.start_daemon_alone(&flags).unwrap();
+    };
+    let one_way = Duration::from_millis(150);
+    let delayed = hosts.each(|host| host.delay_packets(one_way, &[first, second]));
+    delayed.unwrap();
+    start();
+    run(first, &format!("init --advertise-addr {}", first.address())).unwrap();
+    let token = run(first, "join-token -q manager").unwrap();
+    run(second, &format!("join --token {token} {}", first.address())).unwrap();
+    for (host, range) in [(first, 0.9..=4.0), (second, 5.0..=5.0)] {
+        eventually("the election timeout fits", SOON, || {
+            let metrics = host.swarmr_api()?.send("GET", "/metrics", "", b"")?.text();
+            let mut lines = metrics.lines();
+            let value =
+                lines.find_map(|it| it.strip_prefix("swarmr_raft_election_timeout_seconds "));
+            let seconds: f64 = value.context("no such metric")?.parse()?;
+            ensure!(range.contains(&seconds), "{seconds}");
+            host.swarmr_api()?.at_rest(2, 2)
+        })
+        .unwrap();
+    }
+
+    hosts.each(Host::kill_daemon).unwrap();
+    start();
+    let write = || second.swarmr_api()?.create_config("after-the-restart");
+    eventually("a write is accepted", SOON, write).unwrap();
 }

@@ -7,8 +7,8 @@ use std::time::Duration;
 use super::Absence;
 use crate::gossip::NodeId;
 
-/// Interval between kernel probes of an absent node. It is longer than a probe's deadline, so each
-/// probe ends before the next begins.
+/// Interval between kernel probes of an absent node. An answer that arrives after the next probe
+/// has begun still counts.
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(400);
 /// Unanswered probes in a row after which a host counts as lost.
 const MISSES: u32 = 3;

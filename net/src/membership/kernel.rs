@@ -13,8 +13,9 @@ use tokio_util::task::TaskTracker;
 use super::driver::Input;
 use crate::gossip::NodeId;
 
-/// Deadline for a probed kernel to answer the TCP connection attempt, normally by refusing it.
-const DEADLINE: Duration = Duration::from_millis(250);
+/// Deadline for a probed kernel to answer the TCP connection attempt, normally by refusing it. It
+/// is twice the longest supported round trip, so that a distant host is not taken for a lost one.
+const DEADLINE: Duration = Duration::from_millis(600);
 /// Maximum number of concurrent probes. Further ones are skipped.
 const MAX_CONCURRENT: usize = 64;
 

@@ -161,6 +161,8 @@ async fn attempt(
         .await
         .map_err(|_| no_answer(address, call))?
         .map_err(explain)?;
+    // The peer has responded, so the attempt is not abandoned for the one round trip that is left.
+    let until = until.max(Instant::now() + quic.rtt() * 2);
     timeout_at(until, hello::receive(&quic))
         .await
         .map_err(|_| DialError::Timeout {

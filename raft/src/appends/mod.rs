@@ -11,7 +11,6 @@ use futures::future::BoxFuture;
 use futures::stream::{BoxStream, FuturesUnordered};
 use futures::{FutureExt as _, Stream, StreamExt as _, stream};
 use openraft::errors::RPCError;
-use openraft::network::RPCOption;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult};
 
 use crate::network::Link;
@@ -30,7 +29,6 @@ pub(crate) type Answer = Result<StreamAppendResult<TypeConfig>, RPCError<TypeCon
 
 struct Appends<'a, S> {
     link: &'a Link,
-    option: RPCOption,
     /// `None` once no more requests will be sent.
     requests: Option<S>,
     sent: FuturesUnordered<BoxFuture<'a, Answered>>,
@@ -60,11 +58,9 @@ struct Answered {
 pub(crate) fn send<'a>(
     link: &'a Link,
     requests: impl Stream<Item = Request> + Send + Unpin + 'a,
-    option: RPCOption,
 ) -> BoxStream<'a, Answer> {
     let appends = Appends {
         link,
-        option,
         requests: Some(requests),
         sent: FuturesUnordered::new(),
         has_entries: false,
@@ -104,7 +100,7 @@ impl<S: Stream<Item = Request> + Unpin> Appends<'_, S> {
                         self.told_with_entries = self.has_entries.then_some(told);
                         self.count += 1;
                         self.awaited.push((self.count, last(&request)));
-                        let answered = ask(self.link, self.count, request, self.option.clone());
+                        let answered = ask(self.link, self.count, request);
                         self.sent.push(answered.boxed());
                     }
                     None => self.requests = None,
@@ -159,10 +155,10 @@ async fn next(requests: Option<&mut (impl Stream<Item = Request> + Unpin)>) -> O
     }
 }
 
-async fn ask(link: &Link, number: u64, request: Request, option: RPCOption) -> Answered {
+async fn ask(link: &Link, number: u64, request: Request) -> Answered {
     let had_entries = !request.entries.is_empty();
     let (before, last) = (request.prev_log_id, last(&request));
-    let (answer, is_whole) = match link.append(request, option).await {
+    let (answer, is_whole) = match link.append(request).await {
         Ok(response) => {
             let is_cut =
                 matches!(&response, AppendEntriesResponse::PartialSuccess(taken) if *taken != last);

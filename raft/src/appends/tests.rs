@@ -15,6 +15,7 @@ use crate::config::Timing;
 use crate::member::Member;
 use crate::network::Network;
 use crate::status::Status;
+use crate::timing::AdaptiveTiming;
 use crate::transport::{CallKind, Transport, TransportError};
 use crate::types::{Contact, Entry, Payload, Vote, log_id};
 
@@ -56,7 +57,8 @@ impl Transport for Held {
 async fn link() -> (Network, Link, mpsc::UnboundedReceiver<Call>) {
     let (held, calls) = mpsc::unbounded_channel();
     let (_, status) = watch::channel(Status::unknown(1));
-    let mut network = Network::new(1, Timing::lan(), Arc::new(Held(held)), status);
+    let timing = AdaptiveTiming::new(Timing::lan(), Arc::default());
+    let mut network = Network::new(1, timing, Arc::new(Held(held)), status);
     let link = network.new_client(2, &Contact::default()).await;
     (network, link, calls)
 }
@@ -64,7 +66,7 @@ async fn link() -> (Network, Link, mpsc::UnboundedReceiver<Call>) {
 /// Sends `requests` and then stays pending forever.
 fn send_all<const N: usize>(link: &Link, requests: [Request; N]) -> BoxStream<'_, Answer> {
     let requests = stream::iter(requests).chain(stream::pending());
-    send(link, requests, RPCOption::new(Duration::from_secs(1)))
+    send(link, requests)
 }
 
 /// Builds a commit notification for a follower that has entry 5.

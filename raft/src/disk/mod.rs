@@ -48,6 +48,11 @@ pub trait Disk: Debug + Send + Sync + 'static {
     /// Makes the creations, renames and removals in a directory durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
+    /// Returns the free space on the file system of `dir`, if that is known.
+    fn free_bytes(&self, _dir: &Path) -> Option<u64> {
+        None
+    }
+
     /// Called when a sync of the log fails. The disk's content is then unknown and a retry may
     /// falsely succeed, so the process must exit and recover from the disk on restart.
     fn sync_failed(&self, error: &io::Error);

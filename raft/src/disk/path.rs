@@ -80,6 +80,10 @@ impl DiskPath {
         self.disk.sync_dir(&self.path)
     }
 
+    pub(crate) fn free_bytes(&self) -> Option<u64> {
+        self.disk.free_bytes(&self.path)
+    }
+
     pub(crate) fn sync_failed(&self, error: &io::Error) {
         self.disk.sync_failed(error);
     }

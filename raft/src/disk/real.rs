@@ -7,7 +7,8 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
-use rustix::fs::{Advice, fadvise};
+use rustix::fs::{Advice, fadvise, statvfs};
+use rustix::process::geteuid;
 
 use super::{Disk, DiskFile, Open};
 
@@ -49,6 +50,17 @@ impl Disk for RealDisk {
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         File::open(dir)?.sync_all()
+    }
+
+    fn free_bytes(&self, dir: &Path) -> Option<u64> {
+        // Some file systems report no capacity.
+        let disk = statvfs(dir).ok().filter(|disk| disk.f_blocks > 0)?;
+        // Root can also use the reserved blocks.
+        let blocks = match geteuid().is_root() {
+            true => disk.f_bfree,
+            false => disk.f_bavail,
+        };
+        Some(blocks.saturating_mul(disk.f_frsize))
     }
 
     fn sync_failed(&self, error: &io::Error) {

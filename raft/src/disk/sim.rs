@@ -38,6 +38,7 @@ struct State {
     faults: Vec<(u64, Fault)>,
     fired: BTreeMap<Fault, u64>,
     is_full: bool,
+    free_bytes: Option<u64>,
     /// Number of the operation before which the process crashes.
     ends_before: Option<u64>,
     has_ended: bool,
@@ -117,6 +118,11 @@ impl SimDisk {
     /// Clears the [`Fault::Full`] condition.
     pub fn make_room(&self) {
         self.state().is_full = false;
+    }
+
+    /// Sets the free space that the disk reports. It does not limit writes.
+    pub fn set_free_bytes(&self, bytes: Option<u64>) {
+        self.state().free_bytes = bytes;
     }
 
     /// Blocks file syncs until the guard is dropped.
@@ -269,6 +275,10 @@ impl Disk for SimDisk {
             None => volume.sync_dir(dir),
             Some(_) => Ok(()),
         })
+    }
+
+    fn free_bytes(&self, _: &Path) -> Option<u64> {
+        self.state().free_bytes
     }
 
     fn sync_failed(&self, _: &io::Error) {

@@ -244,6 +244,18 @@ impl Index {
         ids
     }
 
+    /// Returns the approximate size of an entry, or `None` if it is not in the log.
+    pub(super) fn entry_bytes(&self, index: u64) -> Option<u64> {
+        let slot = self.slots.get(index.checked_sub(self.first)? as usize)?;
+        let written = slot.place.map(|place| u64::from(place.bytes));
+        written.or_else(|| slot.payload.as_ref().map(|payload| weight(payload) as u64))
+    }
+
+    pub(super) fn segment_files(&self) -> Vec<Arc<dyn DiskFile>> {
+        let segments = self.segments.values();
+        segments.map(|segment| segment.file.clone()).collect()
+    }
+
     pub(super) fn add_segment(&mut self, number: u64, file: Arc<dyn DiskFile>) {
         self.segments.insert(number, Segment { file, last: None });
     }

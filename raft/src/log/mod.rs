@@ -11,6 +11,7 @@ pub(crate) mod payload;
 mod record;
 mod recover;
 mod segment;
+mod space;
 mod stats;
 mod writer;
 
@@ -30,6 +31,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use self::index::{Found, Index};
 use self::record::Record;
+pub(crate) use self::space::LogSpace;
 use self::stats::Counters;
 pub use self::stats::LogStats;
 use self::writer::{Command, RecoveredEnd, Writer};
@@ -38,6 +40,7 @@ use crate::error::StartError;
 use crate::seal::Sealing;
 use crate::store_dir::at;
 use crate::threads::{Worker, blocking};
+use crate::timing::FlushTimes;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
 /// Size of the payload cache, which serves followers that are nearly up to date.
@@ -89,6 +92,10 @@ pub(crate) struct LogThread {
 }
 
 impl LogThread {
+    pub(crate) fn flush_times(&self) -> Arc<FlushTimes> {
+        self.counters.flush_times.clone()
+    }
+
     /// Returns a function that reads the writer's counters.
     pub(crate) fn stats(&self) -> impl Fn() -> LogStats + Send + Sync + 'static {
         let counters = self.counters.clone();

@@ -1,8 +1,11 @@
 //! Counters for the log's disk I/O.
 
 use std::array;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
+
+use crate::timing::FlushTimes;
 
 /// Histogram buckets for flush latency, from a fast disk to one slow enough to cause elections.
 const BOUNDS: [Duration; 12] = {
@@ -45,6 +48,7 @@ pub(super) struct Counters {
     flush_max_micros: AtomicU64,
     /// Number of flushes per bucket, not cumulative.
     flushes_between: [AtomicU64; BOUNDS.len()],
+    pub(super) flush_times: Arc<FlushTimes>,
 }
 
 impl Counters {

@@ -13,12 +13,16 @@ use super::record::{self, Location, Record};
 use super::recover::Recovered;
 use super::segment::{self, SEGMENT_HEADER_BYTES};
 use super::stats::Counters;
+use crate::clock;
 use crate::disk::{DiskFile, DiskPath, Open};
 use crate::seal::Seal;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
 /// Commands are gathered into one batch up to about this size.
 const BATCH_BYTES: usize = 4 << 20;
+
+/// A smaller segment may hold nothing but its head, so closing it early would free nothing.
+const MIN_CLOSED_BYTES: u64 = 1 << 10;
 
 /// A command for the writer. Commands take effect in the order in which they were sent.
 pub(super) enum Command {
@@ -37,6 +41,8 @@ pub(super) enum Command {
     Truncate(Option<LogId>),
     Committed(LogId),
     Purge(LogId),
+    /// Starts a new segment, unless the active one is nearly empty.
+    CloseSegment,
 }
 
 pub(super) struct Writer {
@@ -99,14 +105,24 @@ impl Writer {
             purged,
             committed,
         };
+        writer.counters.flush_times.begin(clock::now());
         writer.write(&writer.head())?;
+        writer.counters.flush_times.end(clock::now());
         Ok(writer)
     }
 
     /// Runs until all senders are dropped or a write fails.
     pub(super) async fn run(mut self, mut commands: mpsc::UnboundedReceiver<Command>) {
         while let Some(batch) = gather(&mut commands).await {
-            if let Err(error) = self.execute(batch) {
+            // A request to close the segment usually writes nothing, so it is no sample.
+            if !matches!(batch[..], [Command::CloseSegment]) {
+                self.counters.flush_times.begin(clock::now());
+            }
+            #[cfg(test)]
+            crate::sim::steps::flush_delay().await;
+            let executed = self.execute(batch);
+            self.counters.flush_times.end(clock::now());
+            if let Err(error) = executed {
                 tracing::error!(%error, file = %self.path().display(), "cannot write the log");
                 return;
             }
@@ -116,7 +132,7 @@ impl Writer {
     fn execute(&mut self, commands: Vec<Command>) -> io::Result<()> {
         let mut records = Vec::new();
         let mut waiting = Vec::new();
-        let mut purged = false;
+        let (mut purged, mut closes) = (false, false);
         for command in commands {
             match command {
                 Command::Append {
@@ -139,6 +155,7 @@ impl Writer {
                     records.push(Record::Purged(id));
                     purged = true;
                 }
+                Command::CloseSegment => closes = true,
             }
         }
         let result = self.write(&records);
@@ -146,7 +163,10 @@ impl Writer {
             waiter.tell(&result);
         }
         result?;
-        if purged {
+        if closes && self.offset >= MIN_CLOSED_BYTES.max(self.segment_bytes / 16) {
+            self.begin_segment()?;
+        }
+        if purged || closes {
             self.remove_unused()?;
         }
         Ok(())

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::ChangeMembers;
+use openraft::async_runtime::WatchReceiver as _;
 use openraft::type_config::TypeConfigExt as _;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
@@ -19,7 +20,9 @@ use crate::clock;
 use crate::config::Timing;
 use crate::error::MembershipError;
 use crate::member::{Member, MemberId};
+use crate::snapshot::SnapshotStore;
 use crate::status::Status;
+use crate::timing::AdaptiveTiming;
 use crate::types::{Consensus, Contact, TypeConfig};
 
 type Change = ChangeMembers<MemberId, Contact>;
@@ -29,7 +32,8 @@ type Change = ChangeMembers<MemberId, Contact>;
 pub(crate) struct Members {
     id: MemberId,
     consensus: Consensus,
-    timing: Timing,
+    timing: AdaptiveTiming,
+    snapshots: Arc<SnapshotStore>,
     runtime: Handle,
     /// A single permit, held by the change in progress.
     turn: Arc<Semaphore>,
@@ -41,7 +45,8 @@ impl Members {
     pub(crate) fn new(
         id: MemberId,
         consensus: Consensus,
-        timing: Timing,
+        timing: AdaptiveTiming,
+        snapshots: Arc<SnapshotStore>,
         runtime: Handle,
         pause: watch::Sender<bool>,
     ) -> Self {
@@ -49,10 +54,20 @@ impl Members {
             id,
             consensus,
             timing,
+            snapshots,
             runtime,
             turn: Arc::new(Semaphore::new(1)),
             pause: Arc::new(pause),
         }
+    }
+
+    fn timing(&self) -> Timing {
+        self.timing.current()
+    }
+
+    /// Returns the time that sending the snapshot may take, at 1 MB/s.
+    fn transfer_time(&self) -> Duration {
+        Duration::from_micros(self.snapshots.newest_bytes())
     }
 
     /// Adds a member as a learner, and promotes it to voter once it has caught up.
@@ -62,7 +77,7 @@ impl Members {
         deadline: Duration,
     ) -> Result<(), MembershipError> {
         let this = self.clone();
-        let limit = deadline + self.timing.patience();
+        let limit = deadline + self.transfer_time() + self.timing().patience();
         self.in_turn(limit, async move { this.do_add(member, deadline).await })
             .await
     }
@@ -70,7 +85,7 @@ impl Members {
     /// Adds a non-voting member.
     pub(crate) async fn add_learner(&self, member: Member) -> Result<(), MembershipError> {
         let this = self.clone();
-        self.in_turn(self.timing.patience(), async move {
+        self.in_turn(self.timing().patience(), async move {
             this.settle().await?;
             this.do_add_learner(&member).await
         })
@@ -84,7 +99,7 @@ impl Members {
         deadline: Duration,
     ) -> Result<(), MembershipError> {
         let this = self.clone();
-        let limit = deadline + self.timing.patience();
+        let limit = deadline + self.transfer_time() + self.timing().patience();
         self.in_turn(limit, async move {
             this.settle().await?;
             this.do_promote(id, deadline).await
@@ -94,7 +109,7 @@ impl Members {
 
     pub(crate) async fn remove(&self, id: MemberId) -> Result<(), MembershipError> {
         let this = self.clone();
-        self.in_turn(self.timing.patience() * 2, async move {
+        self.in_turn(self.timing().patience() * 2, async move {
             this.do_remove(id).await
         })
         .await
@@ -102,7 +117,7 @@ impl Members {
 
     pub(crate) async fn update_addr(&self, member: Member) -> Result<(), MembershipError> {
         let this = self.clone();
-        self.in_turn(self.timing.patience(), async move {
+        self.in_turn(self.timing().patience(), async move {
             let status = this.settle().await?;
             let known = status
                 .member(member.id)
@@ -122,10 +137,9 @@ impl Members {
     /// Transfers leadership to `to`, or by default to the most up-to-date voter.
     pub(crate) async fn transfer(&self, to: Option<MemberId>) -> Result<(), MembershipError> {
         let this = self.clone();
-        self.in_turn(
-            self.timing.patience(),
-            async move { this.do_transfer(to).await },
-        )
+        self.in_turn(self.timing().patience(), async move {
+            this.do_transfer(to).await
+        })
         .await
     }
 
@@ -133,7 +147,7 @@ impl Members {
     pub(crate) async fn finish_abandoned_changes(self, mut status: watch::Receiver<Status>) {
         let half_done = |status: &Status| status.is_leader() && status.changing;
         while status.wait_for(half_done).await.is_ok() {
-            tokio::time::sleep(self.timing.election_max * 3).await;
+            tokio::time::sleep(self.timing().election_max * 3).await;
             if !half_done(&status.borrow()) {
                 continue;
             }
@@ -142,6 +156,29 @@ impl Members {
             };
             if let Err(error) = self.settle().await {
                 tracing::debug!(%error, "cannot complete an interrupted membership change yet");
+            }
+        }
+    }
+
+    /// Makes a leader step down once its own removal is committed. openraft first transfers
+    /// leadership, but then waits for the longest possible lease. Runs until the member stops.
+    pub(crate) async fn step_down_when_removed(self, mut status: watch::Receiver<Status>) {
+        let is_removed = |status: &Status| status.is_leader() && status.member(self.id).is_none();
+        while status.wait_for(is_removed).await.is_ok() {
+            let seen = self.consensus.server_metrics().borrow_watched().clone();
+            tokio::time::sleep(self.timing().election_max / 2).await;
+            if seen.committed_membership_config != seen.membership_config {
+                continue;
+            }
+            // openraft ignores this if the vote or the membership has changed meanwhile.
+            let (vote, membership) = (Some(seen.vote), *seen.membership_config.log_id());
+            let trigger = self.consensus.trigger();
+            if trigger
+                .refresh_server_state(vote, membership)
+                .await
+                .is_err()
+            {
+                return;
             }
         }
     }
@@ -204,19 +241,37 @@ impl Members {
         if status.member(id).is_none() {
             return Err(MembershipError::UnknownMember(id));
         }
-        let goal = status.last_log;
-        self.until(deadline, |status| {
-            status
-                .peers
-                .get(&id)
-                .is_some_and(|peer| peer.matched >= goal)
-        })
-        .await?
-        .ok_or(MembershipError::NotCaughtUp(id))?;
+        self.await_catch_up(id, status.last_log, deadline).await?;
         let mut voters: BTreeSet<MemberId> = status.members.iter().map(|m| m.id).collect();
         voters.insert(id);
         self.check_quorum(&voters).await?;
         self.change(Change::AddVoterIds(BTreeSet::from([id]))).await
+    }
+
+    /// Waits until a learner has the entry `goal`. A learner that keeps responding gets additional
+    /// time for the snapshot, or the deadline would limit the size of the state.
+    async fn await_catch_up(
+        &self,
+        id: MemberId,
+        goal: Option<u64>,
+        deadline: Duration,
+    ) -> Result<(), MembershipError> {
+        let has_caught_up = |status: &Status| {
+            let peer = status.peers.get(&id);
+            peer.is_some_and(|peer| peer.matched >= goal)
+        };
+        let (mut wait, mut extra) = (deadline, self.transfer_time());
+        loop {
+            let since = clock::now();
+            if self.until(wait, has_caught_up).await?.is_some() {
+                return Ok(());
+            }
+            wait = extra.min(deadline);
+            extra -= wait;
+            if wait.is_zero() || !self.answered(&self.status(), id, since) {
+                return Err(MembershipError::NotCaughtUp(id));
+            }
+        }
     }
 
     async fn do_remove(&self, id: MemberId) -> Result<(), MembershipError> {
@@ -252,7 +307,7 @@ impl Members {
         let _paused = Paused::new(&self.pause);
         // Proposals are paused, so the target can catch up completely.
         let now = clock::now();
-        self.until(self.timing.election_max * 3, |status| {
+        self.until(self.timing().election_max * 3, |status| {
             let peer = status.peers.get(&target);
             self.answered(status, target, now)
                 && peer.is_some_and(|peer| peer.matched >= status.last_log)
@@ -265,7 +320,7 @@ impl Members {
             .await
             .map_err(|_| MembershipError::Stopped)?;
         let moved = self
-            .wait(self.timing.election_max * 5, |status| {
+            .wait(self.timing().election_max * 5, |status| {
                 let leader = status.leader.as_ref().map(|leader| leader.id);
                 !status.is_leader() && leader.is_some_and(|leader| leader != self.id)
             })
@@ -276,7 +331,7 @@ impl Members {
 
     /// Returns the responsive voter with the longest log. Ties go to the lowest ID.
     fn best_successor(&self, status: &Status) -> Result<MemberId, MembershipError> {
-        let lately = clock::now().checked_sub(self.timing.election_max * 2);
+        let lately = clock::now().checked_sub(self.timing().election_max * 2);
         let others = status.members.iter().map(|member| member.id);
         others
             .filter(|id| *id != self.id)
@@ -303,7 +358,7 @@ impl Members {
             all.filter(|id| !self.answered(status, *id, now)).collect()
         };
         let enough = |status: &Status| (voters.len() - silent(status).len()) * 2 > voters.len();
-        match self.until(self.timing.election_max * 2, enough).await? {
+        match self.until(self.timing().election_max * 2, enough).await? {
             Some(_) => Ok(()),
             None => Err(MembershipError::WouldLoseQuorum {
                 silent: silent(&self.status()).into_iter().collect(),

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use super::{Change, Members};
 use crate::error::MembershipError;
+use crate::quorum_contact;
 use crate::read::leader_of;
 use crate::status::Status;
 use crate::types::TypeConfig;
@@ -26,7 +27,7 @@ impl Members {
             return Ok(status);
         }
         self.change(Change::AddVoterIds(BTreeSet::new())).await?;
-        self.until(self.timing.patience(), |status| !status.changing)
+        self.until(self.timing().patience(), |status| !status.changing)
             .await?
             .ok_or(MembershipError::Unknown)?;
         self.leading()
@@ -34,8 +35,15 @@ impl Members {
 
     /// Performs one change, through both phases of joint consensus.
     pub(super) async fn change(&self, change: Change) -> Result<(), MembershipError> {
-        let give_up = Instant::now() + self.timing.patience();
+        let give_up = Instant::now() + self.timing().patience();
         loop {
+            if quorum_contact::is_lost(&self.consensus, &self.timing()) {
+                if Instant::now() >= give_up {
+                    return Err(MembershipError::NoQuorum);
+                }
+                tokio::time::sleep(RETRY_PAUSE).await;
+                continue;
+            }
             let error = match self
                 .consensus
                 .change_membership(change.clone(), false)

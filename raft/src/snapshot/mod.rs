@@ -1,5 +1,5 @@
 //! Snapshot files. Each is written to a temporary file, synced and renamed, so a crash leaves
-//! either the old or the new one. The newest two are kept.
+//! either the old or the new one. At most the newest two are kept.
 //!
 //! ```text
 //!  0 "RAFTSNAP"            20 length of state u64
@@ -9,10 +9,14 @@
 //! ```
 //! Members send each other the same bytes. On disk they are wrapped in a `sealed_file`.
 
-use std::io;
+mod stream;
+
+use std::io::{self, BufWriter, Write};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
+pub(crate) use self::stream::StateReader;
+use self::stream::{PIECE_BYTES, StateWriter};
 use crate::disk::{DiskFile, DiskPath, Open};
 use crate::error::StartError;
 use crate::log::payload;
@@ -94,14 +98,27 @@ impl SnapshotFile {
         })
     }
 
-    /// Reads and verifies the whole snapshot. Blocks on the disk.
-    pub(crate) fn load(&self) -> io::Result<(SnapshotMeta, Vec<u8>)> {
+    /// Returns the metadata and a stream of the state. Blocks on the disk.
+    pub(crate) fn open_state(&self) -> io::Result<(SnapshotMeta, StateReader)> {
         let (meta, head) = self.check_head()?;
-        let state = self.piece(head.state_at, usize::MAX)?;
-        if state.len() as u64 != head.state_bytes || crc32c::crc32c(&state) != head.state_sum {
-            return Err(self.bad("its state fails the checksum"));
-        }
-        Ok((meta, state))
+        Ok((meta, StateReader::new(self.clone(), head)?))
+    }
+
+    /// Verifies the whole snapshot. Blocks on the disk.
+    fn verify(&self) -> io::Result<SnapshotMeta> {
+        self.copy_state(&mut io::sink())
+    }
+
+    fn copy_state(&self, output: &mut dyn Write) -> io::Result<SnapshotMeta> {
+        let (meta, mut state) = self.open_state()?;
+        io::copy(&mut state, output)?;
+        Ok(meta)
+    }
+
+    #[cfg(test)]
+    pub(crate) fn load(&self) -> io::Result<(SnapshotMeta, Vec<u8>)> {
+        let mut state = Vec::new();
+        Ok((self.copy_state(&mut state)?, state))
     }
 
     fn check_head(&self) -> io::Result<(SnapshotMeta, Head)> {
@@ -136,6 +153,7 @@ impl SnapshotFile {
     }
 }
 
+#[derive(Debug)]
 struct Head {
     state_at: u64,
     state_bytes: u64,
@@ -198,11 +216,12 @@ impl SnapshotStore {
     /// Verifies a stored snapshot, and rewrites it if its encryption is out of date.
     fn examine(&self, path: &DiskPath) -> io::Result<(SnapshotMeta, SnapshotFile)> {
         let file = SnapshotFile::open(path.clone(), self.sealing.as_ref())?;
-        let (meta, state) = file.load()?;
+        let meta = file.verify()?;
         if file.file.is_current() {
             return Ok((meta, file));
         }
-        self.write(&meta, &state)?.rename(path)?;
+        let copy = |output: &mut dyn Write| file.copy_state(output).map(drop);
+        self.write(&meta, copy)?.rename(path)?;
         self.dir.sync_dir()?;
         let file = SnapshotFile::open(path.clone(), self.sealing.as_ref())?;
         Ok((meta, file))
@@ -212,20 +231,60 @@ impl SnapshotStore {
         self.newest.lock().expect("lock poisoned").clone()
     }
 
+    /// Returns the size of the newest snapshot, or 0 if there is none.
+    pub(crate) fn newest_bytes(&self) -> u64 {
+        let newest = self.newest.lock().expect("lock poisoned");
+        newest.as_ref().map_or(0, |(_, file)| file.bytes())
+    }
+
     /// Writes a snapshot, which becomes the current one unless a newer one exists. Blocks on the
     /// disk.
     pub(crate) fn save(&self, meta: &SnapshotMeta, state: &[u8]) -> io::Result<SnapshotFile> {
-        self.put_in_place(meta, &self.write(meta, state)?)
+        self.save_with(meta, |output| output.write_all(state))
+    }
+
+    /// Like `save`, with a state that `encode` streams.
+    pub(crate) fn save_with(
+        &self,
+        meta: &SnapshotMeta,
+        encode: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+    ) -> io::Result<SnapshotFile> {
+        self.put_in_place(meta, &self.write(meta, encode)?)
     }
 
     /// Writes a snapshot to a temporary file.
-    fn write(&self, meta: &SnapshotMeta, state: &[u8]) -> io::Result<DiskPath> {
+    fn write(
+        &self,
+        meta: &SnapshotMeta,
+        encode: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+    ) -> io::Result<DiskPath> {
         let temporary = self.dir.join(format!("{}.part", file_name(meta)));
-        let mut writer = self.writer(temporary.open(Open::Empty)?)?;
-        writer.append(&encode_head(meta, state))?;
-        writer.append(state)?;
-        writer.finish()?;
+        let writer = self.writer(temporary.open(Open::Empty)?);
+        if let Err(error) = writer.and_then(|writer| write_file(writer, meta, encode)) {
+            // The disk may be full. If this fails too, the next startup removes the file.
+            let _ = temporary.remove();
+            return Err(error);
+        }
         Ok(temporary)
+    }
+
+    /// Deletes the snapshots before the newest. One is kept as a fallback if the log, which begins
+    /// at `log_begins`, continues it and it is at most `max_bytes` long. Blocks on the disk.
+    pub(crate) fn remove_older(&self, log_begins: u64, max_bytes: u64) -> io::Result<()> {
+        let _names = self.names.lock().expect("lock poisoned");
+        let Some((_, newest)) = self.newest() else {
+            return Ok(());
+        };
+        let first_usable = format!("{:016x}", log_begins.saturating_sub(1));
+        for path in self.paths()? {
+            if path.name() < newest.path.name()
+                && (path.name() < Some(&first_usable)
+                    || path.open(Open::Read)?.length()? > max_bytes)
+            {
+                path.remove()?;
+            }
+        }
+        Ok(())
     }
 
     fn writer(&self, file: Arc<dyn DiskFile>) -> io::Result<SealedWriter> {
@@ -233,19 +292,14 @@ impl SnapshotStore {
     }
 
     /// Makes a received file the newest snapshot. Blocks on the disk.
-    pub(crate) fn adopt(
-        &self,
-        meta: &SnapshotMeta,
-        received: &SnapshotFile,
-        state: &[u8],
-    ) -> io::Result<()> {
+    pub(crate) fn adopt(&self, meta: &SnapshotMeta, received: &SnapshotFile) -> io::Result<()> {
         if received.path.as_path() == self.dir.join(file_name(meta)).as_path() {
             return Ok(());
         }
         if received.received.is_some() && received.path.parent().as_path() == self.dir.as_path() {
             self.put_in_place(meta, &received.path)?;
         } else {
-            self.save(meta, state)?;
+            self.save_with(meta, |output| received.copy_state(output).map(drop))?;
         }
         Ok(())
     }
@@ -270,8 +324,7 @@ impl SnapshotStore {
         let received = Arc::new(received);
         let mut file = SnapshotFile::open(received.path.clone(), self.sealing.as_ref())?;
         file.received = Some(received);
-        let (meta, _) = file.load()?;
-        Ok((meta, file))
+        Ok((file.verify()?, file))
     }
 
     fn put_in_place(&self, meta: &SnapshotMeta, temporary: &DiskPath) -> io::Result<SnapshotFile> {
@@ -326,7 +379,28 @@ fn file_name(meta: &SnapshotMeta) -> String {
     format!("{index:016x}-{term:016x}-{leader:016x}.snap")
 }
 
-fn encode_head(meta: &SnapshotMeta, state: &[u8]) -> Vec<u8> {
+fn write_file(
+    mut file: SealedWriter,
+    meta: &SnapshotMeta,
+    encode: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+) -> io::Result<()> {
+    // The state's length and checksum are filled in once they are known.
+    file.append(&encode_head(meta, 0, 0))?;
+    let mut state = StateWriter {
+        file: &mut file,
+        bytes: 0,
+        sum: 0,
+    };
+    let mut buffered = BufWriter::with_capacity(PIECE_BYTES, &mut state);
+    encode(&mut buffered)?;
+    buffered.flush()?;
+    drop(buffered);
+    let head = encode_head(meta, state.bytes, state.sum);
+    file.overwrite_start(&head[..HEADER_BYTES])?;
+    file.finish()
+}
+
+fn encode_head(meta: &SnapshotMeta, state_bytes: u64, state_sum: u32) -> Vec<u8> {
     let mut encoded = Vec::new();
     payload::encode_meta(meta, &mut encoded);
     let meta_bytes = u32::try_from(encoded.len()).expect("snapshot metadata fits in u32");
@@ -335,8 +409,8 @@ fn encode_head(meta: &SnapshotMeta, state: &[u8]) -> Vec<u8> {
     head.extend_from_slice(&VERSION.to_le_bytes());
     head.extend_from_slice(&meta_bytes.to_le_bytes());
     head.extend_from_slice(&[0; 4]);
-    head.extend_from_slice(&(state.len() as u64).to_le_bytes());
-    head.extend_from_slice(&crc32c::crc32c(state).to_le_bytes());
+    head.extend_from_slice(&state_bytes.to_le_bytes());
+    head.extend_from_slice(&state_sum.to_le_bytes());
     let sum = crc32c::crc32c_append(crc32c::crc32c(&head), &encoded);
     head.extend_from_slice(&sum.to_le_bytes());
     head.extend_from_slice(&encoded);

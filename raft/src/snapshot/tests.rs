@@ -133,7 +133,7 @@ fn received_snapshot_is_installed_or_cleaned_up() {
         let error = store.received(damaged).err().unwrap();
         assert!(error.to_string().contains("not a snapshot file"), "{error}");
         if adopted {
-            store.adopt(&described, &file, b"twenty").unwrap();
+            store.adopt(&described, &file).unwrap();
         }
         drop(file);
         let files = fs::read_dir(here.path()).unwrap().count();
@@ -144,7 +144,7 @@ fn received_snapshot_is_installed_or_cleaned_up() {
 
 #[test]
 fn a_snapshot_has_these_bytes_on_disk() {
-    let head = encode_head(&meta(2), b"state");
+    let head = encode_head(&meta(2), 5, crc32c::crc32c(b"state"));
     let mut described = Vec::new();
     payload::encode_meta(&meta(2), &mut described);
     let fixed = [
@@ -167,4 +167,53 @@ fn an_older_snapshot_does_not_replace_a_newer_one() {
     store.save(&meta(20), b"twenty").unwrap();
     store.save(&meta(10), b"ten").unwrap();
     assert_eq!(store.newest().unwrap().0, meta(20));
+}
+
+#[test]
+fn a_state_of_many_pieces_is_streamed_and_checked_at_its_end() {
+    let state: Vec<u8> = (0..3 * PIECE_BYTES + 7)
+        .map(|at| (at / 251) as u8)
+        .collect();
+    let encode = |output: &mut dyn Write| state.chunks(999).try_for_each(|it| output.write_all(it));
+    let (sealed, plain) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    open(sealed.path(), 0)
+        .unwrap()
+        .save_with(&meta(10), encode)
+        .unwrap();
+    let (_, file) = open(sealed.path(), 11).unwrap().newest().unwrap();
+    assert!(file.load().unwrap() == (meta(10), state.clone()));
+
+    let store = SnapshotStore::open(&plain.path().into(), 0, None).unwrap();
+    let file = store.save_with(&meta(10), encode).unwrap();
+    let mut bytes = fs::read(&file.path).unwrap();
+    bytes[PIECE_BYTES] ^= 1;
+    fs::write(&file.path, bytes).unwrap();
+    let error = file.load().map(drop).unwrap_err().to_string();
+    assert!(error.contains("its state fails the checksum"), "{error}");
+}
+
+#[test]
+fn a_failed_snapshot_leaves_no_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path(), 0).unwrap();
+    let saved = store.save_with(&meta(10), |_| Err(io::ErrorKind::StorageFull.into()));
+    assert_eq!(saved.unwrap_err().kind(), io::ErrorKind::StorageFull);
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
+}
+
+#[test]
+fn the_previous_snapshot_stays_only_while_it_is_usable_and_small() {
+    for (log_begins, max_bytes, left) in [(11, 1_000, 2), (12, 1_000, 1), (11, 10, 1), (21, 0, 1)] {
+        let dir = tempfile::tempdir().unwrap();
+        let store = open(dir.path(), 0).unwrap();
+        store.save(&meta(10), b"ten").unwrap();
+        store.save(&meta(20), b"twenty").unwrap();
+        store.remove_older(log_begins, max_bytes).unwrap();
+        assert_eq!(
+            store.paths().unwrap().len(),
+            left,
+            "{log_begins} {max_bytes}"
+        );
+        assert_eq!(open(dir.path(), 21).unwrap().newest().unwrap().0, meta(20));
+    }
 }

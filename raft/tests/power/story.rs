@@ -284,7 +284,7 @@ impl Life<'_> {
                 received.append(piece)?;
             }
             let (meta, file) = snapshots.received(received)?;
-            snapshots.adopt(&meta, &file, &state)
+            snapshots.adopt(&meta, &file)
         };
         if installed().is_err() {
             return Ok(());

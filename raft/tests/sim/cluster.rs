@@ -40,6 +40,8 @@ pub(super) struct Cluster {
     machines: Mutex<BTreeMap<MemberId, Option<Machine>>>,
     /// The content that each disk is rolled back to when its process exits.
     older: Mutex<BTreeMap<MemberId, Volume>>,
+    /// Adjusts the configuration of each process that starts.
+    adjust: Mutex<fn(&mut Config<DiskPath>)>,
 }
 
 #[derive(Clone)]
@@ -56,11 +58,26 @@ impl Cluster {
             clocks_go_on,
             machines: Mutex::default(),
             older: Mutex::default(),
+            adjust: Mutex::new(|_| {}),
         })
+    }
+
+    /// Changes the configuration of the processes that start from now on.
+    pub(super) fn configure(&self, adjust: fn(&mut Config<DiskPath>)) {
+        *self.adjust.lock().unwrap() = adjust;
     }
 
     /// Forms a cluster of `size` voters, numbered from 1.
     pub(super) async fn form(self: &Arc<Self>, size: u64) -> Result<(), String> {
+        self.form_within(size, JOINING).await
+    }
+
+    /// Like `form`, and gives each new member `joining` to catch up.
+    pub(super) async fn form_within(
+        self: &Arc<Self>,
+        size: u64,
+        joining: Duration,
+    ) -> Result<(), String> {
         self.add(1).await;
         let first = self.network.find(1).ok_or("member 1 does not exist")?;
         let raft = first.raft.clone();
@@ -73,7 +90,7 @@ impl Cluster {
         for id in 2..=size {
             self.add(id).await;
             let raft = first.raft.clone();
-            let join = async move { raft.add_member(member(id), JOINING).await };
+            let join = async move { raft.add_member(member(id), joining).await };
             let joined = steps::within(first.process, join).await;
             let joined = joined.ok_or("member 1 has ended")?;
             joined.map_err(|error| format!("member {id} could not join: {error}"))?;
@@ -199,7 +216,9 @@ impl Cluster {
         let registers = Registers::new(id, self.witness.clone());
         let view = registers.view();
         let transport = self.network.transport(id, life);
-        let started = Raft::start(config(id, &machine.disk), registers, transport).await;
+        let mut config = config(id, &machine.disk);
+        (*self.adjust.lock().unwrap())(&mut config);
+        let started = Raft::start(config, registers, transport).await;
         let raft = started.map_err(in_words)?;
         let vote = raft.consensus().with_raft_state(|state| *state.vote_ref());
         let leader = vote.await.map_err(|error| error.to_string())?.leader_id;

@@ -11,12 +11,15 @@
 //!   the replicated state machine;
 //! - `witness` receives all events and checks them against the `invariants`;
 //! - `rounds` runs many histories and prints a summary;
-//! - `scenes` are scripted histories for cases that rarely occur by chance.
+//! - `scenes` are scripted histories for cases that rarely occur by chance; `latency` and `disk_space`
+//!   are those for adaptive timing and for compaction.
 
 mod clients;
 mod cluster;
+mod disk_space;
 mod faults;
 mod invariants;
+mod latency;
 mod network;
 mod registers;
 pub(crate) mod rounds;

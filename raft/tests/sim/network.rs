@@ -54,6 +54,10 @@ pub(super) struct Network {
 
 struct State {
     weather: Weather,
+    /// The delay of every message, in addition to the weather's.
+    latency: Duration,
+    /// Members that refuse probes, as those of the last release do.
+    outdated: BTreeSet<MemberId>,
     /// Blocked links, as (sender, receiver) pairs.
     cut: BTreeSet<(MemberId, MemberId)>,
     up: BTreeMap<MemberId, Up>,
@@ -75,6 +79,8 @@ impl Network {
     pub(super) fn new(witness: Arc<Witness>) -> Arc<Self> {
         let state = State {
             weather: Weather::FAIR,
+            latency: Duration::ZERO,
+            outdated: BTreeSet::new(),
             cut: BTreeSet::new(),
             up: BTreeMap::new(),
             sent: 0,
@@ -133,6 +139,20 @@ impl Network {
         self.state().weather = weather;
     }
 
+    pub(super) fn set_round_trip(&self, round_trip: Duration) {
+        self.state().latency = round_trip / 2;
+    }
+
+    /// Makes a member behave like one of the last release, which neither sends nor decodes probes.
+    pub(super) fn set_outdated(&self, id: MemberId) {
+        self.state().outdated.insert(id);
+    }
+
+    fn is_outdated_probe(&self, member: MemberId, request: &[u8]) -> bool {
+        self.state().outdated.contains(&member)
+            && codec::decode(request).is_ok_and(|it: Request| matches!(it.ask, RequestBody::Probe))
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("lock poisoned")
     }
@@ -141,6 +161,7 @@ impl Network {
     /// delivered.
     fn carry(self: &Arc<Self>, from: MemberId, to: MemberId, arrive: impl Fn() + Clone + 'static) {
         let weather = self.state().weather;
+        let latency = self.state().latency;
         let copies = 1 + u32::from(self.strikes(weather.doubled_percent, Fault::Doubled));
         for _ in 0..copies {
             if self.strikes(weather.lost_percent, Fault::Lost) {
@@ -157,7 +178,7 @@ impl Network {
             };
             let (network, arrive) = (self.clone(), arrive.clone());
             steps::spawn_in(WORLD, CONSENSUS, async move {
-                sleep(Duration::from_millis(delay_ms)).await;
+                sleep(latency + Duration::from_millis(delay_ms)).await;
                 if network.lets_in(from, to, number) {
                     arrive();
                 }
@@ -206,6 +227,11 @@ impl Network {
                 )));
             });
             return;
+        };
+        let request = match self.is_outdated_probe(to, &request) {
+            // An unknown variant is as malformed as an empty frame.
+            true => Bytes::new(),
+            false => request,
         };
         let network = self.clone();
         steps::spawn_in(up.process, CONSENSUS, async move {
@@ -275,6 +301,9 @@ impl Transport for Wire {
         let (network, to) = (self.network.clone(), to.id);
         let (from, life) = (self.from, self.life);
         async move {
+            if network.is_outdated_probe(from, &request) {
+                return Err(TransportError::Unreachable("it sends no probes".into()));
+            }
             if kind == CallKind::Heartbeat {
                 network.note_leader(from, life, &request);
             }

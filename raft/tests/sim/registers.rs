@@ -13,6 +13,9 @@ use crate::{Machine, MemberId};
 /// A member's published register values.
 pub(super) type View = Arc<Mutex<BTreeMap<u64, u64>>>;
 
+/// A write to this register clears all registers.
+pub(super) const CLEAR: u64 = u64::MAX;
+
 /// A write or compare-and-swap on a register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Change {
@@ -78,7 +81,9 @@ impl Machine for Registers {
         let change = Change::decode(data)?;
         let held = self.values.get(&change.register).copied();
         let is_done = change.from.is_none() || change.from == held;
-        if is_done {
+        if change.register == CLEAR {
+            self.values.clear();
+        } else if is_done {
             self.values.insert(change.register, change.to);
         }
         self.witness.saw(&Event::Applied {

@@ -51,6 +51,15 @@ async fn unfold(lines: Option<Lines>) -> Result<Report, String> {
         3
     };
     cluster.form(size).await?;
+    // Some clusters become distant or slow, so that their members' timing differs while it adapts.
+    if draw(|random| random.random_ratio(1, 8)) {
+        let (round_trip, flush) =
+            draw(|random| (random.random_range(0..150), random.random_range(0..50)));
+        cluster
+            .network
+            .set_round_trip(Duration::from_millis(round_trip));
+        steps::set_flush_time(Duration::from_millis(flush));
+    }
     let (notes, until) = (Notes::default(), Instant::now() + TORMENT);
     let clients = (1..=CLIENTS).map(|number| {
         let client = Client::new(number, cluster.clone(), notes.clone());

@@ -35,7 +35,7 @@ where
     played.flatten().unwrap();
 }
 
-fn find(cluster: &Cluster, id: MemberId) -> Result<Up, String> {
+pub(super) fn find(cluster: &Cluster, id: MemberId) -> Result<Up, String> {
     let up = cluster.network.find(id);
     up.ok_or_else(|| format!("member {id} is down"))
 }
@@ -194,8 +194,15 @@ fn a_leader_that_finished_its_own_removal_changes_nothing_more() {
         let raft = leader.raft.clone();
         let another = async move { raft.remove_member(2).await };
         match steps::within(leader.process, another).await {
-            Some(Err(MembershipError::NotLeader { .. })) => Ok(()),
-            another => Err(format!("it did not refuse: {another:?}")),
+            Some(Err(MembershipError::NotLeader { .. })) => {}
+            another => return Err(format!("it did not refuse: {another:?}")),
+        }
+        // The other members no longer contact it, so it must step down by itself.
+        cluster.network.cut([(1, 3), (2, 3)]);
+        tokio::time::sleep(TIMING.election_max * 2).await;
+        match leader.raft.status().is_leader() {
+            false => Ok(()),
+            true => Err("the removed member is still a leader".into()),
         }
     });
 }
@@ -246,9 +253,13 @@ async fn lose_writes(cluster: &Cluster, leader: &Up) -> Result<(Process, u64), S
 }
 
 /// Writes an entry and returns its index.
-async fn write(leader: &Up) -> Result<u64, String> {
+pub(super) async fn write(leader: &Up) -> Result<u64, String> {
+    write_to(leader, 0).await
+}
+
+pub(super) async fn write_to(leader: &Up, register: u64) -> Result<u64, String> {
     let change = Change {
-        register: 0,
+        register,
         from: None,
         to: 1,
     };
@@ -261,7 +272,7 @@ async fn write(leader: &Up) -> Result<u64, String> {
 }
 
 /// Waits until a member has restarted in a new process.
-async fn next_life(cluster: &Cluster, id: MemberId, before: Process) -> Up {
+pub(super) async fn next_life(cluster: &Cluster, id: MemberId, before: Process) -> Up {
     loop {
         match find(cluster, id) {
             Ok(up) if up.process != before => return up,

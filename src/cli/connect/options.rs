@@ -4,6 +4,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::str::FromStr as _;
+use std::time::Duration;
 
 use clap::{Arg, Args};
 use swarmr_io::engine_address::EngineAddress;
@@ -22,6 +23,8 @@ pub(crate) const DEFAULT_ENGINE: &str = "unix:///var/run/docker.sock";
 const PORT_ALONGSIDE: u16 = 14_789;
 /// Address pool with `--alongside-swarm`. Docker Swarm reaches it only after 16,384 networks, and few hosts use it.
 const POOL_ALONGSIDE: (Ipv4Addr, u8) = (Ipv4Addr::new(10, 64, 0, 0), 11);
+/// The range of `--min-election-timeout`, which is also that of the measured timeout.
+const ELECTION_TIMEOUTS: [Nanos; 2] = [Nanos::from_millis(150), Nanos::from_secs(10)];
 
 /// The daemon's startup options.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,6 +39,8 @@ pub struct DaemonArgs {
     pub device_kinds: Vec<DeviceKind>,
     pub metrics: Option<SocketAddr>,
     pub traces: Option<Target>,
+    /// Zero if the option was not given.
+    pub min_election_timeout: Duration,
     pub log_level: String,
     pub log_json: bool,
     /// Set by `init` and `join`, so that the daemon detaches from their session.
@@ -99,6 +104,15 @@ pub(crate) struct MachineFlags {
     /// to this OTLP/HTTP collector
     #[arg(long, env = "SWARMR_TRACES", value_name = "http://HOST:PORT")]
     pub(crate) traces: Option<Target>,
+    /// Wait at least this long for the leader before an election, from 150ms to 10s; by default the timeout
+    /// follows the measured round trips and disk flush times
+    #[arg(
+        long,
+        env = "SWARMR_MIN_ELECTION_TIMEOUT",
+        value_name = "DURATION",
+        value_parser = election_timeout
+    )]
+    pub(crate) min_election_timeout: Option<Nanos>,
 }
 
 /// Returns a function for clap's `mut_args` that hides all of [`MachineFlags`] except `used`. Commands
@@ -181,6 +195,7 @@ pub(crate) fn dataplane_args(global: &Global, flags: DataplaneFlags) -> Dataplan
 }
 
 pub(crate) fn daemon_args(global: &Global, flags: DaemonFlags) -> DaemonArgs {
+    let min_election_timeout = flags.machine.min_election_timeout;
     DaemonArgs {
         socket: global.socket(),
         engine: flags.machine.engine,
@@ -192,10 +207,20 @@ pub(crate) fn daemon_args(global: &Global, flags: DaemonFlags) -> DaemonArgs {
         device_kinds: flags.machine.node_device,
         metrics: flags.machine.metrics,
         traces: flags.machine.traces,
+        min_election_timeout: min_election_timeout.map_or(Duration::ZERO, Nanos::to_std),
         log_level: global.log_level.clone(),
         log_json: global.log_format == "json",
         detached: flags.detached,
         certificate_life: flags.certificate_life,
+    }
+}
+
+fn election_timeout(text: &str) -> Result<Nanos, String> {
+    let timeout = parse::duration(text).map_err(|error| error.to_string())?;
+    let [least, most] = ELECTION_TIMEOUTS;
+    match (least..=most).contains(&timeout) {
+        true => Ok(timeout),
+        false => Err(format!("expected a duration from {least} to {most}")),
     }
 }
 
@@ -211,6 +236,18 @@ pub(crate) fn socket_path(text: &str) -> Result<PathBuf, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn election_timeout_is_within_its_range_and_can_be_saved_as_text() {
+        for millis in [150, 1_500, 10_000] {
+            let timeout = Nanos::from_millis(millis);
+            assert_eq!(election_timeout(&timeout.to_string()), Ok(timeout));
+        }
+        for text in ["0", "149ms", "11s"] {
+            let error = election_timeout(text).unwrap_err();
+            assert_eq!(error, "expected a duration from 150ms to 10s");
+        }
+    }
 
     #[test]
     fn sockets_are_paths_with_or_without_a_scheme() {

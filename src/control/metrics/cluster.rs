@@ -8,9 +8,10 @@ use swarmr_api_types::status::StatusReport;
 use swarmr_metrics::Page;
 use swarmr_metrics::manager::ManagerMetrics;
 use swarmr_metrics::table::{
-    ALERT, BACKUP, NODES, RAFT_FLUSH, RAFT_INDEX, RAFT_LEADER, RAFT_LOG_WRITTEN, RAFT_PROPOSAL,
-    RAFT_PROPOSALS_FAILED, RAFT_TERM, RAFT_VOTERS, ROLLOUTS, SCHEDULER_CHANGES, SCHEDULER_STAGE,
-    SERVICE_TASKS_RUNNING, SERVICE_TASKS_WANTED, SERVICES, TASKS, TASKS_WAITING,
+    ALERT, BACKUP, NODES, RAFT_ELECTION_TIMEOUT, RAFT_FLUSH, RAFT_INDEX, RAFT_LEADER,
+    RAFT_LOG_WRITTEN, RAFT_PROPOSAL, RAFT_PROPOSALS_FAILED, RAFT_TERM, RAFT_VOTERS, ROLLOUTS,
+    SCHEDULER_CHANGES, SCHEDULER_STAGE, SERVICE_TASKS_RUNNING, SERVICE_TASKS_WANTED, SERVICES,
+    TASKS, TASKS_WAITING,
 };
 use swarmr_protocol::status::Consensus;
 use swarmr_spec::{Mode, NodeId};
@@ -101,6 +102,11 @@ const fn reason(waiting: &Waiting) -> &'static str {
         Waiting::Volume(_) => "volume",
         Waiting::NodeDown(_) => "node-down",
     }
+}
+
+/// Adds the election timeout that this manager uses now.
+pub fn collect_election_timeout(timeout: std::time::Duration, page: &mut Page) {
+    page.add(RAFT_ELECTION_TIMEOUT, &[], timeout.as_secs_f64());
 }
 
 /// Adds the metrics of this manager.

@@ -185,6 +185,7 @@ fn page() -> String {
     node::collect(&figures, false, &mut page);
     cluster::collect(&state, &report, &mut page);
     cluster::collect_manager(HERE, &consensus, &figures.manager.unwrap(), &mut page);
+    cluster::collect_election_timeout(Duration::from_millis(150), &mut page);
     page.finish()
 }
 

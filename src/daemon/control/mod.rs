@@ -36,7 +36,8 @@ use crate::peers::attachments::Attachments;
 use crate::peers::engines;
 use crate::storage::audit_log;
 
-/// A voter that has not responded to the leader for this long is shown as unreachable.
+/// A voter that has not responded to the leader for this long, or for Raft's longest election
+/// timeout, is shown as unreachable.
 const UNREACHABLE_AFTER: std::time::Duration = std::time::Duration::from_secs(2);
 
 /// Deadline for another node to check its networks for drift and repair them.
@@ -464,6 +465,10 @@ impl Control for Daemon {
         self.metrics
     }
 
+    fn election_timeout(&self) -> Option<std::time::Duration> {
+        Some(self.manager().ok()?.store().raft().timing().lease)
+    }
+
     fn traces(&self) -> Option<Target> {
         self.traces.clone()
     }
@@ -484,10 +489,9 @@ impl Control for Daemon {
             let id = id_of(member)?;
             Some((id, missing.since(id)?))
         };
+        let patience = UNREACHABLE_AFTER.max(manager.store().raft().timing().election_max);
         let silent = |member: &&swarmr_raft::Member| match status.peers.get(&member.id) {
-            Some(peer) => peer
-                .last_ack
-                .is_none_or(|at| at.elapsed() > UNREACHABLE_AFTER),
+            Some(peer) => peer.last_ack.is_none_or(|at| at.elapsed() > patience),
             // Only the leader is in contact with all voters. Followers rely on gossip.
             None => !status.is_leader() && missed_since(member).is_some(),
         };

@@ -26,9 +26,9 @@ use crate::{Daemon, STOP_DEADLINE};
 
 /// Deadline for reaching the manager, which responds quickly or not at all.
 const JOIN_DEADLINE: Duration = Duration::from_secs(5);
-/// Deadline for admission, including the manager's connection back to this node to check that it is
-/// reachable.
-const ADMIT_DEADLINE: Duration = Duration::from_secs(10);
+/// Deadline for the manager's response, which needs a quorum of managers that may be distant or
+/// slow. A manager that fails meanwhile is detected sooner, by the connection's idle timeout.
+const RESPONSE_DEADLINE: Duration = Duration::from_secs(20);
 /// How long `join` waits for a new manager to become a voter. After that it continues in the
 /// background.
 const PROMOTION_DEADLINE: Duration = Duration::from_secs(15);
@@ -235,7 +235,7 @@ async fn request_certificate(
     let reply = call(
         &connection,
         Bytes::from(request),
-        JOIN_DEADLINE,
+        RESPONSE_DEADLINE,
         ANSWER_BYTES_MAX,
     )
     .await
@@ -268,7 +268,7 @@ async fn request_admission(
     let reply = call(
         &connection,
         Bytes::from(request),
-        ADMIT_DEADLINE,
+        RESPONSE_DEADLINE,
         ANSWER_BYTES_MAX,
     )
     .await

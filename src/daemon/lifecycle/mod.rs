@@ -100,6 +100,7 @@ impl Daemon {
             disk: &self.disk,
             engine: &self.engine,
             clock: self.clock.clone(),
+            raft_timing: self.raft_timing,
             states: self.states.clone(),
             original: self.original.clone(),
         })

@@ -16,6 +16,7 @@ use swarmr_state::objects::condition::{Condition, DiskSpace, Shortage};
 use tokio_util::sync::CancellationToken;
 
 use super::Node;
+use super::disk_pressure::RaftUsage;
 
 /// Interval between disk space checks.
 const EVERY: Duration = Duration::from_secs(2);
@@ -34,13 +35,24 @@ struct HostCheck {
     root: PathBuf,
     /// The previous findings.
     before: Condition,
+    usage_before: RaftUsage,
     is_manager: bool,
+}
+
+/// The results of one check.
+#[derive(Default)]
+struct Findings {
+    shortage: Option<Shortage>,
+    /// Whether the log should be compacted, which can be the case without a reported shortage.
+    is_space_low: bool,
+    usage: RaftUsage,
+    exposed_keys: Vec<String>,
 }
 
 /// Runs the checks until the node stops.
 pub(crate) async fn watch(node: Weak<Node>, stopping: CancellationToken) {
-    let mut looks: u32 = 0;
-    while let Some(look) = node.upgrade().map(|node| HostCheck::at(&node)) {
+    let (mut looks, mut usage) = (0_u32, RaftUsage::default());
+    while let Some(look) = node.upgrade().map(|node| HostCheck::at(&node, usage)) {
         let with_keys = looks.is_multiple_of(KEYS_EVERY);
         looks = looks.wrapping_add(1);
         let looked = tokio::task::spawn_blocking(move || look.carry_out(with_keys));
@@ -48,13 +60,17 @@ pub(crate) async fn watch(node: Weak<Node>, stopping: CancellationToken) {
             () = stopping.cancelled() => return,
             looked = looked => looked,
         };
-        if let (Ok((shortage, exposed_keys)), Some(node)) = (looked, node.upgrade()) {
+        if let (Ok(found), Some(node)) = (looked, node.upgrade()) {
+            usage = found.usage;
+            if let Some(manager) = node.manager().filter(|_| found.is_space_low) {
+                manager.store().raft().reclaim_space();
+            }
             node.agent.found(|condition| {
-                if let (Some(shortage), None) = (&shortage, &condition.shortage) {
+                if let (Some(shortage), None) = (&found.shortage, &condition.shortage) {
                     tracing::error!(%shortage, "this manager's disk is nearly full");
                 }
-                condition.shortage = shortage;
-                condition.exposed_keys = exposed_keys;
+                condition.shortage = found.shortage;
+                condition.exposed_keys = found.exposed_keys;
             });
         }
         tokio::select! {
@@ -65,26 +81,36 @@ pub(crate) async fn watch(node: Weak<Node>, stopping: CancellationToken) {
 }
 
 impl HostCheck {
-    fn at(node: &Node) -> Self {
+    fn at(node: &Node, usage_before: RaftUsage) -> Self {
         Self {
             log: node.disk.raft(),
             root: node.disk.root().to_owned(),
             before: node.agent.describe().condition,
+            usage_before,
             is_manager: node.manager().is_some(),
         }
     }
 
     /// Checks the disk space, and scans for key files if `with_keys` is set. Performs blocking I/O.
-    fn carry_out(self, with_keys: bool) -> (Option<Shortage>, Vec<String>) {
-        let shortage = match self.is_manager {
-            true => check_disk_space(&self.log, self.before.shortage),
-            false => None,
+    fn carry_out(self, with_keys: bool) -> Findings {
+        let mut found = Findings {
+            exposed_keys: match with_keys {
+                true => exposed_keys(&self.root),
+                false => self.before.exposed_keys,
+            },
+            ..Findings::default()
         };
-        let exposed_keys = match with_keys {
-            true => exposed_keys(&self.root),
-            false => self.before.exposed_keys,
-        };
-        (shortage, exposed_keys)
+        if self.is_manager {
+            let usage = RaftUsage::of(&self.log);
+            let before = self.before.shortage;
+            let before = before.filter(|_| !usage.has_shrunk(self.usage_before));
+            let is_reported = before.is_some();
+            let shortage = check_disk_space(&self.log, before);
+            found.is_space_low = shortage.is_some();
+            found.shortage = shortage.filter(|it| is_reported || !usage.explains(it));
+            found.usage = usage;
+        }
+        found
     }
 }
 

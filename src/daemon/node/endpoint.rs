@@ -264,7 +264,13 @@ impl Node {
                     return ControlResponse::Refused(why);
                 }
                 let started = self.start_manager(raft_id).await;
-                done(started.map(drop).map_err(|error| format!("{error:#}")))
+                match started {
+                    // On a slow disk, an earlier request that timed out may have started it.
+                    Ok(manager) if manager.raft_id() != raft_id => ControlResponse::Prepared {
+                        raft_id: manager.raft_id(),
+                    },
+                    started => done(started.map(drop).map_err(|error| format!("{error:#}"))),
+                }
             }
             (None, _) => ControlResponse::Refused("this node is not a manager".to_owned()),
         }

@@ -24,9 +24,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::Node;
 
-const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
-/// Deadline for the probed node to respond.
-const FOUND_WITHIN: Duration = Duration::from_millis(700);
+const ANSWERS_WITHIN: Duration = Duration::from_secs(3);
+/// Deadline for the probed node to respond. Connecting and asking take three round trips.
+const FOUND_WITHIN: Duration = Duration::from_millis(1_500);
 /// Initial retry delay, doubled after each attempt.
 const RETRY: Duration = Duration::from_millis(20);
 const RETRY_MAX: Duration = Duration::from_millis(500);

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use swarmr_manager::{Manager, ManagerConfig};
-use swarmr_raft::Timing;
 use swarmr_state::objects::level::NotUnderstood;
 use swarmr_state::{ClusterVersion, State};
 
@@ -40,9 +39,9 @@ impl Node {
             agent: self.agent.clone(),
             pool: self.pool.clone(),
         };
-        let mut timing = Timing::lan();
+        let mut timing = self.raft_timing;
         if self.disk.level() == ClusterVersion::FIRST {
-            timing.lease = FIRST_LEASE;
+            timing.lease = timing.lease.max(FIRST_LEASE);
         }
         let config = ManagerConfig {
             loads: Arc::new(loads),

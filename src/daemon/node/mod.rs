@@ -4,6 +4,7 @@
 mod admission;
 pub(crate) mod certificate;
 mod condition;
+mod disk_pressure;
 mod endpoint;
 pub(crate) mod group;
 mod identity_check;
@@ -26,6 +27,7 @@ use swarmr_manager::authority::role_of;
 use swarmr_net::identity::NodeIdentity;
 use swarmr_net::membership::{Membership, View};
 use swarmr_net::quic::{Endpoint, Pool, PoolOptions};
+use swarmr_raft::Timing;
 use swarmr_spec::{ClusterId, NodeId, Role};
 use swarmr_state::State;
 use swarmr_state::assignment::ManagerAddr;
@@ -52,6 +54,7 @@ pub(crate) struct NodeParts<'a> {
     pub(crate) disk: &'a StateDirectory,
     pub(crate) engine: &'a Engine,
     pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) raft_timing: Timing,
     /// Where the manager's states are published.
     pub(crate) states: watch::Sender<Arc<State>>,
     /// Receives the original node's address if this host turns out to be a clone.
@@ -66,6 +69,8 @@ pub(crate) struct Node {
     pub(crate) pool: Pool,
     pub(crate) disk: StateDirectory,
     clock: Arc<dyn Clock>,
+    /// The shortest timing of this node's manager.
+    raft_timing: Timing,
     pub(crate) agent: Arc<Agent>,
     membership: Arc<Membership>,
     settings: Mutex<Settings>,
@@ -101,6 +106,7 @@ impl Node {
             disk,
             engine,
             clock,
+            raft_timing,
             states,
             original,
         } = parts;
@@ -124,6 +130,7 @@ impl Node {
             pool: pool.clone(),
             disk: disk.clone(),
             clock: clock.clone(),
+            raft_timing,
             agent: agent.clone(),
             membership,
             settings: Mutex::new(settings.clone()),

@@ -1,5 +1,6 @@
 //! The state directory and its encryption keys.
 
 pub(crate) mod audit_log;
+mod blocking;
 pub(crate) mod disk;
 pub(crate) mod keyring;

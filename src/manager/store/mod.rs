@@ -5,6 +5,7 @@
 //! writes.
 
 mod propose;
+mod timeouts;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,26 +21,16 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::clock::ClusterClock;
+use self::timeouts::Timeouts;
 use crate::metrics::Counters;
 use crate::peers::ask;
 use crate::unresponsive::Missing;
 
 pub(crate) use self::propose::{LocalProposeError, Proposal};
 
-/// Total time that a request may wait for a leader and its response. Well below the clients' own
-/// timeouts, so that clients get an error message instead of timing out.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a request waits for a leader to accept it. Elections take a fraction of a second, but
-/// several may fail on a host that is short of CPU. The wait is shorter if no majority is left
-/// ([`Missing::refuse_at`]).
-const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
-
 /// Delay between attempts during a leader change.
 const RETRY_AFTER: Duration = Duration::from_millis(20);
 
-/// How long after its last Raft contact this manager still disregards gossip's reports of missing
-/// managers. Gossip's pings are answered late on a busy host. Raft sends a heartbeat every 50 ms.
-const RECENT_CONTACT: Duration = Duration::from_secs(1);
 /// Interval between checks while gossip reports that the majority is missing but Raft still has
 /// contact with it.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -132,6 +123,10 @@ impl Store {
         self.state.clone()
     }
 
+    fn timeouts(&self) -> Timeouts {
+        Timeouts::new(self.raft.timing())
+    }
+
     /// Returns whether a request made at `requested_at` may keep waiting.
     fn may_wait(&self, requested_at: Instant, timeout_after: Duration) -> bool {
         let refuse_at = self
@@ -170,7 +165,7 @@ impl Store {
     /// majority.
     fn has_raft_contact(&self) -> bool {
         let contact = self.raft.last_contact();
-        contact.is_some_and(|at| at.elapsed() < RECENT_CONTACT)
+        contact.is_some_and(|at| at.elapsed() < self.timeouts().recent_contact)
     }
 
     fn has_majority_contact(&self) -> bool {
@@ -238,7 +233,7 @@ impl Store {
         let requested_at = Instant::now();
         tokio::select! {
             biased;
-            read = self.read_until(requested_at + LEADER_TIMEOUT) => read,
+            read = self.read_until(requested_at + self.timeouts().leader) => read,
             () = self.majority_lost(requested_at) => Err(Unavailable::NoQuorum(self.no_leader())),
         }
     }
@@ -263,7 +258,7 @@ impl Store {
 
     /// Transfers leadership to `to`. Works on any manager.
     pub async fn hand_over(&self, to: NodeId) -> Result<(), Unavailable> {
-        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        let deadline = Instant::now() + self.timeouts().request;
         let failed =
             |why: String| Unavailable::NoQuorum(format!("leadership transfer failed: {why}"));
         match self.leader_elsewhere(deadline).await? {
@@ -297,7 +292,7 @@ impl Store {
 
     /// Waits for a leader. Returns `None` if it is this manager.
     async fn leader_elsewhere(&self, deadline: Instant) -> Result<Option<Leader>, Unavailable> {
-        let deadline = deadline.min(Instant::now() + LEADER_TIMEOUT);
+        let deadline = deadline.min(Instant::now() + self.timeouts().leader);
         let mut status = self.raft.watch();
         let found = timeout_at(deadline, async {
             loop {

@@ -1,8 +1,6 @@
 //! Proposes operations locally on the leader or forwards them to it, and retries during leader
 //! changes.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_protocol::status::{ProposeError, Unavailable};
@@ -11,12 +9,8 @@ use swarmr_state::encoding::codec;
 use swarmr_state::{Command, Op, Origin, Rejected, Reply};
 use tokio::time::{Instant, sleep_until};
 
-use super::{LEADER_TIMEOUT, Leader, REQUEST_TIMEOUT, Store};
+use super::{Leader, Store};
 use crate::peers::{PeerCallError, ask, connect};
-
-/// A proposal that Raft has not refused within this time is assumed to be in the leader's log.
-/// Slightly more than the longest election timeout.
-const ASSUME_APPENDED_AFTER: Duration = Duration::from_millis(700);
 
 /// An operation and the client request that it came from.
 #[derive(Debug, Clone)]
@@ -63,9 +57,9 @@ impl Store {
         let (requested_at, mut lost) = (Instant::now(), None);
         loop {
             let timeout_after = if lost.is_some() {
-                REQUEST_TIMEOUT
+                self.timeouts().request
             } else {
-                LEADER_TIMEOUT
+                self.timeouts().leader
             };
             let failed = match self.propose_once(&proposal, requested_at).await {
                 Attempt::Replied(reply) => {
@@ -82,7 +76,7 @@ impl Store {
                 Attempt::NotTaken(why) => {
                     Unavailable::NoQuorum(format!("{}. {why}", self.no_leader())).into()
                 }
-                Attempt::Lost(why) if self.may_wait(requested_at, REQUEST_TIMEOUT) => {
+                Attempt::Lost(why) if self.may_wait(requested_at, self.timeouts().request) => {
                     lost = Some(why);
                     continue;
                 }
@@ -101,7 +95,7 @@ impl Store {
         {
             return outcome;
         }
-        let deadline = requested_at + REQUEST_TIMEOUT;
+        let deadline = requested_at + self.timeouts().request;
         // Nothing is sent until there is a connection, so a failure here is safe to retry.
         let found = tokio::select! {
             biased;
@@ -123,7 +117,7 @@ impl Store {
     ) -> Option<Attempt> {
         let begun = Instant::now();
         let in_vain = async {
-            sleep_until(begun + ASSUME_APPENDED_AFTER).await;
+            sleep_until(begun + self.timeouts().assume_appended).await;
             self.majority_lost(requested_at).await;
         };
         let here = tokio::select! {
@@ -185,7 +179,7 @@ impl Store {
             }
             _ => ControlRequest::Propose(op),
         };
-        let deadline = requested_at + REQUEST_TIMEOUT;
+        let deadline = requested_at + self.timeouts().request;
         let left = deadline.saturating_duration_since(Instant::now());
         let lost = || {
             let node = leader.node;

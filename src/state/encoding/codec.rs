@@ -1,6 +1,8 @@
 //! Binary encoding of commands, replies and snapshots: a version byte, then MessagePack with named
 //! fields, which is compatible in both directions between adjacent releases.
 
+use std::io::{self, BufReader, BufWriter, Read, Write};
+
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -27,6 +29,32 @@ pub fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, rmp_serde::encode::Err
     let mut bytes = vec![VERSION];
     rmp_serde::encode::write_named(&mut bytes, value)?;
     Ok(bytes)
+}
+
+/// Like [`encode`], for a value whose encoding is too large to hold in memory.
+pub(crate) fn encode_into<T: Serialize>(
+    value: &T,
+    output: &mut dyn Write,
+) -> Result<(), rmp_serde::encode::Error> {
+    let failed = |error: io::Error| rmp_serde::encode::Error::Syntax(error.to_string());
+    let mut output = BufWriter::new(output);
+    output.write_all(&[VERSION]).map_err(failed)?;
+    rmp_serde::encode::write_named(&mut output, value)?;
+    output.flush().map_err(failed)
+}
+
+/// Like [`decode`], from a stream.
+pub(crate) fn decode_from<T: DeserializeOwned>(input: &mut dyn Read) -> Result<T, DecodeError> {
+    let mut input = BufReader::new(input);
+    let version = input.by_ref().bytes().next().ok_or(DecodeError::Empty)?;
+    match version.map_err(rmp_serde::decode::Error::InvalidMarkerRead)? {
+        VERSION => {
+            let mut reader = rmp_serde::Deserializer::new(input);
+            reader.set_max_depth(LEVELS_MAX);
+            Ok(serde::Deserialize::deserialize(&mut reader)?)
+        }
+        got => Err(DecodeError::Version { got }),
+    }
 }
 
 /// Decodes what [`encode`] wrote.

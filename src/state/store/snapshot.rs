@@ -1,5 +1,6 @@
 //! Snapshots of the state. They contain the tables but not the derived indexes.
 
+use std::io::{Read, Write};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -63,7 +64,13 @@ struct Stored {
 impl State {
     /// Encodes the state for [`State::from_snapshot`].
     pub fn to_snapshot(&self) -> Result<Vec<u8>, rmp_serde::encode::Error> {
-        codec::encode(&Stored {
+        let mut bytes = Vec::new();
+        self.write_snapshot(&mut bytes).map(|()| bytes)
+    }
+
+    /// Like [`State::to_snapshot`], to a stream.
+    pub fn write_snapshot(&self, output: &mut dyn Write) -> Result<(), rmp_serde::encode::Error> {
+        let stored = Stored {
             index: self.index,
             clock: self.clock,
             cluster: self.cluster.clone(),
@@ -84,12 +91,18 @@ impl State {
             attachments: self.attachments.values().cloned().collect(),
             volumes: self.volumes.values().cloned().collect(),
             volume_moves: self.volume_moves.values().cloned().collect(),
-        })
+        };
+        codec::encode_into(&stored, output)
     }
 
     /// Decodes a snapshot and rebuilds the indexes.
-    pub fn from_snapshot(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let stored: Stored = codec::decode(bytes)?;
+    pub fn from_snapshot(mut bytes: &[u8]) -> Result<Self, DecodeError> {
+        Self::read_snapshot(&mut bytes)
+    }
+
+    /// Like [`State::from_snapshot`], from a stream.
+    pub fn read_snapshot(input: &mut dyn Read) -> Result<Self, DecodeError> {
+        let stored: Stored = codec::decode_from(input)?;
         let mut state = Self {
             index: stored.index,
             clock: stored.clock,

@@ -146,6 +146,17 @@ impl Host {
         self.bridge.set_port(&self.port, "up")
     }
 
+    /// Delays this host's IPv4 packets to `peers`, until it is powered off.
+    pub fn delay_packets(&self, delay: Duration, peers: &[&Self]) -> Result<()> {
+        let peers = peers.iter().filter(|peer| peer.address != self.address);
+        let millis = (delay.as_secs_f64() * 1000.0).to_string();
+        let mut arguments = vec![millis, self.address.to_string()];
+        arguments.extend(peers.map(|peer| peer.address.to_string()));
+        let mut words = vec!["python3", "-c", include_str!("delay.py")];
+        words.extend(arguments.iter().map(String::as_str));
+        self.run(&words)?.ok().map(drop)
+    }
+
     /// Makes the link silently drop every packet of more than `mtu` bytes.
     pub fn narrow_link(&self, mtu: u16) -> Result<()> {
         self.bridge.set_port(&self.port, &format!("mtu {mtu}"))?;

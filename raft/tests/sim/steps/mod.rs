@@ -65,6 +65,8 @@ struct Steps {
     trace: u64,
     moment: u64,
     failure: Option<String>,
+    /// The time that every log takes to write a batch.
+    flush_time: Duration,
 }
 
 struct Task {
@@ -240,6 +242,19 @@ pub(crate) fn lag() -> Duration {
     })
 }
 
+/// Sets the time that every log takes to write a batch.
+pub(crate) fn set_flush_time(time: Duration) {
+    with(|steps| steps.flush_time = time);
+}
+
+/// Waits for the simulated flush time. Returns immediately outside a simulation.
+pub(crate) async fn flush_delay() {
+    let time = STEPS.with_borrow(|steps| steps.as_ref().map(|steps| steps.flush_time));
+    if let Some(time) = time.filter(|time| !time.is_zero()) {
+        tokio::time::sleep(time).await;
+    }
+}
+
 /// Sleeps for a random number of milliseconds in `range`.
 pub(crate) async fn pause(range: RangeInclusive<u64>) {
     let millis = draw(|random| random.random_range(range));
@@ -319,6 +334,7 @@ impl Steps {
             trace: seed,
             moment: 0,
             failure: None,
+            flush_time: Duration::ZERO,
         }
     }
 

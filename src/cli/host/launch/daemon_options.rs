@@ -73,6 +73,8 @@ pub(super) fn all(global: &Global, machine: &MachineFlags) -> Vec<DaemonOption> 
     values.extend(devices.map(|it| ("--node-device", it.to_string())));
     values.extend(machine.metrics.map(|it| ("--metrics", it.to_string())));
     values.extend(machine.traces.iter().map(|it| ("--traces", it.reveal())));
+    let timeout = machine.min_election_timeout;
+    values.extend(timeout.map(|it| ("--min-election-timeout", it.to_string())));
     let switches = [
         ("--alongside-swarm", machine.alongside_swarm),
         ("--encrypt-in-user-space", machine.encrypt_in_user_space),

@@ -21,6 +21,7 @@ use swarmr_state::ClusterVersion;
 use swarmr_state::assignment::ManagerAddr;
 use swarmr_state::objects::host_network::HostAddress;
 
+use super::blocking::without_stalling_tasks;
 use super::keyring::Keyring;
 
 const VERSION: &str = "VERSION";
@@ -145,8 +146,7 @@ impl StateDirectory {
     /// Saves the certificate, and its private key encrypted by the keyring.
     pub(crate) fn save_identity(&self, identity: &NodeIdentity) -> anyhow::Result<()> {
         let key = self.keyring.seal_private_key(&identity.key().to_pem())?;
-        identity
-            .save(&self.tls(), &key)
+        without_stalling_tasks(|| identity.save(&self.tls(), &key))
             .context("cannot save the certificate")
     }
 
@@ -388,7 +388,7 @@ pub(crate) fn write_atomically(path: &Path, bytes: &[u8]) -> anyhow::Result<()> 
     let directory = path.parent().with_context(what)?;
     let mut file = tempfile::NamedTempFile::new_in(directory).with_context(what)?;
     file.write_all(bytes).with_context(what)?;
-    file.as_file().sync_all().with_context(what)?;
+    without_stalling_tasks(|| file.as_file().sync_all()).with_context(what)?;
     file.persist(path).with_context(what)?;
     sync(directory)
 }
@@ -396,7 +396,7 @@ pub(crate) fn write_atomically(path: &Path, bytes: &[u8]) -> anyhow::Result<()> 
 /// Makes a directory's entries durable.
 fn sync(directory: &Path) -> anyhow::Result<()> {
     File::open(directory)
-        .and_then(|directory| directory.sync_all())
+        .and_then(|directory| without_stalling_tasks(|| directory.sync_all()))
         .with_context(|| format!("cannot write {}", directory.display()))
 }
 

@@ -43,6 +43,9 @@ async fn text(api: &Api, by_task: bool) -> String {
         let (consensus, standing) = (control.consensus(), control.standing());
         let report = status_report(&state, &consensus, &standing, control.cluster_time(&state));
         cluster::collect(&state, &report, &mut page);
+        if let Some(timeout) = control.election_timeout() {
+            cluster::collect_election_timeout(timeout, &mut page);
+        }
         if let Some(manager) = &figures.manager {
             cluster::collect_manager(here, &consensus, manager, &mut page);
         }

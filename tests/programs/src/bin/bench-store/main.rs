@@ -1,9 +1,11 @@
 //! Benchmark of the store with three managers: durable writes compared with Docker Swarm and etcd,
-//! the write outage when the leader dies, and leader changes under CPU saturation. Progress goes to
-//! standard error.
+//! the write outage when the leader dies, leader changes under CPU saturation, and distant managers.
+//! Progress goes to standard error.
 
 mod calm;
 mod client;
+mod distance;
+mod etcd;
 mod failover;
 mod grpc;
 mod load;
@@ -14,7 +16,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail};
 use testhosts::{Report, Words, bench, needs_program};
 
 /// The command-line options.
@@ -28,6 +30,8 @@ struct Options {
     kills: usize,
     /// Duration of CPU saturation.
     idle: Duration,
+    /// If not empty, only managers at these round trips are measured.
+    round_trips: Vec<Duration>,
     swarmr: PathBuf,
 }
 
@@ -37,6 +41,11 @@ fn main() -> ExitCode {
 
 fn run(options: &Options) -> Result<()> {
     let (swarmr, mut report) = (&options.swarmr, Report::default());
+    if !options.round_trips.is_empty() {
+        distance::measure(swarmr, &options.round_trips, options.kills, &mut report)?;
+        print!("{}", report.text(options.json));
+        return Ok(());
+    }
     if options.rounds > 0 {
         writes::measure(swarmr, options.rounds, options.write, &mut report)?;
     }
@@ -58,6 +67,7 @@ fn options() -> Result<Option<Options>> {
         write: Duration::from_secs(5),
         kills: 10,
         idle: Duration::ZERO,
+        round_trips: Vec::new(),
         swarmr: PathBuf::new(),
     };
     let mut words = Words::given();
@@ -66,7 +76,7 @@ fn options() -> Result<Option<Options>> {
             "--help" => {
                 println!(
                     "usage: bench-store [--json] [--rounds N] [--seconds N] [--kills N] \
-                     [--idle SECONDS] --swarmr FILE"
+                     [--idle SECONDS] [--round-trips MS,MS...] --swarmr FILE"
                 );
                 return Ok(None);
             }
@@ -75,6 +85,14 @@ fn options() -> Result<Option<Options>> {
             "--seconds" => options.write = words.seconds(&word)?,
             "--kills" => options.kills = words.number(&word)?,
             "--idle" => options.idle = words.seconds(&word)?,
+            "--round-trips" => {
+                let list = words.value(&word)?;
+                let times = list
+                    .split(',')
+                    .map(|ms| ms.parse().map(Duration::from_millis));
+                let times = times.collect::<Result<_, _>>();
+                options.round_trips = times.context("--round-trips takes numbers, such as 1,80")?;
+            }
             "--swarmr" => options.swarmr = words.file(&word)?,
             _ => bail!("unknown word {word}; --help shows what there is"),
         }

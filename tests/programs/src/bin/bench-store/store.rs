@@ -1,24 +1,20 @@
 //! Three managers of one system on fresh hosts.
 
-use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
-use serde_json::Value;
-use testhosts::http::{Api, Connection};
-use testhosts::{Host, Hosts, Output, Setup, eventually, unpacked};
+use anyhow::{Context as _, Result};
+use testhosts::http::Api;
+use testhosts::{Host, Hosts, Output, Setup, eventually};
 
 use crate::client::Door;
+use crate::etcd;
 
 pub(crate) const MANAGERS: usize = 3;
 /// Timeout for the managers to become stable.
 const REST: Duration = Duration::from_secs(120);
 /// Timeout for one status request.
 const ANSWER: Duration = Duration::from_secs(5);
-/// etcd's client port and peer port.
-const ETCD_CLIENTS: u16 = 2379;
-const ETCD_PEERS: u16 = 2380;
 
 /// The system under test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -63,7 +59,7 @@ impl Store {
         };
         let formed = match side {
             Side::Swarmr | Side::Swarm => store.form_swarm(),
-            Side::Etcd => store.form_etcd(),
+            Side::Etcd => etcd::start(&store.members()),
         };
         store
             .hosts
@@ -84,7 +80,7 @@ impl Store {
     pub(crate) fn leader(&self, by: usize) -> Result<usize> {
         let leader = match self.side {
             Side::Swarmr | Side::Swarm => self.api(by)?.within(ANSWER).leader()?,
-            Side::Etcd => self.etcd_leader()?,
+            Side::Etcd => etcd::leader(&self.members())?,
         };
         let found = self.hosts.iter().position(|host| host.address() == leader);
         found.with_context(|| format!("the leader's address {leader} is no host's"))
@@ -102,7 +98,7 @@ impl Store {
     pub(crate) fn door(&self, number: usize) -> Result<Door> {
         Ok(match self.side {
             Side::Swarmr | Side::Swarm => Door::Docker(self.api(number)?.socket().to_owned()),
-            Side::Etcd => Door::Etcd(etcd_address(&self.hosts[number])),
+            Side::Etcd => Door::Etcd(etcd::address(&self.hosts[number])),
         })
     }
 
@@ -145,55 +141,7 @@ impl Store {
         output.and_then(Output::ok)
     }
 
-    /// Starts a member on each host, with its data on the same disk that the other systems use.
-    fn form_etcd(&self) -> Result<()> {
-        let program = unpacked("etcd-server")?.join("usr/bin/etcd");
-        ensure!(program.is_file(), "no etcd at {}", program.display());
-        let program = program.display();
-        let peer = |host: &Host| format!("http://{}:{ETCD_PEERS}", host.address());
-        let members = self.hosts.iter();
-        let members = members.map(|host| format!("{}={}", host.name(), peer(host)));
-        let members = members.collect::<Vec<_>>().join(",");
-        let start = |host: &Host| {
-            let (name, folder) = (host.name(), host.folder().display());
-            let (peer, client) = (peer(host), format!("http://{}", etcd_address(host)));
-            host.sh(&format!(
-                "setsid {program} --name {name} --data-dir {folder}/etcd \
-                 --listen-client-urls {client} --advertise-client-urls {client} \
-                 --listen-peer-urls {peer} --initial-advertise-peer-urls {peer} \
-                 --initial-cluster {members} >{folder}/log/etcd.log 2>&1 </dev/null &"
-            ))?
-            .ok()
-        };
-        self.hosts.each(start).map(drop)
+    fn members(&self) -> Vec<&Host> {
+        self.hosts.iter().collect()
     }
-
-    /// Returns the address of the member that reports itself as leader.
-    fn etcd_leader(&self) -> Result<IpAddr> {
-        for host in self.hosts.iter() {
-            let status = etcd_status(host)?;
-            let (id, leader) = (&status["header"]["member_id"], &status["leader"]);
-            if id.is_string() && id == leader {
-                return Ok(host.address().into());
-            }
-        }
-        bail!("no member of etcd leads")
-    }
-}
-
-fn etcd_address(host: &Host) -> SocketAddr {
-    SocketAddr::from((host.address(), ETCD_CLIENTS))
-}
-
-/// Returns a member's status.
-fn etcd_status(host: &Host) -> Result<Value> {
-    let address = etcd_address(host);
-    host.inside(|| {
-        let stream = TcpStream::connect_timeout(&address, ANSWER)?;
-        stream.set_read_timeout(Some(ANSWER))?;
-        let mut connection = Connection::new(stream, &address.to_string());
-        let path = "/v3/maintenance/status";
-        let reply = connection.send("POST", path, "application/json", b"{}")?;
-        reply.json()
-    })
 }
