@@ -36,7 +36,7 @@ const SUBJECTS: &[(&str, &str)] = &[
     ),
     (
         "control",
-        "node_metrics daemon admission events request status metrics webhooks background",
+        "compute node_metrics daemon admission events request status metrics webhooks background",
     ),
     (
         "docker-api",

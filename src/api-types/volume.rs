@@ -1,11 +1,13 @@
 //! The named volumes of all nodes.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::service::Labels;
 use swarmr_spec::{NodeId, Timestamp};
-use swarmr_state::State;
 use swarmr_state::objects::volume::{self, BindCause, Pass, TransferStatus, VolumeMove};
+use swarmr_state::{State, Task};
 
 use crate::image::NodeError;
 
@@ -127,6 +129,46 @@ pub struct MoveOutcome {
 
 /// Builds a volume's API representation from the replicated state, which has no sizes.
 pub fn render(name: &str, state: &State) -> Volume {
+    let tasks = state.volume_tasks(name).map(|(task, _)| &**task);
+    let services = state.volume_users(name).into_iter();
+    let users = Users {
+        tasks: tasks.filter(|task| !task.has_ended()).collect(),
+        services: services.map(|(service, _)| service.name()).collect(),
+    };
+    render_with(name, users, state)
+}
+
+/// Converts many volumes. Unlike [`render`] for each, it passes over the services and tasks once.
+pub fn render_all<'a>(names: impl Iterator<Item = &'a str>, state: &State) -> Vec<Volume> {
+    let mut users: BTreeMap<String, Users<'_>> = BTreeMap::new();
+    for task in state
+        .tasks()
+        .filter(|it| it.node.is_some() && !it.has_ended())
+    {
+        let uses = state.task_volumes(task).into_iter();
+        for name in uses.map(|used| used.name).collect::<BTreeSet<_>>() {
+            users.entry(name).or_default().tasks.push(task);
+        }
+    }
+    for service in state.services() {
+        let uses = state.slot_volumes(service.id, &service.spec).into_iter();
+        for used in uses.flatten() {
+            let users = users.entry(used.name).or_default();
+            users.services.insert(service.name());
+        }
+    }
+    let render = |name: &str| render_with(name, users.remove(name).unwrap_or_default(), state);
+    names.map(render).collect()
+}
+
+/// The unfinished tasks and the services that mount a volume.
+#[derive(Default)]
+struct Users<'a> {
+    tasks: Vec<&'a Task>,
+    services: BTreeSet<&'a str>,
+}
+
+fn render_with(name: &str, users: Users<'_>, state: &State) -> Volume {
     let (record, binding) = (state.volume(name), state.volume_binding(name));
     let mut nodes: Vec<NodeId> = state.volume_copies(name).collect();
     nodes.extend(binding.map(|it| it.node).filter(|it| !nodes.contains(it)));
@@ -134,10 +176,7 @@ pub fn render(name: &str, state: &State) -> Volume {
         .into_iter()
         .map(|node| copy(name, node, state))
         .collect();
-    for (task, _) in state
-        .volume_tasks(name)
-        .filter(|(task, _)| !task.has_ended())
-    {
+    for task in users.tasks {
         let service = state.spec_of(task).map_or("", |spec| spec.name.as_str());
         if let Some(copy) = copies.iter_mut().find(|it| Some(it.node_id) == task.node) {
             copy.tasks.push(format!("{service}.{}", task.slot));
@@ -150,11 +189,6 @@ pub fn render(name: &str, state: &State) -> Volume {
             copy.node.clone(),
         )
     });
-    let users = state.volume_users(name).into_iter();
-    let mut services: Vec<String> = users
-        .map(|(service, _)| service.name().to_owned())
-        .collect();
-    services.sort();
     let outcome = |result: &volume::MoveResult| MoveOutcome {
         id: result.id,
         ended_at: result.at,
@@ -165,7 +199,7 @@ pub fn render(name: &str, state: &State) -> Volume {
         node: binding.map_or_else(String::new, |it| state.volume_host(name, it.node)),
         node_id: binding.map(|it| it.node),
         bound_by: binding.map(|it| it.cause),
-        services,
+        services: users.services.into_iter().map(str::to_owned).collect(),
         copies,
         moving: state
             .volume_move(name)

@@ -84,7 +84,7 @@ impl ClientError {
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(request: &str, body: &[u8]) -> Result<T, ClientError> {
-    serde_json::from_slice(body).map_err(|source| ClientError::Undecodable {
+    crate::json::from_slice(body).map_err(|source| ClientError::Undecodable {
         request: request.to_owned(),
         source,
     })

@@ -12,10 +12,6 @@ use swarmr_api_types::{IDEMPOTENCY_KEY, STALE_HEADER};
 use crate::error::refusal;
 use crate::{Client, ClientError, REQUEST_ID_HEADER, Streamed, write};
 
-/// Maximum size of a buffered response. Responses are lists of objects, so a larger one is an
-/// error.
-const BODY_LIMIT: usize = 1 << 30;
-
 type RequestBody = UnsyncBoxBody<Bytes, std::io::Error>;
 
 /// A request body and its content type.
@@ -77,15 +73,12 @@ impl Client {
         key: Option<&str>,
     ) -> Result<Bytes, ClientError> {
         let writes = method != Method::GET;
-        self.within_deadline(writes, async {
-            let mut request = self.request(method, target, body.map(Content::json))?;
-            if let Some(key) = key.and_then(|key| HeaderValue::from_str(key).ok()) {
-                request.headers_mut().insert(IDEMPOTENCY_KEY, key);
-            }
-            let response = self.pass(request).await?;
-            self.collect(writes, response).await
-        })
-        .await
+        let mut request = self.request(method, target, body.map(Content::json))?;
+        if let Some(key) = key.and_then(|key| HeaderValue::from_str(key).ok()) {
+            request.headers_mut().insert(IDEMPOTENCY_KEY, key);
+        }
+        let response = self.within_deadline(writes, self.pass(request)).await?;
+        self.collect(writes, response).await
     }
 
     pub(crate) async fn within_deadline<T>(
@@ -172,23 +165,29 @@ impl Client {
         }
     }
 
+    /// Reads a whole response. A list is as large as the cluster, so neither its size nor its total
+    /// time is limited. The deadline applies to each chunk.
     pub async fn collect(
         &self,
         writes: bool,
         response: Response<Incoming>,
     ) -> Result<Bytes, ClientError> {
         let status = response.status();
-        let body = http_body_util::Limited::new(response.into_body(), BODY_LIMIT)
-            .collect()
-            .await
-            .map_err(|source| ClientError::Broken {
-                socket: self.socket.clone(),
-                may_have_happened: writes,
-                source: std::io::Error::other(source),
-            })?
-            .to_bytes();
+        let (mut incoming, mut body) = (response.into_body(), Vec::new());
+        loop {
+            let next = async {
+                let frame = incoming.frame().await.transpose();
+                frame.map_err(|error| self.broken(writes, std::io::Error::other(error)))
+            };
+            match self.within_deadline(writes, next).await? {
+                Some(frame) => {
+                    body.extend_from_slice(frame.data_ref().map_or(&[][..], |data| data))
+                }
+                None => break,
+            }
+        }
         if status.is_success() {
-            return Ok(body);
+            return Ok(body.into());
         }
         Err(refusal(status, &body))
     }

@@ -6,12 +6,15 @@ mod connection;
 pub mod deploy;
 mod error;
 mod exchange;
+mod json;
 mod stale;
 mod streamed;
 mod target;
 mod write;
 
 use std::path::{Path, PathBuf};
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -23,6 +26,7 @@ use hyper::{Method, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::sync::Notify;
 
 pub use self::connection::Connector;
 pub use self::connection::Identity;
@@ -39,7 +43,7 @@ use swarmr_api_types::backup::{BACKUP_KEY_HEADER, BackupKey};
 pub const REQUEST_ID_HEADER: &str = "x-swarmr-request";
 /// Header that carries registry credentials.
 const REGISTRY_AUTH_HEADER: &str = "x-registry-auth";
-/// Default deadline for a response.
+/// Default deadline for a response to begin, and for each further part of it.
 const DEADLINE: Duration = Duration::from_secs(30);
 
 /// An upgraded, bidirectional connection. Either side may half-close it first.
@@ -160,15 +164,50 @@ impl Client {
         target: &str,
         file: Vec<u8>,
     ) -> Result<T, ClientError> {
+        let file = futures::stream::iter([Ok(Bytes::from(file))]);
+        self.upload(target, file).await
+    }
+
+    /// Uploads a file in chunks and decodes the response. The deadline restarts with each chunk.
+    pub async fn upload<T: DeserializeOwned>(
+        &self,
+        target: &str,
+        file: impl Stream<Item = std::io::Result<Bytes>> + Send + 'static,
+    ) -> Result<T, ClientError> {
+        let progress = Arc::new(Notify::new());
+        let sent = progress.clone();
+        let file = file.inspect_ok(move |_| sent.notify_one());
         let content = Content {
             kind: "application/octet-stream",
-            ..Content::json(file)
+            body: StreamBody::new(file.map_ok(Frame::data)).boxed_unsync(),
         };
-        let exchanged = self.within_deadline(true, async {
-            let response = self.send(Method::POST, target, Some(content)).await?;
-            self.collect(true, response).await
-        });
-        decode(target, &exchanged.await?)
+        let mut sending = pin!(self.send(Method::POST, target, Some(content)));
+        loop {
+            let step = async {
+                tokio::select! {
+                    response = &mut sending => response.map(Some),
+                    () = progress.notified() => Ok(None),
+                }
+            };
+            if let Some(response) = self.within_deadline(true, step).await? {
+                return decode(target, &self.collect(true, response).await?);
+            }
+        }
+    }
+
+    /// Sends a `POST` without a body and passes each chunk of the response to `write`.
+    pub async fn download<E: From<ClientError>>(
+        &self,
+        target: &str,
+        mut write: impl FnMut(&[u8]) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let sent = self.send(Method::POST, target, None);
+        let response = self.within_deadline(false, sent).await?;
+        let mut streamed = self.streamed(response).await?;
+        while let Some(chunk) = self.within_deadline(false, streamed.next()).await? {
+            write(&chunk)?;
+        }
+        Ok(())
     }
 
     pub async fn post_empty(&self, target: &str) -> Result<Bytes, ClientError> {

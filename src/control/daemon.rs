@@ -66,6 +66,12 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
     /// Restores a cluster from a backup, with this node as its manager.
     async fn restore(&self, request: RestoreRequest) -> Result<NodeId, LifecycleError>;
 
+    /// Returns whether this node's state directory was lost while the daemon ran. A backup may then
+    /// be restored although the node is still a member of a cluster.
+    fn has_lost_state(&self) -> bool {
+        false
+    }
+
     /// Unlocks this manager, so that it rejoins its cluster.
     async fn unlock(&self, key: UnlockKey) -> Result<(), LifecycleError>;
 

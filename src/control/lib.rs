@@ -6,6 +6,7 @@
 
 pub mod admission;
 mod background;
+pub mod compute;
 pub mod daemon;
 pub mod events;
 pub mod metrics;

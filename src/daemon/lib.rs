@@ -13,7 +13,6 @@ mod process;
 mod storage;
 
 use std::net::SocketAddr;
-use std::num::NonZero;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -28,6 +27,7 @@ use swarmr_raft::Timing;
 use swarmr_spec::Nanos;
 use swarmr_state::{ClusterVersion, State};
 use swarmr_ui::WebUi;
+use tokio::runtime::Handle;
 use tokio::sync::{RwLock, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
@@ -36,20 +36,20 @@ use self::host::engine::Engine;
 use self::host::remount;
 use self::lifecycle::clone_detection;
 use self::node::Node;
-use self::process::{logging, socket};
+use self::process::{logging, runtimes, socket};
 use self::storage::disk::StateDirectory;
 use self::storage::keyring::Keyring;
 
 pub use self::process::options::{DaemonOptions, LogFormat};
 
-/// Nice value of the daemon's threads: above ordinary work, below real time.
-const NICE: i32 = -5;
 /// How long connections may take to close when the daemon stops.
 const STOP_DEADLINE: Duration = Duration::from_secs(5);
 
 /// The daemon's state, which exists whether or not the host is in a cluster.
 #[derive(Debug)]
 pub(crate) struct Daemon {
+    /// The runtime of the node's components. The API calls the daemon from another one.
+    runtime: Handle,
     disk: StateDirectory,
     engine: Engine,
     clock: Arc<dyn Clock>,
@@ -93,36 +93,26 @@ pub fn run_with_min_election_timeout(
 ) -> anyhow::Result<()> {
     let raft_timing = Timing::lan().with_lease_at_least(timeout);
     logging::start(&options.log_level, options.log_format)?;
-    tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(worker_threads())
-        .enable_all()
-        .on_thread_start(raise_priority)
-        .build()
-        .context("cannot start the async runtime")?
-        .block_on(serve(options, raft_timing))
+    runtimes::raise_file_limit();
+    let node = runtimes::node().context("cannot start the async runtime")?;
+    let api = runtimes::api().context("cannot start the API's async runtime")?;
+    let served = node.block_on(serve(options, raft_timing, api.handle()));
+    // `serve` has waited for the requests, and a long computation must not delay the exit further.
+    api.shutdown_background();
+    served
 }
 
-/// Returns the number of runtime threads: half of the cores, which leaves the rest to containers.
-/// Fewer threads also save CPU time on an idle manager, which spends most of it on threads waking
-/// each other for every heartbeat.
-fn worker_threads() -> usize {
-    let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
-    (cores / 2).clamp(1, 8)
-}
-
-/// Raises the calling thread's priority. Every runtime thread handles heartbeats, and busy
-/// containers must not delay them enough to trigger an election.
-fn raise_priority() {
-    // On Linux the priority is per thread, and `None` selects the calling thread.
-    if let Err(error) = rustix::process::setpriority_process(None, NICE) {
-        tracing::debug!(%error, "cannot raise the thread priority");
-    }
-}
-
-async fn serve(options: DaemonOptions, raft_timing: Timing) -> anyhow::Result<()> {
+async fn serve(
+    options: DaemonOptions,
+    raft_timing: Timing,
+    api_runtime: &Handle,
+) -> anyhow::Result<()> {
     let disk = StateDirectory::open(&options.state_dir)?;
     let mut engine = Engine::connect(&options, &disk).await?;
-    let listener = socket::listen(&options.socket, &options.group)?;
+    let listener = {
+        let _runtime = api_runtime.enter();
+        socket::listen(&options.socket, &options.group)?
+    };
     // Start the task sockets only after `listen` has succeeded. It fails if another daemon owns the
     // API socket, and that daemon also owns the task sockets.
     let (from_tasks, _remounting) = match &options.engine {
@@ -138,6 +128,7 @@ async fn serve(options: DaemonOptions, raft_timing: Timing) -> anyhow::Result<()
         None => (mpsc::channel(1).1, None),
     };
     let daemon = Arc::new(Daemon {
+        runtime: Handle::current(),
         disk,
         engine,
         clock: Arc::new(SystemClock),
@@ -157,11 +148,14 @@ async fn serve(options: DaemonOptions, raft_timing: Timing) -> anyhow::Result<()
     let aside = tokio::spawn(clone_detection::follow(daemon.clone(), stop.clone()));
     let address = daemon.engine.address();
     let api = TaskTracker::new();
-    let request = swarmr_control::start(daemon.clone(), &api, stop.clone());
-    let ui = Arc::new(WebUi::default());
-    api.spawn(swarmr_docker_api::serve_with_tasks(
-        listener, from_tasks, request, address, ui,
-    ));
+    {
+        let _runtime = api_runtime.enter();
+        let request = swarmr_control::start(daemon.clone(), &api, stop.clone());
+        let ui = Arc::new(WebUi::default());
+        api.spawn(swarmr_docker_api::serve_with_tasks(
+            listener, from_tasks, request, address, ui,
+        ));
+    }
     api.close();
     tracing::info!(socket = %options.socket.display(), state_dir = %options.state_dir.display(), "ready");
     socket::wait_for_signal().await?;

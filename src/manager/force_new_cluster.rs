@@ -7,7 +7,7 @@ use swarmr_raft::{Machine as _, Member, Position, Sealing, StartError};
 use swarmr_spec::Timestamp;
 use swarmr_state::command::{AddNode, Op, Recovery};
 use swarmr_state::encoding::codec;
-use swarmr_state::{Command, Reply};
+use swarmr_state::{Command, Reply, State};
 
 use crate::state_machine::StateMachine;
 
@@ -25,8 +25,8 @@ pub enum RecoveryError {
 pub enum Left<'a> {
     /// The log of a stopped manager, and its Raft ID in the old group.
     Log { dir: &'a Path, raft_id: u64 },
-    /// A serialized state, and the term in which it was taken.
-    Snapshot { term: u64, state: &'a [u8] },
+    /// A backup's state, and the term in which it was taken.
+    Backup { term: u64, state: Box<State> },
 }
 
 /// Writes the log of a group whose only member is `node`, and returns its Raft ID. Blocks on the
@@ -41,11 +41,9 @@ pub fn begin(
     let (mut machine, states) = StateMachine::new();
     let found = match left {
         Left::Log { dir, raft_id } => swarmr_raft::salvage(dir, raft_id, sealing, &mut machine)?,
-        Left::Snapshot { term, state } => {
-            let restored = machine.restore(0, state);
-            restored.map_err(|error| RecoveryError::State(error.to_string()))?;
-            machine.published(0);
-            let index = states.borrow().index();
+        Left::Backup { term, state } => {
+            let index = state.index();
+            machine.replace(*state);
             Position { term, index }
         }
     };

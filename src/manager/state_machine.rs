@@ -28,6 +28,11 @@ impl StateMachine {
         };
         (machine, watch)
     }
+
+    /// Starts from a state that is already decoded.
+    pub(crate) fn replace(&mut self, state: State) {
+        self.state = state;
+    }
 }
 
 impl Machine for StateMachine {

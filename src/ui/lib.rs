@@ -33,11 +33,13 @@ use async_trait::async_trait;
 use hyper::{Response, StatusCode};
 use maud::html;
 use swarmr_api_types::uri::segments;
+use swarmr_control::compute;
 use swarmr_control::request::caller::Invitation;
 use swarmr_docker_api::{Body, Query, UiHandler, UiRequest};
 use swarmr_spec::Timestamp;
+use swarmr_spec::remote::ClientRole;
 use swarmr_state::FindError;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use self::auth::{Authenticator, UiUser};
 use self::context::ViewContext;
@@ -45,7 +47,8 @@ use self::feed::Feed;
 use self::layout::Layout;
 use self::view::View;
 
-const TOO_MANY: &str = "This manager has too many open streams. Try again later.";
+/// Number of streams, and of shells, that only admins may open.
+const RESERVED: usize = 16;
 
 /// The web UI's handler, to which the API server passes browser requests.
 #[derive(Debug)]
@@ -126,7 +129,7 @@ impl WebUi {
         }
         if let Some(view) = View::parse(parts) {
             let ctx = ViewContext::begin(&visitor.insider, (&view, &visit.query)).await;
-            return match view.render(&ctx) {
+            return match compute::run(|| view.render(&ctx)).await {
                 Ok(rendered) => layout::show(visitor, &visit, &view, &rendered),
                 Err(error) => missing(visitor, &error.to_string()),
             };
@@ -147,8 +150,8 @@ impl WebUi {
         let Some(view) = View::parse(&path) else {
             return missing(visitor, "There is no such view.");
         };
-        let Ok(place) = self.places.clone().try_acquire_owned() else {
-            return full(visitor, TOO_MANY);
+        let Some(place) = acquire(&self.places, visitor.insider.role()) else {
+            return full(visitor, "streams", live::MAX_STREAMS);
         };
         let gate = self.gate.clone();
         if visit.path.ends_with("live") {
@@ -161,9 +164,9 @@ impl WebUi {
     }
 
     async fn download(&self, visitor: &UiUser, query: &Query) -> Response<Body> {
-        match self.places.clone().try_acquire_owned() {
-            Ok(place) => feed::download(visitor, query, place).await,
-            Err(_) => full(visitor, TOO_MANY),
+        match acquire(&self.places, visitor.insider.role()) {
+            Some(place) => feed::download(visitor, query, place).await,
+            None => full(visitor, "streams", live::MAX_STREAMS),
         }
     }
 
@@ -180,10 +183,12 @@ impl WebUi {
             Ok(task) => task,
             Err(error) => return missing(visitor, &error.to_string()),
         };
-        match (rest, self.shells.clone().try_acquire_owned()) {
+        match (rest, acquire(&self.shells, visitor.insider.role())) {
             ([], _) => shell::show(visitor, task),
-            (["stream"], Ok(place)) => shell::open(self.gate.clone(), visitor, visit, task, place),
-            (["stream"], Err(_)) => full(visitor, "Too many shells are open on this manager."),
+            (["stream"], Some(place)) => {
+                shell::open(self.gate.clone(), visitor, visit, task, place)
+            }
+            (["stream"], None) => full(visitor, "shells", shell::SHELLS_MAX),
             _ => missing(visitor, "There is no such page."),
         }
     }
@@ -226,7 +231,15 @@ fn missing(visitor: &UiUser, why: &str) -> Response<Body> {
     Layout::of(visitor, "Not found").answer(StatusCode::NOT_FOUND, body)
 }
 
-fn full(visitor: &UiUser, why: &str) -> Response<Body> {
+fn acquire(places: &Arc<Semaphore>, role: ClientRole) -> Option<OwnedSemaphorePermit> {
+    let may = role == ClientRole::Admin || places.available_permits() > RESERVED;
+    may.then(|| places.clone().try_acquire_owned().ok())?
+}
+
+fn full(visitor: &UiUser, what: &str, limit: usize) -> Response<Body> {
+    let why = format!(
+        "This manager has too many open {what}: the limit is {limit}, of which {RESERVED} are reserved for admins. Try again later."
+    );
     let body = html! { p { (why) } };
     Layout::of(visitor, "Temporarily unavailable").answer(StatusCode::SERVICE_UNAVAILABLE, body)
 }

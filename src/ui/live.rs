@@ -13,6 +13,7 @@ use hyper::Response;
 use hyper::body::Frame;
 use serde_json::json;
 use swarmr_api_types::uri::encode;
+use swarmr_control::compute;
 use swarmr_docker_api::{Body, Query, UiRequest};
 use swarmr_state::State;
 use tokio::sync::{OwnedSemaphorePermit, watch};
@@ -27,8 +28,7 @@ use crate::view::View;
 
 /// Maximum number of concurrent streams. Further browsers get only the initial page.
 pub(crate) const MAX_STREAMS: usize = 200;
-/// Rendering for all browsers together uses at most about 1/`SHARE` of one CPU, because the
-/// cluster's heartbeats run on the same threads.
+/// Rendering for all browsers together uses at most about 1/`SHARE` of one CPU.
 const SHARE: u32 = 5;
 /// Lower bound of the average delay, which limits each browser to about three updates per second.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(300);
@@ -127,7 +127,7 @@ impl Live {
         let (view, query, memory) = (&self.view, &self.query, &mut self.memory);
         let drawn = async {
             let ctx = ViewContext::now(&visitor.insider, (view, query), memory).await;
-            view.render(&ctx)
+            compute::run(|| view.render(&ctx)).await
         };
         let (rendered, took) = measured(drawn).await;
         let rendered = rendered.ok()?;

@@ -7,12 +7,13 @@ use serde_json::{Value, json};
 use swarmr::api::EngineAddress;
 use swarmr::spec::NodeId;
 use swarmr::state::node::NodeState;
+use swarmr::state::task::{Slot, TaskState};
 use tokio::time::timeout;
 
 use super::containers::Cluster;
 use super::fake_control::FakeControl;
 use super::fake_engine::FakeEngine;
-use super::harness::{PATIENCE, Recorded, Server, send};
+use super::harness::{PATIENCE, Recorded, Server, send, service};
 
 /// A client that reads events line by line.
 struct Listener {
@@ -283,5 +284,55 @@ async fn task_events_are_sent_on_request() {
             event["Type"], "task",
             "Docker's clients do not support these events"
         );
+    }
+}
+
+#[tokio::test]
+async fn a_stream_that_drops_events_ends_with_an_error_and_a_cursor() {
+    let server = Server::manager();
+    let mut tasks = Listener::at(&server, "?tasks=1").await;
+    let mut docker = Listener::at(&server, "").await;
+    let created = server
+        .post("/services/create", &service("web", "web:1"))
+        .await;
+    let id = created.expect(201).json()["ID"]
+        .as_str()
+        .unwrap()
+        .parse()
+        .unwrap();
+    tasks.find("service", "create").await;
+    // The test's runtime has one thread, so these all become one change.
+    let node = Recorded::load("api-1.41").node;
+    for slot in 1..=2100 {
+        server
+            .control
+            .run_task(id, Slot::Replica(slot), node, TaskState::Running);
+    }
+    let last = tasks.find("error", "dropped").await;
+    let cursor = last["Actor"]["Attributes"]["since"].as_str().unwrap();
+    assert!(
+        last["error"]
+            .as_str()
+            .unwrap()
+            .ends_with(&format!("since={cursor}"))
+    );
+    let end = timeout(PATIENCE, tasks.body.frame()).await.unwrap();
+    assert!(matches!(end, Some(Err(_))), "{end:?}");
+
+    let resumed = server
+        .get(&format!("/events?tasks=1&since={cursor}&until=0s"))
+        .await;
+    assert!(
+        resumed
+            .headers
+            .contains_key("x-swarmr-events-dropped-until")
+    );
+    let lines = String::from_utf8_lossy(&resumed.body);
+    assert_eq!(lines.matches(r#""Type":"task""#).count(), 2048);
+
+    // A client that did not ask for task events has missed nothing.
+    server.ask("DELETE", "/services/web", "").await.expect(200);
+    for action in ["create", "remove"] {
+        assert_eq!(docker.next().await.unwrap()["Action"], action);
     }
 }

@@ -10,6 +10,7 @@ mod bollard;
 mod cluster;
 mod compatibility;
 mod conformance;
+mod connections;
 pub(crate) mod containers;
 mod docker_cli;
 mod events;

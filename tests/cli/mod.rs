@@ -5,6 +5,7 @@ mod canned;
 mod changes;
 mod commands;
 mod control_characters;
+mod events;
 mod files;
 mod input;
 mod loads;

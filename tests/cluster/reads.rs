@@ -1,6 +1,7 @@
 //! Tests that a read through any manager reflects every write that was acknowledged before it
-//! began.
+//! began, and that reads are served apart from the threads that carry heartbeats.
 
+use std::fs;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
@@ -100,4 +101,26 @@ fn of_two_updates_that_read_the_same_version_one_wins() {
         assert_eq!(text(&now, "/Spec/Labels/by"), winner.to_string());
         assert_eq!(text(&now, "/Spec/Labels/round"), round.to_string());
     }
+}
+
+#[test]
+fn a_long_list_is_written_by_the_threads_of_the_api() {
+    let local = cluster(1, 1).unwrap();
+    let (node, data) = (&local[0], "x".repeat(400_000));
+    for number in 0..5 {
+        create_config(&node.api(), &format!("c{number}"), &data).unwrap();
+    }
+    let written_by_api = || -> usize {
+        let threads = fs::read_dir(format!("/proc/{}/task", node.pid().unwrap())).unwrap();
+        let written = threads.filter_map(|thread| {
+            let read = |file| fs::read_to_string(thread.as_ref().ok()?.path().join(file)).ok();
+            let io = read("io").filter(|_| read("comm").as_deref() == Some("api\n"))?;
+            io.lines()
+                .find_map(|line| line.strip_prefix("wchar: ")?.parse::<usize>().ok())
+        });
+        written.sum()
+    };
+    assert_eq!(list(&node.api(), "/configs").unwrap().len(), 5);
+    let written = written_by_api();
+    assert!(written > 5 * data.len(), "{written} bytes");
 }

@@ -179,6 +179,40 @@ fn a_backup_brings_a_cluster_back_whose_only_manager_lost_its_disk() {
 }
 
 #[test]
+fn a_running_daemon_that_lost_its_state_directory_restores_a_backup() {
+    let local = cluster(1, 1).unwrap();
+    let manager = &local[0];
+    run(manager, "service create -d --name web --replicas 2 web:1");
+    let before = converged(manager, "web", 2).unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let path = |name: &str| folder.path().join(name).display().to_string();
+    let (file, key) = (path("backup"), path("key"));
+    fs::write(&key, run(manager, "backup key")).unwrap();
+    run(manager, &format!("backup create --key-file {key} {file}"));
+    create_config(&manager.api(), "later", "x").unwrap();
+
+    fs::rename(
+        manager.state_dir(),
+        manager.state_dir().with_extension("lost"),
+    )
+    .unwrap();
+    let address = manager.address();
+    let addresses = format!("--advertise-addr {address} --listen-addr {address}");
+    run(
+        manager,
+        &format!("restore --key-file {key} {file} {addresses}"),
+    );
+    settled(&[manager], 1).unwrap();
+    assert!(config_names(manager).unwrap().is_empty());
+    let (node, after) = (id(manager).unwrap(), converged(manager, "web", 2).unwrap());
+    assert_eq!(containers_on(&node, &before), containers_on(&node, &after));
+
+    manager.kill().unwrap();
+    manager.start().unwrap();
+    converged(manager, "web", 2).unwrap();
+}
+
+#[test]
 fn leadership_goes_to_whom_it_is_given() {
     let local = cluster(3, 4).unwrap();
     let led = leader(&local).unwrap();

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 use std::fs::{self, OpenOptions};
-use std::io::Write as _;
+use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -11,6 +11,7 @@ use clap::{Args, Subcommand};
 use swarmr_api_types::backup::{BackupKey, Contents, Restored};
 use swarmr_client::target;
 use swarmr_spec::Availability;
+use tokio_util::io::ReaderStream;
 
 use super::cluster::init::AddressFlags;
 use crate::connect::context::Context;
@@ -22,8 +23,9 @@ use crate::host::launch;
 use crate::output::failure::Failure;
 use crate::output::{SafeText, safe_format};
 
-/// Deadline for a backup request, long enough to write, transfer and read a large cluster's state.
+/// How long a backup request may make no progress. It is enough to start a large restored cluster.
 const DEADLINE: Duration = Duration::from_secs(300);
+const CHUNK_BYTES: usize = 256 << 10;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum BackupCommand {
@@ -119,8 +121,7 @@ pub(crate) async fn run(context: &Context, command: BackupCommand) -> Result<(),
 async fn create(context: &Context, args: &CreateArgs) -> Result<(), Failure> {
     let given = args.key_file.as_deref().map(key_in).transpose()?;
     let key = given.clone().unwrap_or_else(fresh_key);
-    let failed =
-        |error: std::io::Error| Failure::error(format!("{}: {error}", args.file.display()));
+    let failed = |error: io::Error| Failure::error(format!("{}: {error}", args.file.display()));
     let mut file = OpenOptions::new()
         .write(true)
         .create_new(true)
@@ -130,10 +131,9 @@ async fn create(context: &Context, args: &CreateArgs) -> Result<(), Failure> {
     let query: &[(&str, &str)] = if args.stale { &[("stale", "1")] } else { &[] };
     let client = context.client.with_deadline(DEADLINE).with_backup_key(&key);
     let written = async {
-        let sealed = client
-            .post_empty(&target(&["swarmr", "v1", "backup"], query))
-            .await?;
-        file.write_all(&sealed).map_err(failed)?;
+        let target = target(&["swarmr", "v1", "backup"], query);
+        let write = |chunk: &[u8]| file.write_all(chunk).map_err(failed);
+        client.download(&target, write).await?;
         file.sync_all().map_err(failed)?;
         // Verify the file at once: a backup that cannot be restored is worse than none.
         check(context, &args.file, &key).await
@@ -202,7 +202,7 @@ pub(crate) async fn restore(
     let client = context.client.with_deadline(DEADLINE).with_backup_key(&key);
     let file = read(&args.file)?;
     let target = target(&["swarmr", "v1", "restore"], &query);
-    let restored: Restored = client.post_file(&target, file).await?;
+    let restored: Restored = client.upload(&target, file).await?;
     context.print(&summary(&restored.contents))?;
     context.print(&safe_format!(
         "\nNode {} is now the only manager. Nodes that can reach it at a previous manager's address reconnect \
@@ -214,7 +214,7 @@ pub(crate) async fn restore(
 async fn check(context: &Context, file: &Path, key: &BackupKey) -> Result<Contents, Failure> {
     let client = context.client.with_deadline(DEADLINE).with_backup_key(key);
     let target = target(&["swarmr", "v1", "backup", "check"], &[]);
-    Ok(client.post_file(&target, read(file)?).await?)
+    Ok(client.upload(&target, read(file)?).await?)
 }
 
 fn summary(contents: &Contents) -> SafeText {
@@ -261,6 +261,13 @@ fn parsed(text: &str) -> Result<BackupKey, Failure> {
         .map_err(|error| Failure::usage(format!("{error}")))
 }
 
-fn read(file: &Path) -> Result<Vec<u8>, Failure> {
-    fs::read(file).map_err(|error| Failure::error(format!("{}: {error}", file.display())))
+/// Opens a file as a stream of chunks.
+fn read(path: &Path) -> Result<ReaderStream<tokio::fs::File>, Failure> {
+    let failed = |error: io::Error| Failure::error(format!("{}: {error}", path.display()));
+    let file = fs::File::open(path).map_err(failed)?;
+    // A directory can be opened, and its read error would look like a broken connection.
+    if file.metadata().map_err(failed)?.is_dir() {
+        return Err(failed(io::ErrorKind::IsADirectory.into()));
+    }
+    Ok(ReaderStream::with_capacity(file.into(), CHUNK_BYTES))
 }

@@ -1,11 +1,13 @@
 //! `swarmr events`.
 
 use std::fmt::Write as _;
+use std::time::Duration;
 
 use bytes::BytesMut;
 use clap::Args;
 use swarmr_api_types::Event;
-use swarmr_client::target;
+use swarmr_api_types::event::DROPPED_HEADER;
+use swarmr_client::{Streamed, target};
 use swarmr_spec::Timestamp;
 
 use crate::connect::context::{Context, filter, filters};
@@ -13,6 +15,9 @@ use crate::output::data::Data;
 use crate::output::failure::Failure;
 use crate::output::template::Template;
 use crate::output::{Printable as _, SafeText, text};
+
+/// Delay before resuming a stream that has dropped events.
+const RESUME_PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Args)]
 #[command(
@@ -51,23 +56,52 @@ pub(crate) async fn run(context: &Context, args: EventsArgs) -> Result<(), Failu
         Some(template) => Style::Template(Template::parse(template)?),
     };
     let filters = filters(&args.filters);
-    let mut query = vec![("tasks", "1")];
-    for (key, value) in [
-        ("since", &args.since),
-        ("until", &args.until),
-        ("filters", &filters),
-    ] {
-        query.extend(value.as_deref().map(|value| (key, value)));
+    let open = async |since: &Option<String>| {
+        let mut query = vec![("tasks", "1")];
+        for (key, value) in [
+            ("since", since),
+            ("until", &args.until),
+            ("filters", &filters),
+        ] {
+            query.extend(value.as_deref().map(|value| (key, value)));
+        }
+        context.client.stream(&target(&["events"], &query)).await
+    };
+    let mut stream = open(&args.since).await?;
+    if let Some(until) = stream.header(DROPPED_HEADER) {
+        context.say(&format!(
+            "Warning: some events up to {until} are no longer retained"
+        ));
     }
-    let mut stream = context.client.stream(&target(&["events"], &query)).await?;
+    while let Some(cursor) = print(context, stream, &style).await? {
+        context.say(&format!(
+            "Warning: events were dropped, because they occurred faster than they were read; resuming with --since {cursor}"
+        ));
+        tokio::time::sleep(RESUME_PAUSE).await;
+        stream = open(&Some(cursor)).await?;
+    }
+    Ok(())
+}
+
+/// Prints events until the stream ends. If it has dropped events, returns the time to resume from.
+async fn print(
+    context: &Context,
+    mut stream: Streamed,
+    style: &Style,
+) -> Result<Option<String>, Failure> {
     let mut pending = BytesMut::new();
     while let Some(bytes) = stream.next().await? {
         pending.extend_from_slice(&bytes);
         while let Some(end) = pending.iter().position(|byte| *byte == b'\n') {
-            context.print(&style.write(&pending.split_to(end + 1))?)?;
+            let line = pending.split_to(end + 1);
+            let event = serde_json::from_slice::<Event>(&line).ok();
+            if let Some(cursor) = event.as_ref().and_then(Event::cursor) {
+                return Ok(Some(cursor.to_owned()));
+            }
+            context.print(&style.write(&line)?)?;
         }
     }
-    Ok(())
+    Ok(None)
 }
 
 impl Style {

@@ -15,14 +15,22 @@ use swarmr_state::{
 pub const TASK: &str = "task";
 pub const ALERT: &str = "alert";
 
-/// Returns the events between two states in time order, with only the latest `tasks_max` task
-/// events.
-pub(crate) fn differences(former: &State, state: &State, tasks_max: usize) -> Vec<Event> {
+/// The events between two states.
+#[derive(Debug, Default)]
+pub(crate) struct Batch {
+    /// In time order.
+    pub(crate) events: Vec<Event>,
+    /// The time of the newest task event that was left out, if there were too many.
+    pub(crate) omitted_until: Option<Timestamp>,
+}
+
+/// Returns the events between two states, with only the latest `tasks_max` task events.
+pub(crate) fn differences(former: &State, state: &State, tasks_max: usize) -> Batch {
     let cluster = |state: &State| state.cluster().map(|cluster| cluster.id);
     // If this node joined or left a cluster, the objects only appeared in or vanished from its
     // local state. They were not created or removed.
     if cluster(former) != cluster(state) {
-        return Vec::new();
+        return Batch::default();
     }
     // Use the state's clock, so that all managers report the same times.
     let now = state.clock();
@@ -38,9 +46,10 @@ pub(crate) fn differences(former: &State, state: &State, tasks_max: usize) -> Ve
     events.extend(state.changed_configs(former).filter_map(|it| of(it, now)));
     events.extend(state.changed_services(former).filter_map(|it| of(it, now)));
     events.extend(alerts(former, state));
-    events.extend(tasks(former, state, tasks_max));
+    let tasks = tasks(former, state, tasks_max);
+    events.extend(tasks.events);
     events.sort_by_key(|event| event.time_nano);
-    events
+    Batch { events, ..tasks }
 }
 
 /// Returns events for alerts that were raised or resolved.
@@ -70,7 +79,7 @@ fn alerts(former: &State, state: &State) -> Vec<Event> {
 }
 
 /// Returns events for tasks that were created, were removed or changed state.
-fn tasks(former: &State, state: &State, most: usize) -> Vec<Event> {
+fn tasks(former: &State, state: &State, most: usize) -> Batch {
     let mut changed: Vec<_> = state
         .changed_tasks(former)
         .into_iter()
@@ -85,6 +94,7 @@ fn tasks(former: &State, state: &State, most: usize) -> Vec<Event> {
         .collect();
     changed.sort_by_key(|(at, ..)| *at);
     let too_many = changed.len().saturating_sub(most);
+    let omitted_until = changed[..too_many].last().map(|(at, ..)| *at);
     let latest = changed.into_iter().skip(too_many);
     let event = |(at, action, old, task): (_, _, Option<&Arc<Task>>, &Arc<Task>)| {
         // A service stays in the state as long as it has tasks, so look up names in the state that
@@ -93,7 +103,10 @@ fn tasks(former: &State, state: &State, most: usize) -> Vec<Event> {
         let attributes = of_task(old.map(|old| &**old), task, names);
         new_event(TASK, action, task.id.to_string(), at, attributes)
     };
-    latest.map(event).collect()
+    Batch {
+        events: latest.map(event).collect(),
+        omitted_until,
+    }
 }
 
 /// Returns the attributes of a task event: what changed, and the service and node under the same

@@ -10,10 +10,12 @@ use swarmr_state::State;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::changes::{TASK, differences};
+use super::changes::{Batch, TASK, differences};
+use crate::compute;
 use crate::daemon::Control;
 
-/// Number of events buffered for clients that request past events or read slowly.
+/// Number of events buffered for clients that request past events or read slowly. The events of
+/// the latest change are all kept, even if there are more.
 const OBJECTS_KEPT: usize = 1024;
 /// Number of task events buffered. They have their own buffer, so that they do not evict the
 /// others.
@@ -32,47 +34,90 @@ pub struct EventHub {
 
 #[derive(Debug, Default)]
 struct Kept {
-    objects: VecDeque<Numbered>,
-    tasks: VecDeque<Numbered>,
+    objects: Buffer,
+    tasks: Buffer,
+}
+
+#[derive(Debug, Default)]
+struct Buffer {
+    events: VecDeque<Numbered>,
+    /// The sequence number and time of the newest event that was dropped.
+    dropped: Option<(u64, Timestamp)>,
 }
 
 /// An event with its sequence number and its steady time.
 type Numbered = (u64, Arc<Event>, Timestamp);
 
+/// The events whose loss matters to a reader.
+#[derive(Debug, Clone, Copy)]
+pub struct Interest {
+    pub objects: bool,
+    pub tasks: bool,
+    pub since: Option<Timestamp>,
+}
+
 impl EventHub {
-    fn publish(&self, events: Vec<Event>, steady: impl Fn(&Event) -> Timestamp) {
+    fn publish(&self, batch: Batch, steady: impl Fn(&Event) -> Timestamp) {
         let mut kept = self.kept();
         let mut next = *self.next.borrow();
-        for event in events {
-            let (events, most) = match event.kind == TASK {
-                true => (&mut kept.tasks, TASKS_KEPT),
-                false => (&mut kept.objects, OBJECTS_KEPT),
-            };
-            if events.len() == most {
-                events.pop_front();
-            }
-            let at = steady(&event);
-            events.push_back((next, Arc::new(event), at));
+        if let Some(at) = batch.omitted_until {
+            // The buffered events are older than the omitted ones, and would hide the gap.
+            kept.tasks.events.clear();
+            kept.tasks.dropped = Some((next, at));
             next += 1;
         }
-        drop(kept);
+        let mut objects = 0;
+        for event in batch.events {
+            objects += usize::from(event.kind != TASK);
+            let buffer = match event.kind == TASK {
+                true => &mut kept.tasks,
+                false => &mut kept.objects,
+            };
+            let at = steady(&event);
+            buffer.events.push_back((next, Arc::new(event), at));
+            next += 1;
+        }
+        kept.tasks.keep_latest(TASKS_KEPT);
+        if objects > 0 {
+            kept.objects.keep_latest(OBJECTS_KEPT.max(objects));
+        }
+        // Readers rely on the number and the buffers changing together.
         self.next.send_replace(next);
     }
 
     fn kept(&self) -> MutexGuard<'_, Kept> {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
 
+impl Buffer {
+    fn keep_latest(&mut self, most: usize) {
+        let excess = self.events.len().saturating_sub(most);
+        if let Some((number, event, _)) = self.events.drain(..excess).next_back() {
+            self.dropped = Some((number, Timestamp(event.time_nano)));
+        }
+    }
+}
+
+impl Kept {
     /// Returns the buffered events from sequence number `number` on, in order.
     fn since(&self, number: u64) -> VecDeque<Numbered> {
-        let kept = self.kept();
-        let wanted = |events: &VecDeque<Numbered>| {
+        let wanted = |Buffer { events, .. }: &Buffer| {
             let first = events.partition_point(|(it, ..)| *it < number);
             events.range(first..).cloned().collect::<Vec<_>>()
         };
-        let mut found = [wanted(&kept.objects), wanted(&kept.tasks)].concat();
+        let mut found = [wanted(&self.objects), wanted(&self.tasks)].concat();
         found.sort_unstable_by_key(|(number, ..)| *number);
         found.into()
+    }
+
+    /// Returns the time of the newest dropped event of interest from sequence number `number` on.
+    fn dropped_since(&self, number: u64, interest: Interest) -> Option<Timestamp> {
+        let objects = self.objects.dropped.filter(|_| interest.objects);
+        let tasks = self.tasks.dropped.filter(|_| interest.tasks);
+        let dropped = objects.into_iter().chain(tasks);
+        let missed = dropped.filter(|(it, at)| *it >= number && Some(*at) >= interest.since);
+        missed.map(|(_, at)| at).max()
     }
 }
 
@@ -81,10 +126,13 @@ impl EventHub {
 pub struct Reader {
     hub: Arc<EventHub>,
     read: VecDeque<Numbered>,
+    /// The sequence number of the first event after those in `read`.
     next: u64,
     /// The steady time of the event that was taken last.
     at: Timestamp,
     news: watch::Receiver<u64>,
+    interest: Option<Interest>,
+    gap: Option<Timestamp>,
 }
 
 impl Reader {
@@ -99,16 +147,45 @@ impl Reader {
             next,
             at: Timestamp::default(),
             news,
+            interest: None,
+            gap: None,
         }
+    }
+
+    /// Makes a new reader end when it misses an event of interest. Returns the time of the newest
+    /// such event that was dropped already.
+    pub fn end_at_gap(&mut self, interest: Interest) -> Option<Timestamp> {
+        self.interest = Some(interest);
+        self.refill()
+    }
+
+    /// If the reader has ended at a gap, returns a time that no unread buffered event precedes.
+    pub const fn gap(&self) -> Option<Timestamp> {
+        self.gap
+    }
+
+    /// Fetches the new events. Returns the time of the newest one of interest that was missed.
+    fn refill(&mut self) -> Option<Timestamp> {
+        let kept = self.hub.kept();
+        let first = std::mem::replace(&mut self.next, *self.hub.next.borrow());
+        self.read = kept.since(first);
+        kept.dropped_since(first, self.interest?)
     }
 
     /// Returns the next event without waiting.
     pub fn take(&mut self) -> Option<Arc<Event>> {
-        if self.read.is_empty() {
-            self.read = self.hub.since(self.next);
+        if self.read.is_empty()
+            && self.gap.is_none()
+            && let Some(dropped) = self.refill()
+        {
+            let unread = self
+                .read
+                .drain(..)
+                .map(|(_, it, _)| Timestamp(it.time_nano));
+            self.gap = unread.chain([dropped]).min();
         }
-        let (number, event, at) = self.read.pop_front()?;
-        (self.next, self.at) = (number + 1, at);
+        let (_, event, at) = self.read.pop_front()?;
+        self.at = at;
         Some(event)
     }
 
@@ -116,8 +193,9 @@ impl Reader {
     pub async fn next(&mut self) -> Option<Arc<Event>> {
         loop {
             self.news.borrow_and_update();
-            if let Some(event) = self.take() {
-                return Some(event);
+            let event = self.take();
+            if event.is_some() || self.gap.is_some() {
+                return event;
             }
             self.news.changed().await.ok()?;
         }
@@ -164,17 +242,23 @@ pub fn follow(
     let followed = async move {
         while states.changed().await.is_ok() {
             let state = states.borrow_and_update().clone();
-            let began = Instant::now();
-            let mut events = differences(&former, &state, TASKS_KEPT);
-            // The clock may have been set back since the start.
-            let running = i64::try_from(start.elapsed().as_nanos()).unwrap_or(i64::MAX);
-            let started = started.min(control.cluster_time(&state) + Nanos(-running));
-            events.retain(|event| event.time_nano >= started.0);
-            if !events.is_empty() {
-                hub.publish(events, |event| steady_time(event, &former, &state));
-            }
-            former = state;
-            let pause = (began.elapsed() * SHARE).max(SHORTEST_PAUSE);
+            let took = compute::in_place(|| {
+                let began = Instant::now();
+                let mut batch = differences(&former, &state, TASKS_KEPT);
+                // The clock may have been set back since the start.
+                let running = i64::try_from(start.elapsed().as_nanos()).unwrap_or(i64::MAX);
+                let started = started.min(control.cluster_time(&state) + Nanos(-running));
+                batch.events.retain(|event| event.time_nano >= started.0);
+                batch.omitted_until = batch.omitted_until.filter(|at| *at >= started);
+                if !batch.events.is_empty() {
+                    hub.publish(batch, |event| steady_time(event, &former, &state));
+                }
+                let took = began.elapsed();
+                // This may free a whole state.
+                former = state;
+                took
+            });
+            let pause = (took * SHARE).max(SHORTEST_PAUSE);
             tokio::time::sleep(pause).await;
         }
     };
@@ -198,6 +282,28 @@ mod tests {
         }
     }
 
+    fn steady(event: &Event) -> Timestamp {
+        Timestamp(event.time_nano)
+    }
+
+    fn publish(hub: &EventHub, events: Vec<Event>) {
+        let batch = Batch {
+            events,
+            omitted_until: None,
+        };
+        hub.publish(batch, steady);
+    }
+
+    fn subscribe(hub: &Arc<EventHub>, tasks: bool, since: Option<i64>) -> (Reader, Option<i64>) {
+        let mut reader = Reader::new(hub.clone(), since.is_some());
+        let dropped = reader.end_at_gap(Interest {
+            objects: true,
+            tasks,
+            since: since.map(Timestamp),
+        });
+        (reader, dropped.map(|at| at.0))
+    }
+
     fn times(reader: &mut Reader) -> Vec<i64> {
         std::iter::from_fn(|| reader.take())
             .map(|event| event.time_nano)
@@ -207,17 +313,48 @@ mod tests {
     #[test]
     fn a_slow_reader_misses_nothing_that_is_kept() {
         let hub = Arc::new(EventHub::default());
-        let steady = |event: &Event| Timestamp(event.time_nano);
         let mut reader = Reader::new(hub.clone(), false);
-        hub.publish(vec![event("service", 0)], steady);
+        publish(&hub, vec![event("service", 0)]);
         let mut late = Reader::new(hub.clone(), false);
         // Excess task events evict older task events and nothing else.
         let tasks = TASKS_KEPT as i64 + 10;
-        hub.publish((1..=tasks).map(|time| event(TASK, time)).collect(), steady);
-        hub.publish(vec![event("service", tasks + 1)], steady);
+        publish(&hub, (1..=tasks).map(|time| event(TASK, time)).collect());
+        publish(&hub, vec![event("service", tasks + 1)]);
         let kept: Vec<i64> = (11..=tasks + 1).collect();
         assert_eq!(times(&mut reader), [&[0], &kept[..]].concat());
         assert_eq!(times(&mut late), kept);
         assert_eq!(times(&mut Reader::new(hub, true)).len(), kept.len() + 1);
+    }
+
+    #[test]
+    fn a_reader_ends_when_it_misses_an_event_of_interest() {
+        let hub = Arc::new(EventHub::default());
+        let (mut all, _) = subscribe(&hub, true, None);
+        let (mut without_tasks, _) = subscribe(&hub, false, None);
+        let batch = Batch {
+            events: vec![event("service", 1), event(TASK, 3)],
+            omitted_until: Some(Timestamp(2)),
+        };
+        hub.publish(batch, steady);
+        assert_eq!((times(&mut all), all.gap()), (vec![], Some(Timestamp(1))));
+        assert_eq!(
+            (times(&mut without_tasks), without_tasks.gap()),
+            (vec![1, 3], None)
+        );
+        let (mut resumed, dropped) = subscribe(&hub, true, Some(1));
+        assert_eq!((times(&mut resumed), dropped), (vec![1, 3], Some(2)));
+        assert_eq!(resumed.gap(), None);
+        assert_eq!(subscribe(&hub, true, Some(3)).1, None);
+    }
+
+    #[test]
+    fn one_large_change_of_objects_ends_only_slow_readers() {
+        let hub = Arc::new(EventHub::default());
+        let [mut fast, mut slow] = [(); 2].map(|()| subscribe(&hub, false, None).0);
+        publish(&hub, vec![event("service", 1); 2 * OBJECTS_KEPT]);
+        assert_eq!(times(&mut fast).len(), 2 * OBJECTS_KEPT);
+        publish(&hub, vec![event("service", 2)]);
+        assert_eq!((times(&mut fast), fast.gap()), (vec![2], None));
+        assert_eq!((times(&mut slow), slow.gap()), (vec![], Some(Timestamp(1))));
     }
 }

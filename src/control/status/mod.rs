@@ -18,6 +18,7 @@ use swarmr_spec::{NodeId, Role, Timestamp};
 use swarmr_state::{Node, State};
 use tokio::time::timeout;
 
+use crate::compute;
 use crate::request::RequestContext;
 use nodes::{blocked_drains, describe_nodes, missing_managers, missing_workers};
 use services::describe_service;
@@ -49,10 +50,8 @@ pub async fn findings(context: &RequestContext) -> StatusReport {
     let state = context.control.local_state();
     let standing = context.control.standing();
     let now = context.control.cluster_time(&state);
-    let mut report = StatusReport {
-        at: now,
-        ..examine(&state, &consensus, &standing, now)
-    };
+    let mut report = compute::run(|| examine(&state, &consensus, &standing, now)).await;
+    report.at = now;
     if report.has_quorum {
         report.autopilot = context.control.autopilot(&state);
     }

@@ -29,6 +29,7 @@ use swarmr_spec::{NodeId, Role, ServiceId, TaskId, Timestamp, UnlockKey};
 use swarmr_state::assignment::Assignment;
 use swarmr_state::{Op, Origin, Rejected, Reply, Service, State};
 use tokio::sync::watch;
+use tokio_util::context::TokioContext;
 
 use crate::Daemon;
 use crate::node::Node;
@@ -80,6 +81,12 @@ fn unexpected(answer: &ControlResponse) -> String {
 }
 
 impl Daemon {
+    /// Makes the tasks and sockets that `work` creates belong to the node's runtime instead of the
+    /// caller's. Needed by everything that starts the node or may dial a connection for Raft.
+    fn on_node<F: Future>(&self, work: F) -> TokioContext<F> {
+        TokioContext::new(work, self.runtime.clone())
+    }
+
     /// Returns the running node, or an error if this host is not in a cluster.
     fn here(&self) -> Result<Arc<Node>, String> {
         let here = self.node.borrow().clone();
@@ -161,7 +168,8 @@ impl Control for Daemon {
     }
 
     async fn read(&self) -> Result<Arc<State>, Unavailable> {
-        self.manager_soon().await?.store().read().await
+        let manager = self.manager_soon().await?;
+        self.on_node(manager.store().read()).await
     }
 
     fn lag(&self) -> Lag {
@@ -186,12 +194,8 @@ impl Control for Daemon {
 
     async fn propose(&self, op: Op, origin: Option<Origin>) -> Result<Reply, ProposeError> {
         let is_about_lock = matches!(op, Op::UpdateCluster { .. });
-        let reply = self
-            .manager_soon()
-            .await?
-            .store()
-            .propose(op, origin)
-            .await?;
+        let manager = self.manager_soon().await?;
+        let reply = self.on_node(manager.store().propose(op, origin)).await?;
         // If the update enabled autolock, lock this manager's keys before replying, because the
         // client may power this host off right afterwards.
         if is_about_lock
@@ -209,29 +213,33 @@ impl Control for Daemon {
     async fn init(&self, request: InitRequest) -> Result<NodeId, LifecycleError> {
         let is_member = self.node.borrow().is_some();
         match request.force_new_cluster && is_member {
-            true => self.recover_cluster(&request).await,
-            false => self.init_cluster(request).await,
+            true => self.on_node(self.recover_cluster(&request)).await,
+            false => self.on_node(self.init_cluster(request)).await,
         }
     }
 
     async fn join(&self, request: JoinRequest) -> Result<NodeId, LifecycleError> {
-        self.join_cluster(request).await
+        self.on_node(self.join_cluster(request)).await
     }
 
     async fn leave(&self, force: bool) -> Result<(), LifecycleError> {
-        self.leave_cluster(force).await
+        self.on_node(self.leave_cluster(force)).await
     }
 
     async fn restore(&self, request: RestoreRequest) -> Result<NodeId, LifecycleError> {
-        self.restore_cluster(request).await
+        self.on_node(self.restore_cluster(request)).await
+    }
+
+    fn has_lost_state(&self) -> bool {
+        self.disk.is_lost()
     }
 
     async fn unlock(&self, key: UnlockKey) -> Result<(), LifecycleError> {
-        self.unlock_cluster(key).await
+        self.on_node(self.unlock_cluster(key)).await
     }
 
     async fn hand_over(&self, to: NodeId) -> Result<(), Unavailable> {
-        self.manager()?.store().hand_over(to).await
+        self.on_node(self.manager()?.store().hand_over(to)).await
     }
 
     fn fresh_token(&self) -> Result<String, Unavailable> {

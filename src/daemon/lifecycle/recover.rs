@@ -191,7 +191,7 @@ fn refuse_changes(
 /// leader's lease briefly outlives its quorum. Also queries the other managers directly: they may
 /// have a leader, but this manager sends no Raft requests until its identity is verified (see
 /// `identity_check`).
-async fn has_quorum(node: &Node, manager: &Manager) -> bool {
+pub(super) async fn has_quorum(node: &Node, manager: &Manager) -> bool {
     let raft = manager.store().raft();
     let answered = async {
         match raft.read_barrier_confirmed().await {

@@ -1,6 +1,7 @@
 //! Restores a cluster from a backup on this node.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use swarmr_control::daemon::{LifecycleError, RestoreRequest};
 use swarmr_manager::authority;
@@ -12,10 +13,11 @@ use swarmr_spec::{Availability, NodeId, Role};
 use swarmr_state::command::AddNode;
 use swarmr_state::{Cluster, ClusterVersion, State};
 
+use super::recover::has_quorum;
 use super::{ResolvedAddresses, bind, failed};
-use crate::Daemon;
 use crate::node::fresh_id;
 use crate::storage::disk::Settings;
+use crate::{Daemon, STOP_DEADLINE};
 
 impl Daemon {
     pub(crate) async fn restore_cluster(
@@ -23,12 +25,15 @@ impl Daemon {
         request: RestoreRequest,
     ) -> Result<NodeId, LifecycleError> {
         let _one_at_a_time = self.lifecycle.write().await;
-        self.ensure_not_member()?;
         let place = ResolvedAddresses::find(
             &request.listen_addr,
             &request.advertise_addr,
             &request.data_path_addr,
         )?;
+        if self.disk.is_lost() {
+            self.abandon_cluster().await?;
+        }
+        self.ensure_not_member()?;
         let addr = place.advertise.to_string();
         let id = request
             .instead_of
@@ -49,14 +54,14 @@ impl Daemon {
             description: self.engine.describe().await.map_err(failed)?,
         };
         self.reset_state(ClusterVersion::NEWEST)?;
-        let (into, now, backup) = (self.disk.next_raft(), self.clock.now(), request.backup);
+        let (into, now) = (self.disk.next_raft(), self.clock.now());
+        let left = Left::Backup {
+            term: request.backup.term,
+            state: Box::new(request.state),
+        };
         let sealing = self.disk.keyring().sealing();
         let sealing = sealing.map_err(|error| failed(format!("{error:#}")))?;
         let begun = tokio::task::spawn_blocking(move || {
-            let left = Left::Snapshot {
-                term: backup.term,
-                state: &backup.state,
-            };
             force_new_cluster::begin(left, &into, sealing.as_ref(), me, now)
         });
         let begun = begun.await.map_err(|error| failed(error.to_string()))?;
@@ -82,6 +87,31 @@ impl Daemon {
                 Err(failed(error))
             }
         }
+    }
+
+    /// Forgets a membership that exists only in memory, as a restart of the daemon would. Unlike
+    /// `leave`, it keeps the containers and networks, which the restored cluster adopts.
+    async fn abandon_cluster(&self) -> Result<(), LifecycleError> {
+        let node = self.node.borrow().clone();
+        if let Some(node) = node {
+            if let Some(manager) = node.manager()
+                && manager.store().status().members.len() > 1
+                && has_quorum(&node, &manager).await
+            {
+                return Err(LifecycleError::Unsafe(
+                    "this manager has lost its state directory, but the cluster has a quorum, and a restore would \
+                     split it: run swarmr leave --force, then swarmr join"
+                        .to_owned(),
+                ));
+            }
+            tracing::warn!("the state directory was lost: stopping this node to restore a backup");
+            self.node.send_replace(None);
+            node.stop(STOP_DEADLINE).await;
+            self.states.send_replace(Arc::default());
+        }
+        self.locked.store(false, Ordering::Relaxed);
+        self.original.send_replace(None);
+        Ok(())
     }
 }
 

@@ -1,6 +1,7 @@
-//! The daemon's process: its options, logging, socket and signals.
+//! The daemon's process: its options, logging, runtimes, socket and signals.
 
 mod log_targets;
 pub(crate) mod logging;
 pub(crate) mod options;
+pub(crate) mod runtimes;
 pub(crate) mod socket;

@@ -2,17 +2,17 @@
 
 use hyper::StatusCode;
 use swarmr_api_types::audit::{AuditCheck, AuditRecord, operation as outcome};
+use swarmr_control::compute;
 use swarmr_spec::OperationId;
 use swarmr_state::Record;
 use swarmr_state::audit::file;
-use tokio::task::spawn_blocking;
 
 use crate::HandlerResult;
 use crate::context::Api;
 use crate::http::error::ApiError;
 use crate::http::instant::instant;
-use crate::http::reply;
 use crate::http::request::BufferedRequest;
+use crate::http::{chunked, reply};
 
 /// Number of records returned by default.
 const USUAL_LIMIT: usize = 100;
@@ -57,20 +57,21 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
     if found.len() < limit && older {
         // Older records are only on disk, and reading several years of them is slow.
         let written = written(api).await?;
-        let reading = spawn_blocking(move || file::records(&written, state.trail()));
-        let mut all = reading.await.map_err(|error| failed(&error.to_string()))?;
-        all.retain(fits);
-        let skipped = all.len().saturating_sub(limit);
-        found = all.iter().skip(skipped).map(AuditRecord::from).collect();
+        let read = || {
+            let mut all = file::records(&written, state.trail());
+            all.retain(fits);
+            let skipped = all.len().saturating_sub(limit);
+            all.iter().skip(skipped).map(AuditRecord::from).collect()
+        };
+        found = compute::run(read).await;
     }
-    reply::ok(&found)
+    chunked::list(found, Some).await
 }
 
 pub(crate) async fn check(api: &Api) -> HandlerResult {
     let state = api.read().await?;
     let written = written(api).await?;
-    let checking = spawn_blocking(move || file::examine(&written, state.trail()));
-    let found = checking.await.map_err(|error| failed(&error.to_string()))?;
+    let found = compute::run(|| file::examine(&written, state.trail())).await;
     reply::ok(&AuditCheck::from(found))
 }
 

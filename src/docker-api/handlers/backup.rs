@@ -1,29 +1,43 @@
-//! Cluster backup and restore. Bodies are whole backup files, and the key is sent in a header.
+//! Cluster backup and restore. Bodies are backup files, and the key is sent in a header. A file
+//! passes in chunks between the connection and a thread that encodes or decodes it.
 
+use std::io::{self, Read, Write};
 use std::time::Duration;
 
-use hyper::StatusCode;
-use hyper::header::{CONTENT_TYPE, HeaderValue};
+use bytes::{Buf as _, Bytes};
+use http_body_util::BodyExt as _;
+use hyper::header::HeaderMap;
+use hyper::{Request, StatusCode};
 use swarmr_api_types::backup::{BACKUP_KEY_HEADER, Restored};
+use swarmr_control::compute;
 use swarmr_control::daemon::RestoreRequest;
 use swarmr_protocol::status::LocalNodeState;
-use swarmr_state::State;
-use swarmr_state::backup::{Backup, BackupError, BackupKey, InvalidKey};
+use swarmr_state::backup::{Backup, BackupError, BackupKey, BackupWriter, InvalidKey};
+use tokio::runtime::Handle;
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
+use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::HandlerResult;
 use crate::context::Api;
+use crate::http::chunked::{self, ChunkSender};
 use crate::http::error::ApiError;
+use crate::http::query::Query;
 use crate::http::reply;
-use crate::http::request::BufferedRequest;
+use crate::http::request::{self, BufferedRequest};
+use crate::http::upload::Upload;
 
 /// Deadline for recording a backup in the state. It is short, so that it does not delay the backup.
 const NOTE_DEADLINE: Duration = Duration::from_secs(1);
+/// Maximum number of backups that are written or read at once. Each occupies a thread.
+const MAX_TRANSFERS: usize = 8;
+static TRANSFERS: Semaphore = Semaphore::const_new(MAX_TRANSFERS);
 
 /// Responds with the encrypted backup. If there is no quorum and the `stale` parameter is set,
 /// backs up this manager's local state, because a backup may be needed most after quorum is lost.
 pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
-    let key = key(req)?;
+    let key = key(&req.headers)?;
+    let permit = begin_transfer()?;
     let state = match api.read().await {
         Ok(state) => state,
         Err(error) if req.query.strict_flag("stale")? => {
@@ -33,14 +47,27 @@ pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
         }
         Err(error) => return Err(error.into()),
     };
-    let term = api.control.consensus().term;
-    let written = Backup::write(&state, term, api.control.now(), &key, rand::random());
-    let written = written
-        .map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
-    note(api).await;
-    let mut response = hyper::Response::new(reply::whole(written));
-    let kind = HeaderValue::from_static("application/octet-stream");
-    response.headers_mut().insert(CONTENT_TYPE, kind);
+    let (term, now) = (api.control.consensus().term, api.control.now());
+    let writer = compute::in_place(|| BackupWriter::new(&state, term, now));
+    let writer = writer.map_err(|error| failed("write", &error))?;
+    let (sender, response) = chunked::response("application/octet-stream");
+    let runtime = Handle::current();
+    let writing = spawn_blocking(move || {
+        let _permit = permit;
+        let mut body = BodyWriter { sender, runtime };
+        let written = writer.write_to(&mut body, &key, rand::random());
+        written.map(|()| body.sender)
+    });
+    let context = api.clone();
+    api.engine.spawn(async move {
+        match writing.await.unwrap_or_else(|error| Err(error.into())) {
+            Ok(sender) => {
+                note(&context).await;
+                sender.finish().await;
+            }
+            Err(error) => tracing::warn!(%error, "a backup was not completed"),
+        }
+    });
     Ok(response)
 }
 
@@ -53,16 +80,24 @@ async fn note(api: &Api) {
     }
 }
 
-/// Verifies that a backup can be restored completely, and reports its contents.
-pub(crate) fn check(req: &BufferedRequest) -> HandlerResult {
-    let (backup, state) = read(req)?;
-    reply::ok(&backup.contents(&state))
+/// Verifies that a backup is intact and that this version can restore it, and reports its contents.
+pub(crate) async fn check(request: Request<Upload>) -> HandlerResult {
+    reply::ok(&read(request, Backup::verify).await?)
 }
 
-pub(crate) async fn restore(api: &Api, req: &BufferedRequest) -> HandlerResult {
-    let (backup, state) = read(req)?;
+pub(crate) async fn restore(api: &Api, request: Request<Upload>) -> HandlerResult {
+    let is_member = !matches!(api.control.standing(), LocalNodeState::Inactive);
+    if is_member && !api.control.has_lost_state() {
+        read(request, Backup::verify).await?;
+        return Err(ApiError::new(
+            StatusCode::CONFLICT,
+            "this node is part of a cluster: run swarmr leave --force first, or swarmr recover if it has lost its quorum",
+        ));
+    }
+    let query = Query::parse(request.uri().query());
+    let (backup, state) = read(request, Backup::read_from).await?;
     let contents = backup.contents(&state);
-    let param = |name: &str| req.query.get(name).unwrap_or_default().to_owned();
+    let param = |name: &str| query.get(name).unwrap_or_default().to_owned();
     let instead_of = match param("instead-of") {
         name if name.is_empty() => None,
         name => {
@@ -75,12 +110,6 @@ pub(crate) async fn restore(api: &Api, req: &BufferedRequest) -> HandlerResult {
             Some(node.id)
         }
     };
-    if !matches!(api.control.standing(), LocalNodeState::Inactive) {
-        return Err(ApiError::new(
-            StatusCode::CONFLICT,
-            "this node is part of a cluster: run swarmr leave --force first, or swarmr recover if it has lost its quorum",
-        ));
-    }
     let request = RestoreRequest {
         backup,
         state,
@@ -93,8 +122,41 @@ pub(crate) async fn restore(api: &Api, req: &BufferedRequest) -> HandlerResult {
     reply::ok(&Restored { node, contents })
 }
 
-fn read(req: &BufferedRequest) -> Result<(Backup, State), ApiError> {
-    Backup::read(&req.body, &key(req)?).map_err(|error| {
+/// Decodes the request's body while it arrives. The whole body is received even after an error,
+/// because a client that is still sending would see only a broken connection.
+async fn read<T: Send + 'static>(
+    request: Request<Upload>,
+    decode: fn(&mut dyn Read, &BackupKey) -> Result<T, BackupError>,
+) -> Result<T, ApiError> {
+    let (head, mut body) = request.into_parts();
+    let (sender, chunks) = mpsc::channel(4);
+    let decoding = key(&head.headers).and_then(move |key| {
+        let permit = begin_transfer()?;
+        Ok(spawn_blocking(move || {
+            let (_permit, chunk) = (permit, Bytes::new());
+            decode(&mut BodyReader { chunks, chunk }, &key)
+        }))
+    });
+    let stalled = |_| {
+        let seconds = request::DEADLINE.as_secs();
+        let why = format!("no part of the backup was received for {seconds} s");
+        ApiError::new(StatusCode::REQUEST_TIMEOUT, why)
+    };
+    while let Some(frame) = timeout(request::DEADLINE, body.frame())
+        .await
+        .map_err(stalled)?
+    {
+        let frame = frame.map_err(|error| {
+            ApiError::bad_request(format!("cannot read the request body: {error}"))
+        })?;
+        if let Ok(chunk) = frame.into_data() {
+            // This fails if the decoder has already found an error.
+            let _ = sender.send(chunk).await;
+        }
+    }
+    drop(sender);
+    let decoded = decoding?.await.map_err(|error| failed("read", &error))?;
+    decoded.map_err(|error| {
         let status = match error {
             BackupError::Sealed(_) | BackupError::Empty => StatusCode::BAD_REQUEST,
             BackupError::Unreadable(_) => StatusCode::NOT_IMPLEMENTED,
@@ -103,11 +165,65 @@ fn read(req: &BufferedRequest) -> Result<(Backup, State), ApiError> {
     })
 }
 
-fn key(req: &BufferedRequest) -> Result<BackupKey, ApiError> {
-    let param = req.headers.get(BACKUP_KEY_HEADER);
+fn begin_transfer() -> Result<SemaphorePermit<'static>, ApiError> {
+    TRANSFERS.try_acquire().map_err(|_| {
+        let why = format!(
+            "too many backups are being written or read: the limit is {MAX_TRANSFERS} at once; retry later"
+        );
+        ApiError::new(StatusCode::SERVICE_UNAVAILABLE, why)
+    })
+}
+
+fn failed(verb: &str, error: &dyn std::error::Error) -> ApiError {
+    let why = format!("cannot {verb} the backup: {error}");
+    ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, why)
+}
+
+fn key(headers: &HeaderMap) -> Result<BackupKey, ApiError> {
+    let param = headers.get(BACKUP_KEY_HEADER);
     let param = param.and_then(|value| value.to_str().ok());
     let parsed = param.unwrap_or_default().parse();
     parsed.map_err(|error: InvalidKey| {
         ApiError::bad_request(format!("header {BACKUP_KEY_HEADER}: {error}"))
     })
+}
+
+/// Writes a response's body from a blocking thread.
+struct BodyWriter {
+    sender: ChunkSender,
+    runtime: Handle,
+}
+
+impl Write for BodyWriter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let sending = self.sender.send(Bytes::copy_from_slice(bytes));
+        match self.runtime.block_on(sending) {
+            true => Ok(bytes.len()),
+            false => Err(io::Error::other("the client stopped reading")),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Reads a request's body from a blocking thread.
+struct BodyReader {
+    chunks: mpsc::Receiver<Bytes>,
+    chunk: Bytes,
+}
+
+impl Read for BodyReader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.chunk.is_empty() {
+            match self.chunks.blocking_recv() {
+                Some(chunk) => self.chunk = chunk,
+                None => return Ok(0),
+            }
+        }
+        let length = buffer.len().min(self.chunk.len());
+        self.chunk.copy_to_slice(&mut buffer[..length]);
+        Ok(length)
+    }
 }

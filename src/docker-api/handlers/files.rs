@@ -1,5 +1,7 @@
 //! Handlers for secrets and configs, which share their implementation.
 
+use std::sync::Arc;
+
 use hyper::StatusCode;
 use serde::Serialize;
 use swarmr_api_types as wire;
@@ -10,17 +12,19 @@ use swarmr_state::{File, FileSpec, FindError, Op, State};
 use crate::context::Api;
 use crate::http::error::ApiError;
 use crate::http::filters::Filters;
-use crate::http::reply;
 use crate::http::request::BufferedRequest;
+use crate::http::{chunked, reply};
 use crate::{HandlerResult, admit};
 
 pub(crate) const FILTERS: [&str; 4] = ["id", "label", "name", "names"];
 
 /// The differences between secrets and configs.
-pub(crate) trait FileResource: FileSpec + Sized {
+pub(crate) trait FileResource:
+    FileSpec<Id: Send + Sync> + Sized + Send + Sync + 'static
+{
     type Shown: Serialize;
     fn id(bits: u128) -> Self::Id;
-    fn newest(state: &State) -> Vec<&File<Self>>;
+    fn newest(state: &State) -> Vec<Arc<File<Self>>>;
     fn find<'a>(state: &'a State, name: &str) -> Result<&'a File<Self>, FindError>;
     fn shown(file: &File<Self>) -> Self::Shown;
 
@@ -36,13 +40,9 @@ pub(crate) trait FileResource: FileSpec + Sized {
 
 pub(crate) async fn list<S: FileResource>(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let filters = Filters::parse(req.query.get("filters"), &FILTERS)?;
-    let state = api.read().await?;
-    let files = S::newest(&state).into_iter();
-    let shown: Vec<S::Shown> = files
-        .filter(|file| fits(file, &filters))
-        .map(S::shown)
-        .collect();
-    reply::ok(&shown)
+    let files = S::newest(&*api.read().await?);
+    let render = move |file: Arc<File<S>>| fits(&file, &filters).then(|| S::shown(&file));
+    chunked::list(files, render).await
 }
 
 pub(crate) async fn create<S: FileResource>(api: &Api, req: &BufferedRequest) -> HandlerResult {
@@ -130,8 +130,8 @@ impl FileResource for ConfigSpec {
     fn id(bits: u128) -> ConfigId {
         ConfigId::from_bits(bits)
     }
-    fn newest(state: &State) -> Vec<&File<Self>> {
-        state.configs().map(AsRef::as_ref).collect()
+    fn newest(state: &State) -> Vec<Arc<File<Self>>> {
+        state.configs().cloned().collect()
     }
     fn find<'a>(state: &'a State, name: &str) -> Result<&'a File<Self>, FindError> {
         state.find_config(name).map(AsRef::as_ref)
@@ -169,8 +169,8 @@ impl FileResource for SecretSpec {
     fn id(bits: u128) -> SecretId {
         SecretId::from_bits(bits)
     }
-    fn newest(state: &State) -> Vec<&File<Self>> {
-        state.secrets().map(AsRef::as_ref).collect()
+    fn newest(state: &State) -> Vec<Arc<File<Self>>> {
+        state.secrets().cloned().collect()
     }
     fn find<'a>(state: &'a State, name: &str) -> Result<&'a File<Self>, FindError> {
         state.find_secret(name).map(AsRef::as_ref)

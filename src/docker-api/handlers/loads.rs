@@ -7,6 +7,7 @@ use std::sync::Arc;
 use futures::StreamExt as _;
 use swarmr_api_types::image::NodeError;
 use swarmr_api_types::load::{LoadReport, NodeUsage, ServiceUsage, TaskUsage};
+use swarmr_control::compute;
 use swarmr_control::status::name;
 use swarmr_protocol::load::{
     DETAILED_S, HistoryQuery, LoadHistory, Loads, REMEMBERED_S, STEPS_MAX, Subject, Usage, WINDOW_S,
@@ -47,10 +48,13 @@ pub(crate) async fn show(api: &Api, req: &BufferedRequest) -> HandlerResult {
         Some(span) => Some(history(api, &state, scope, span, &mut loads.missing).await?),
         None => None,
     };
-    reply::ok(&LoadReport {
-        history,
-        ..report(&state, &loads, scope)
-    })
+    let respond = || {
+        reply::ok(&LoadReport {
+            history,
+            ..report(&state, &loads, scope)
+        })
+    };
+    compute::run(respond).await
 }
 
 /// Sums the history from all nodes in scope. Nodes whose query fails are added to `missing`.

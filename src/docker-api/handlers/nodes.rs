@@ -1,5 +1,7 @@
 //! Handlers for nodes.
 
+use std::sync::Arc;
+
 use hyper::StatusCode;
 use swarmr_api_types as wire;
 use swarmr_api_types::trust::Roots;
@@ -9,8 +11,8 @@ use swarmr_state::{Named as _, Node, Op, State};
 use crate::context::Api;
 use crate::http::error::ApiError;
 use crate::http::filters::Filters;
-use crate::http::reply;
 use crate::http::request::BufferedRequest;
+use crate::http::{chunked, reply};
 use crate::{HandlerResult, admit};
 
 pub(crate) const FILTERS: [&str; 6] = ["id", "label", "membership", "name", "node.label", "role"];
@@ -22,12 +24,11 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let state = api.read().await?;
     let consensus = api.control.consensus();
     let roots = roots(&state);
-    let nodes: Vec<wire::Node> = state
-        .nodes()
-        .filter(|node| fits(node, &filters))
-        .map(|node| wire::node::render(node, &state, &consensus, &roots))
-        .collect();
-    reply::ok(&nodes)
+    let nodes = state.nodes().cloned().collect();
+    let render = move |node: Arc<Node>| {
+        fits(&node, &filters).then(|| wire::node::render(&node, &state, &consensus, &roots))
+    };
+    chunked::list(nodes, render).await
 }
 
 pub(crate) async fn inspect(api: &Api, name: &str) -> HandlerResult {

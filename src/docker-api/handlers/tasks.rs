@@ -5,14 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use swarmr_api_types as wire;
+use swarmr_control::compute;
 use swarmr_state::{State, Task};
 
 use crate::HandlerResult;
 use crate::context::Api;
 use crate::http::error::ApiError;
 use crate::http::filters::Filters;
-use crate::http::reply;
 use crate::http::request::BufferedRequest;
+use crate::http::{chunked, reply};
 
 pub(crate) const FILTERS: [&str; 8] = [
     "_up-to-date",
@@ -48,14 +49,13 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let state = api.read().await?;
     let mut tasks = candidates(&state, &filters)?;
     if filters.has("_up-to-date") {
-        retain_current(api, &state, &mut tasks);
+        compute::run(|| retain_current(api, &state, &mut tasks)).await;
     }
-    let tasks: Vec<wire::Task> = tasks
-        .into_iter()
-        .filter(|task| fits(task, &state, &filters))
-        .map(|task| wire::task::render(task, &state))
-        .collect();
-    reply::ok(&tasks)
+    let tasks = tasks.into_iter().cloned().collect();
+    let render = move |task: Arc<Task>| {
+        fits(&task, &state, &filters).then(|| wire::task::render(&task, &state))
+    };
+    chunked::list(tasks, render).await
 }
 
 pub(crate) async fn inspect(api: &Api, name: &str) -> HandlerResult {

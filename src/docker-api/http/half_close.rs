@@ -8,8 +8,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use http_body_util::BodyExt as _;
+use hyper::Response;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
+
+use super::chunked::Chunked;
+use crate::Body;
 
 /// Time allowed for responding after a half-close. It is short, because the client may have
 /// disconnected entirely.
@@ -20,14 +25,34 @@ const PATIENCE: Duration = Duration::from_secs(5);
 pub(crate) struct InFlight(Arc<AtomicBool>);
 
 impl InFlight {
-    /// Marks the request as being handled until `answer` completes.
-    pub(crate) fn during<T>(self, answer: impl Future<Output = T>) -> impl Future<Output = T> {
+    /// Marks the request as being handled until its response has been produced. A stream counts as
+    /// produced at once, so that it ends as soon as its client disconnects.
+    pub(crate) fn during(
+        self,
+        answer: impl Future<Output = Response<Body>>,
+    ) -> impl Future<Output = Response<Body>> {
         self.0.store(true, Ordering::Relaxed);
+        let handling = Handling(self);
         async move {
-            let answered = answer.await;
-            self.0.store(false, Ordering::Relaxed);
-            answered
+            let response = answer.await;
+            if response.extensions().get::<Chunked>().is_none() {
+                return response;
+            }
+            let keep_handling = move |error| {
+                let _held = &handling;
+                error
+            };
+            response.map(|body| body.map_err(keep_handling).boxed_unsync())
         }
+    }
+}
+
+/// Clears the flag when it is dropped.
+struct Handling(InFlight);
+
+impl Drop for Handling {
+    fn drop(&mut self) {
+        self.0.0.store(false, Ordering::Relaxed);
     }
 }
 

@@ -1,5 +1,7 @@
 //! Requests, responses and errors, as Docker's server reads and writes them.
 
+pub(crate) mod chunked;
+pub(crate) mod connections;
 pub(crate) mod error;
 pub(crate) mod filters;
 pub(crate) mod half_close;

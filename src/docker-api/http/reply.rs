@@ -18,18 +18,25 @@ pub fn whole(bytes: impl Into<Bytes>) -> Body {
 
 /// Returns a JSON response.
 pub(crate) fn json(status: StatusCode, value: &impl Serialize) -> HandlerResult {
-    let bytes = serde_json::to_vec(value).map_err(|error| {
-        ApiError::new(
-            StatusCode::INTERNAL_SERVER_ERROR,
-            format!("cannot encode the response as JSON: {error}"),
-        )
-    })?;
-    let mut response = Response::new(whole(bytes));
+    let mut response = encoded(serde_json::to_vec(value).map_err(unencodable)?.into());
     *response.status_mut() = status;
+    Ok(response)
+}
+
+/// Returns a response with status 200 whose body is already JSON.
+pub(super) fn encoded(json: Bytes) -> Response<Body> {
+    let mut response = Response::new(whole(json));
     response
         .headers_mut()
         .insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    Ok(response)
+    response
+}
+
+pub(super) fn unencodable(error: serde_json::Error) -> ApiError {
+    ApiError::new(
+        StatusCode::INTERNAL_SERVER_ERROR,
+        format!("cannot encode the response as JSON: {error}"),
+    )
 }
 
 /// Returns a JSON response with status 200.

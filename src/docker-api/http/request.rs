@@ -17,10 +17,6 @@ use super::upload::Upload;
 pub(crate) const DEADLINE: Duration = Duration::from_secs(30);
 /// Maximum body size. Fits the largest config in base64, with a margin.
 pub(crate) const MAX_BYTES: usize = 4 << 20;
-/// Routes that receive a backup, which can hold a whole cluster and arrive over a slow link.
-const BACKUPS: [&str; 2] = ["/swarmr/v1/backup/check", "/swarmr/v1/restore"];
-const BACKUP_DEADLINE: Duration = Duration::from_secs(300);
-const MAX_BACKUP_BYTES: usize = 1 << 30;
 /// How many bytes beyond the size limit are read and discarded, so that the client receives the
 /// error response.
 const MAX_DISCARDED_BYTES: usize = 256 << 20;
@@ -45,11 +41,7 @@ impl BufferedRequest {
         request: Request<Upload>,
     ) -> Result<Self, ApiError> {
         let (parts, body) = request.into_parts();
-        let (most, deadline) = match BACKUPS.contains(&path) {
-            true => (MAX_BACKUP_BYTES, BACKUP_DEADLINE),
-            false => (MAX_BYTES, DEADLINE),
-        };
-        let body = read_within(deadline, body, most).await?;
+        let body = read_within(DEADLINE, body, MAX_BYTES).await?;
         Ok(Self::new(version, path, parts, body))
     }
 

@@ -15,6 +15,7 @@ use hyper::header::{CONNECTION, EXPECT, HeaderMap, HeaderValue};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
+use super::connections::Slot;
 use super::request::MAX_BYTES;
 
 /// Deadline for draining an unread body, and so the longest delay of the response.
@@ -29,6 +30,7 @@ pub(crate) struct Upload {
     /// The channel that hands the body back. Cleared on the first read, after which the handler's
     /// own limits apply.
     back: Option<oneshot::Sender<Incoming>>,
+    slot: Option<Slot>,
 }
 
 impl Upload {
@@ -36,11 +38,20 @@ impl Upload {
     pub(crate) fn lend(request: Request<Incoming>) -> (Request<Self>, Unread) {
         let (back, body) = oneshot::channel();
         let is_withheld = request.headers().contains_key(EXPECT);
+        let slot = request.extensions().get::<Slot>().cloned();
         let request = request.map(|body| Self {
             back: (!body.is_end_stream()).then_some(back),
             body: Some(body),
+            slot: slot.clone(),
         });
-        (request, Unread { body, is_withheld })
+        (
+            request,
+            Unread {
+                body,
+                is_withheld,
+                slot,
+            },
+        )
     }
 }
 
@@ -53,10 +64,14 @@ impl Body for Upload {
         context: &mut Context<'_>,
     ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
         self.back = None;
-        match &mut self.body {
+        let frame = match &mut self.body {
             Some(body) => Pin::new(body).poll_frame(context),
             None => Poll::Ready(None),
+        };
+        if let Some(slot) = &self.slot {
+            slot.set_awaits_body(frame.is_pending());
         }
+        frame
     }
 
     fn is_end_stream(&self) -> bool {
@@ -84,6 +99,7 @@ pub(crate) struct Unread {
     /// Whether the client is waiting for `100 Continue` (RFC 9110, 10.1.1). Reading the body would
     /// send that response.
     is_withheld: bool,
+    slot: Option<Slot>,
 }
 
 impl Unread {
@@ -93,6 +109,9 @@ impl Unread {
         let Ok(body) = self.body.try_recv() else {
             return;
         };
+        if let Some(slot) = &self.slot {
+            slot.set_awaits_body(true);
+        }
         let is_worth_reading = !self.is_withheld && body.size_hint().lower() <= MAX_BYTES as u64;
         let has_ended = is_worth_reading && timeout(DEADLINE, discard(body)).await == Ok(true);
         if !has_ended {

@@ -1,20 +1,24 @@
 //! Dispatches a request to its handler: parses the API version, authorizes the caller and routes it.
 
+use std::future::poll_fn;
+use std::pin::pin;
+
 use hyper::{Method, Request};
 use swarmr_access::{BodyCheck, Denied};
 use swarmr_api_types::route::{Route, methods_of, route};
 use swarmr_api_types::uri::segments;
 use swarmr_control::request::caller::Caller;
-use swarmr_control::status;
+use swarmr_control::{compute, status};
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{ConfigSpec, SecretSpec};
 
-use super::{Server, idempotency, ui};
+use super::{Server, idempotency, streams, ui};
 use crate::handlers::services::{self, actions};
 use crate::handlers::{
     audit, backup, clients, containers, doctor, events, files, images, info, loads, logs, metrics,
     networks, nodes, registries, swarm, tasks, tokens, volumes, webhooks,
 };
+use crate::http::connections::Slot;
 use crate::http::error::ApiError;
 use crate::http::query::split_version;
 use crate::http::request::BufferedRequest;
@@ -22,11 +26,19 @@ use crate::http::upload::Upload;
 use crate::http::{reply, stale};
 use crate::{HandlerResult, openapi};
 
+/// Size of a request body above which decoding it would delay other requests.
+const LARGE_BODY_BYTES: usize = 64 << 10;
+
 pub(crate) async fn dispatch(api: &Server, request: Request<Upload>) -> HandlerResult {
     let (version, path) = split_version(request.uri().path())?;
     let path = path.to_owned();
     let look = authorize_route(&api.caller, request.method(), &path)?;
     let route = route(request.method(), &path);
+    if let Some(slot) = request.extensions().get::<Slot>()
+        && streams::is_stream(&request, &route, &path)
+    {
+        slot.begin_stream()?;
+    }
     if let Caller::Task { name } = &api.caller
         && !request.method().is_safe()
     {
@@ -40,14 +52,20 @@ pub(crate) async fn dispatch(api: &Server, request: Request<Upload>) -> HandlerR
     if let Route::ContainerConnect(container) = route {
         return containers::connect(api, request, version, &container, look).await;
     }
-    // Archives are streamed, not read whole.
+    // Archives and backups are streamed, not read whole.
     match &route {
         Route::VolumeBackup(name) => return volumes::archive::backup(api, request, name).await,
         Route::VolumeRestore(name) => return volumes::archive::restore(api, request, name).await,
+        Route::BackupCheck => return backup::check(request).await,
+        Route::Restore => return backup::restore(api, request).await,
         _ => {}
     }
     let req = BufferedRequest::read(version, &path, request).await?;
-    respond(api, &req, route).await
+    let mut response = pin!(respond(api, &req, route));
+    if req.body.len() <= LARGE_BODY_BYTES {
+        return response.await;
+    }
+    poll_fn(|context| compute::in_place(|| response.as_mut().poll(context))).await
 }
 
 /// Checks the caller's role against a route, and returns the check that its body needs. `path` has no
@@ -104,8 +122,6 @@ async fn handle(api: &Server, req: &BufferedRequest, route: Route) -> HandlerRes
         Route::NodeRemove(name) => nodes::remove(api, req, &name).await,
         Route::NodeLead(name) => nodes::lead(api, &name).await,
         Route::Backup => backup::create(api, req).await,
-        Route::BackupCheck => backup::check(req),
-        Route::Restore => backup::restore(api, req).await,
         Route::ServiceList => services::list(api, req).await,
         Route::ServiceCreate => services::create(api, req).await,
         Route::ServiceInspect(name) => services::inspect(api, req, &name).await,
@@ -170,6 +186,8 @@ async fn handle(api: &Server, req: &BufferedRequest, route: Route) -> HandlerRes
         Route::Status => reply::ok(&status::now(api).await),
         Route::PageOpen => ui::invite(api, req).await,
         Route::Engine
+        | Route::BackupCheck
+        | Route::Restore
         | Route::ContainerConnect(_)
         | Route::VolumeBackup(_)
         | Route::VolumeRestore(_) => Err(ApiError::page_not_found()),

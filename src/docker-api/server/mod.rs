@@ -3,13 +3,15 @@
 mod dispatch;
 mod idempotency;
 mod replay;
+mod streams;
 mod tls;
 pub(crate) mod ui;
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::net::IpAddr;
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use futures::FutureExt as _;
@@ -26,7 +28,7 @@ use swarmr_io::engine_address::EngineAddress;
 use swarmr_io::task_socket::TaskConnection;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UnixListener;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -38,6 +40,7 @@ use crate::Body;
 use crate::context::Api;
 use crate::engine::Engine;
 use crate::handlers::metrics;
+use crate::http::connections::{Connections, Owner, Slot, limits};
 use crate::http::error::ApiError;
 use crate::http::half_close::{HalfCloseStream, InFlight};
 use crate::http::headers::{add_headers, request_id};
@@ -46,8 +49,6 @@ use crate::http::upload::Upload;
 
 pub(crate) use dispatch::dispatch;
 
-/// Maximum concurrent connections on the API socket. Further clients wait.
-const MAX_CONNECTIONS: usize = 1024;
 /// Idle timeout of a connection between requests.
 pub(crate) const IDLE_DEADLINE: Duration = Duration::from_secs(300);
 /// Time allowed for in-flight requests to finish when the server shuts down.
@@ -96,29 +97,22 @@ pub async fn serve_with_tasks(
     tasks.spawn(tls::follow(api.clone(), tasks.clone()));
     tasks.spawn(ui::listen(api.clone(), rings, tasks.clone()));
     tasks.spawn(answer_tasks(api.clone(), from_tasks, tasks.clone()));
-    let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
-    loop {
-        let accepted = async {
-            // The semaphore is never closed, so a permit eventually becomes available.
-            let place = places.clone().acquire_owned().await.ok()?;
-            Some((place, listener.accept().await))
-        };
-        let (place, accepted) = tokio::select! {
-            accepted = accepted => match accepted {
-                Some(accepted) => accepted,
-                None => break,
-            },
-            () = shutdown.cancelled() => break,
-        };
+    let connections = Connections::new(limits::SOCKET);
+    while let Some(accepted) = shutdown.run_until_cancelled(listener.accept()).await {
         match accepted {
             Ok((stream, _)) => {
-                let uid = stream.peer_cred().ok().map(|credentials| credentials.uid());
+                let peer = stream.peer_cred().ok();
+                let uid = peer.map(|peer| peer.uid());
+                let process = peer.and_then(|peer| peer.pid());
+                let slot = connections.admit(process.map_or(Owner::Anyone, Owner::Process));
                 let api = Arc::new(api.for_caller(Caller::Socket { uid }));
-                let connection = connection(api, stream, RequestSource::Socket, IDLE_DEADLINE);
-                tasks.spawn(async move {
-                    connection.await;
-                    drop(place);
-                });
+                tasks.spawn(connection(
+                    api,
+                    stream,
+                    slot,
+                    RequestSource::Socket,
+                    IDLE_DEADLINE,
+                ));
             }
             Err(error) => {
                 tracing::warn!(%error, "failed to accept a client connection");
@@ -135,15 +129,21 @@ async fn answer_tasks(
     mut connections: mpsc::Receiver<TaskConnection>,
     tasks: TaskTracker,
 ) {
+    let mut of_tasks: BTreeMap<Arc<str>, Weak<Connections>> = BTreeMap::new();
     while let Some(Some(next)) = api.shutdown.run_until_cancelled(connections.recv()).await {
         let TaskConnection {
             task,
             stream,
             permit,
         } = next;
+        of_tasks.retain(|_, pool| pool.strong_count() > 0);
+        let pool = of_tasks.get(&task).and_then(Weak::upgrade);
+        let pool = pool.unwrap_or_else(|| Connections::new(limits::TASK));
+        of_tasks.insert(task.clone(), Arc::downgrade(&pool));
+        let slot = pool.admit(Owner::Anyone);
         let api = Arc::new(api.for_caller(Caller::Task { name: task }));
         tasks.spawn(async move {
-            connection(api, stream, RequestSource::Socket, IDLE_DEADLINE).await;
+            connection(api, stream, slot, RequestSource::Socket, IDLE_DEADLINE).await;
             drop(permit);
         });
     }
@@ -190,15 +190,21 @@ pub(crate) enum RequestSource {
 pub(crate) async fn connection(
     api: Arc<Server>,
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    slot: Slot,
     source: RequestSource,
     idle: Duration,
 ) {
     let shutdown = api.shutdown.clone();
     let answering = InFlight::default();
-    let stream = HalfCloseStream::new(stream, answering.clone());
+    let stream = HalfCloseStream::new(slot.track(stream), answering.clone());
+    let served = slot.clone();
     let service = service_fn(move |request| {
-        let answer = answer(api.clone(), source, request);
-        answering.clone().during(answer)
+        let api = api.clone();
+        let answer = served
+            .clone()
+            .serve(request, move |request| answer(api, source, request));
+        let answer = answering.clone().during(answer);
+        async move { Ok::<_, Infallible>(answer.await) }
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
@@ -208,6 +214,7 @@ pub(crate) async fn connection(
     let mut connection = std::pin::pin!(connection);
     let ended = tokio::select! {
         ended = connection.as_mut() => ended,
+        () = slot.expired() => return tracing::debug!("closed a connection at the limit"),
         () = shutdown.cancelled() => {
             connection.as_mut().graceful_shutdown();
             timeout(DRAIN_DEADLINE, connection).await.unwrap_or(Ok(()))
@@ -222,7 +229,7 @@ async fn answer(
     api: Arc<Server>,
     source: RequestSource,
     request: Request<Incoming>,
-) -> Result<Response<Body>, Infallible> {
+) -> Response<Body> {
     let (request, unread) = Upload::lend(request);
     let id = request_id(&request, &*api.control);
     let span = tracing::info_span!(
@@ -292,5 +299,5 @@ async fn answer(
         }
     }
     unread.settle(response.headers_mut()).await;
-    Ok(response)
+    response
 }

@@ -20,8 +20,8 @@ use swarmr_state::State;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::clock::ClusterClock;
 use self::timeouts::Timeouts;
+use crate::clock::ClusterClock;
 use crate::metrics::Counters;
 use crate::peers::ask;
 use crate::unresponsive::Missing;

@@ -7,6 +7,8 @@
 //! ```
 //! The cipher is AES-256-GCM. A chunk's nonce consists of its number and a flag for the last chunk.
 
+use std::io::{self, Read, Write};
+
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use aws_lc_rs::hkdf::{HKDF_SHA256, Salt};
 
@@ -32,57 +34,146 @@ pub enum SealedError {
     Library,
 }
 
-/// Encrypts `plain`. The salt must be unique per file.
-pub(super) fn seal(
-    plain: &[u8],
-    key: &BackupKey,
-    salt: [u8; SALT_BYTES],
-) -> Result<Vec<u8>, SealedError> {
-    let cipher = cipher(key, &salt)?;
-    let mut sealed = Vec::with_capacity(HEAD_BYTES + plain.len() + TAG_BYTES);
-    sealed.extend_from_slice(MAGIC);
-    sealed.extend_from_slice(&salt);
-    let last = plain.len().saturating_sub(1) / PIECE_BYTES;
-    for number in 0..=last {
-        let end = plain.len().min((number + 1) * PIECE_BYTES);
-        let mut piece = plain[number * PIECE_BYTES..end].to_vec();
-        cipher
-            .seal_in_place_append_tag(nonce(number, number == last), Aad::from(MAGIC), &mut piece)
-            .map_err(|_| SealedError::Library)?;
-        sealed.extend_from_slice(&piece);
-    }
-    Ok(sealed)
+/// Encrypts what is written to it, one chunk at a time.
+pub(super) struct Sealer<'a> {
+    out: &'a mut dyn Write,
+    cipher: LessSafeKey,
+    number: usize,
+    piece: Vec<u8>,
 }
 
-/// Decrypts the output of [`seal`]. Fails unless all of it is intact.
-pub(super) fn open(sealed: &[u8], key: &BackupKey) -> Result<Vec<u8>, SealedError> {
-    let (head, mut rest) = sealed
-        .split_at_checked(HEAD_BYTES)
-        .filter(|(head, _)| head.starts_with(MAGIC))
-        .ok_or(SealedError::NotABackup)?;
-    let cipher = cipher(key, &head[MAGIC.len()..])?;
-    let mut plain = Vec::with_capacity(rest.len());
-    for number in 0.. {
-        let (piece, after) = rest
-            .split_at_checked(PIECE_BYTES + TAG_BYTES)
-            .unwrap_or((rest, &[]));
-        let mut piece = piece.to_vec();
-        let opened = cipher.open_in_place(
-            nonce(number, after.is_empty()),
-            Aad::from(MAGIC),
-            &mut piece,
-        );
-        let opened = opened.map_err(|_| match number {
-            0 => SealedError::WrongKey,
-            number => SealedError::Damaged(HEAD_BYTES + number * (PIECE_BYTES + TAG_BYTES)),
-        })?;
-        plain.extend_from_slice(opened);
-        rest = after;
-        if rest.is_empty() {
-            break;
+impl<'a> Sealer<'a> {
+    /// The salt must be unique per file.
+    pub(super) fn new(
+        out: &'a mut dyn Write,
+        key: &BackupKey,
+        salt: [u8; SALT_BYTES],
+    ) -> io::Result<Self> {
+        out.write_all(&[&MAGIC[..], &salt].concat())?;
+        Ok(Self {
+            out,
+            cipher: cipher(key, &salt).map_err(io::Error::other)?,
+            number: 0,
+            piece: Vec::new(),
+        })
+    }
+
+    /// Writes the last chunk, without which the file is invalid.
+    pub(super) fn finish(mut self) -> io::Result<()> {
+        self.seal(true)
+    }
+
+    fn seal(&mut self, is_last: bool) -> io::Result<()> {
+        let nonce = nonce(self.number, is_last);
+        self.cipher
+            .seal_in_place_append_tag(nonce, Aad::from(MAGIC), &mut self.piece)
+            .map_err(|_| io::Error::other(SealedError::Library))?;
+        self.number += 1;
+        let written = self.out.write_all(&self.piece);
+        self.piece.clear();
+        written
+    }
+}
+
+impl Write for Sealer<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        // A full chunk is known not to be the last one only when more data follows.
+        if self.piece.len() == PIECE_BYTES && !bytes.is_empty() {
+            self.seal(false)?;
+        }
+        let length = bytes.len().min(PIECE_BYTES - self.piece.len());
+        self.piece.extend_from_slice(&bytes[..length]);
+        Ok(length)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Decrypts the output of a [`Sealer`]. It yields only authenticated data, and ends only after the
+/// last chunk.
+pub(super) struct Opener<'a> {
+    sealed: &'a mut dyn Read,
+    /// `None` until the file's head has been read.
+    cipher: Option<LessSafeKey>,
+    key: &'a BackupKey,
+    number: usize,
+    plain: io::Cursor<Vec<u8>>,
+    /// The first byte of the next chunk, which shows that the current one is not the last.
+    lookahead: Option<u8>,
+    failure: Option<SealedError>,
+}
+
+impl<'a> Opener<'a> {
+    pub(super) fn new(sealed: &'a mut dyn Read, key: &'a BackupKey) -> Self {
+        Self {
+            sealed,
+            cipher: None,
+            key,
+            number: 0,
+            plain: io::Cursor::default(),
+            lookahead: None,
+            failure: None,
         }
     }
-    Ok(plain)
+
+    /// Returns the reason why reading failed, if the file is at fault.
+    pub(super) fn failure(self) -> Option<SealedError> {
+        self.failure
+    }
+
+    /// Reads and decrypts the next chunk.
+    fn open(&mut self) -> io::Result<Result<(), SealedError>> {
+        let mut piece = std::mem::take(&mut self.plain).into_inner();
+        let cipher = match &self.cipher {
+            Some(cipher) => cipher,
+            None => {
+                let mut head = Vec::new();
+                self.sealed.take(HEAD_BYTES as u64).read_to_end(&mut head)?;
+                let salt = head.strip_prefix(MAGIC).filter(|it| it.len() == SALT_BYTES);
+                let salt = salt.ok_or(SealedError::NotABackup);
+                match salt.and_then(|salt| cipher(self.key, salt)) {
+                    Ok(cipher) => self.cipher.insert(cipher),
+                    Err(error) => return Ok(Err(error)),
+                }
+            }
+        };
+        piece.clear();
+        piece.extend(self.lookahead.take());
+        let wanted = PIECE_BYTES + TAG_BYTES + 1;
+        let missing = (wanted - piece.len()) as u64;
+        self.sealed.take(missing).read_to_end(&mut piece)?;
+        if piece.len() == wanted {
+            self.lookahead = piece.pop();
+        }
+        let nonce = nonce(self.number, self.lookahead.is_none());
+        let Ok(opened) = cipher.open_in_place(nonce, Aad::from(MAGIC), &mut piece) else {
+            return Ok(Err(match self.number {
+                0 => SealedError::WrongKey,
+                number => SealedError::Damaged(HEAD_BYTES + number * (PIECE_BYTES + TAG_BYTES)),
+            }));
+        };
+        let length = opened.len();
+        piece.truncate(length);
+        self.plain = io::Cursor::new(piece);
+        self.number += 1;
+        Ok(Ok(()))
+    }
+}
+
+impl Read for Opener<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let is_used_up = self.plain.position() == self.plain.get_ref().len() as u64;
+        let has_more = self.number == 0 || self.lookahead.is_some();
+        if is_used_up && has_more && self.failure.is_none() {
+            self.failure = self.open()?.err();
+        }
+        match &self.failure {
+            Some(failure) => Err(io::Error::other(failure.clone())),
+            None => self.plain.read(buffer),
+        }
+    }
 }
 
 fn cipher(key: &BackupKey, salt: &[u8]) -> Result<LessSafeKey, SealedError> {
@@ -104,6 +195,22 @@ mod tests {
     use super::*;
 
     const KEY: BackupKey = BackupKey::new([7; 32]);
+
+    fn seal(plain: &[u8], key: &BackupKey, salt: [u8; SALT_BYTES]) -> io::Result<Vec<u8>> {
+        let mut sealed = Vec::new();
+        let mut sealer = Sealer::new(&mut sealed, key, salt)?;
+        sealer.write_all(plain)?;
+        sealer.finish()?;
+        Ok(sealed)
+    }
+
+    fn open(mut sealed: &[u8], key: &BackupKey) -> Result<Vec<u8>, SealedError> {
+        let (mut opener, mut plain) = (Opener::new(&mut sealed, key), Vec::new());
+        match opener.read_to_end(&mut plain) {
+            Ok(_) => Ok(plain),
+            Err(_) => Err(opener.failure().unwrap()),
+        }
+    }
 
     #[test]
     fn sealing_round_trips_at_any_length() {

@@ -47,14 +47,23 @@ pub(crate) fn encode_into<T: Serialize>(
 pub(crate) fn decode_from<T: DeserializeOwned>(input: &mut dyn Read) -> Result<T, DecodeError> {
     let mut input = BufReader::new(input);
     let version = input.by_ref().bytes().next().ok_or(DecodeError::Empty)?;
-    match version.map_err(rmp_serde::decode::Error::InvalidMarkerRead)? {
-        VERSION => {
-            let mut reader = rmp_serde::Deserializer::new(input);
-            reader.set_max_depth(LEVELS_MAX);
-            Ok(serde::Deserialize::deserialize(&mut reader)?)
-        }
-        got => Err(DecodeError::Version { got }),
+    check_version(version.map_err(rmp_serde::decode::Error::InvalidMarkerRead)?)?;
+    read_value(input)
+}
+
+/// Checks the first byte of an encoded value.
+pub(crate) const fn check_version(got: u8) -> Result<(), DecodeError> {
+    match got {
+        VERSION => Ok(()),
+        _ => Err(DecodeError::Version { got }),
     }
+}
+
+/// Reads one MessagePack value, and nothing after it.
+pub(crate) fn read_value<T: DeserializeOwned>(input: impl Read) -> Result<T, DecodeError> {
+    let mut reader = rmp_serde::Deserializer::new(input);
+    reader.set_max_depth(LEVELS_MAX);
+    Ok(T::deserialize(&mut reader)?)
 }
 
 /// Decodes what [`encode`] wrote.

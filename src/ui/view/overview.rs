@@ -1,5 +1,7 @@
 //! The cluster overview: a one-sentence summary, then problems, then work in progress.
 
+use std::collections::BTreeSet;
+
 use maud::{Markup, html};
 use swarmr_api_types as wire;
 use swarmr_api_types::status::{StatusProblem, StatusReport};
@@ -103,7 +105,8 @@ fn health(ctx: &ViewContext) -> Part {
 /// Renders all problems except waiting tasks, which have their own section.
 fn problems(ctx: &ViewContext, waiting: &[&Alert]) -> Part {
     let report = &ctx.data.report;
-    let is_other = |problem: &&StatusProblem| waiting.iter().all(|it| it.what != problem.what);
+    let waiting: BTreeSet<&String> = waiting.iter().map(|it| &it.what).collect();
+    let is_other = |problem: &&StatusProblem| !waiting.contains(&problem.what);
     let problems: Vec<_> = report.problems.iter().filter(is_other).collect();
     let problem = short_list(&problems, |problem| {
         let alert = report.alerts.iter().find(|it| it.what == problem.what);

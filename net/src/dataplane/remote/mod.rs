@@ -1,6 +1,7 @@
 //! The daemon's client for the data plane process: starts it, reconnects to it, and sends it the
 //! desired state.
 
+mod orphans;
 mod process;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -12,7 +12,7 @@ use tokio::net::UnixStream;
 use tokio::process::Command;
 use tokio::time::Instant;
 
-use super::{Launch, Remote, RemoteError};
+use super::{Launch, Remote, RemoteError, orphans};
 use crate::dataplane::client::{exchange, greet, send_one, yield_all};
 use crate::dataplane::message::{GENERATION, PlaneRequest, PlaneResponse};
 use crate::dataplane::port_53;
@@ -67,6 +67,7 @@ impl Remote {
 
     async fn start(&self, path: &Path) -> Result<UnixStream, RemoteError> {
         let launch = &self.launch;
+        orphans::kill_all(launch).await;
         let problem = |source| RemoteError::Start {
             program: launch.program.clone(),
             source,

@@ -20,8 +20,9 @@ use tokio::net::UnixListener;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_util::task::AbortOnDropHandle;
 
-/// Maximum number of open connections per task. Further connections wait to be accepted.
-const MAX_CONNECTIONS: usize = 1024;
+/// Maximum number of open connections per task. Further connections wait to be accepted. It is
+/// above the API server's limit, which closes idle connections and tells clients why it refuses.
+const MAX_CONNECTIONS: usize = 1280;
 /// Maximum number of accepted connections that wait for the API server.
 const QUEUE: usize = 16;
 /// Delay after a failed accept, which usually means that file descriptors ran out.

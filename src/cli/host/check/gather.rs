@@ -16,6 +16,7 @@ use crate::connect::context::Context;
 use crate::connect::options::MachineFlags;
 
 const ENGINE_DEADLINE: Duration = Duration::from_secs(10);
+const TUNNEL_DEVICE: &str = "/sys/class/net/swr-tunnel";
 const DEFAULT_PORT: u16 = 2377;
 const DEFAULT_DATA_PATH_PORT: u16 = 4789;
 
@@ -212,7 +213,9 @@ fn tunnel_port() -> Port {
     Port {
         number: TUNNEL_PORT,
         purpose: "encrypted networks",
-        refused: bind(Ipv4Addr::UNSPECIFIED, TUNNEL_PORT),
+        // The tunnel outlives the daemon, and the next daemon takes it over.
+        refused: bind(Ipv4Addr::UNSPECIFIED, TUNNEL_PORT)
+            .filter(|_| !Path::new(TUNNEL_DEVICE).exists()),
     }
 }
 

@@ -9,6 +9,7 @@ mod debounce;
 mod disks;
 mod subject;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,6 +23,7 @@ use swarmr_state::State;
 use swarmr_state::objects::alert::Alert;
 
 use self::debounce::Debouncer;
+use crate::compute;
 use crate::daemon::Control;
 
 /// Interval between the leader's checks.
@@ -34,10 +36,12 @@ const DISKS_EVERY: u32 = 12;
 pub(crate) fn standing(state: &State, found: &[Alert]) -> Vec<Alert> {
     let lost = found.iter().filter(|alert| alert.id == QUORUM_LOST.id);
     let mut standing: Vec<Alert> = lost.cloned().collect();
+    // Reversed, so that the first finding about an object wins.
+    let found = found.iter().rev();
+    let found: BTreeMap<_, _> = found.map(|it| ((&it.id, &it.about), it)).collect();
     standing.extend(state.alerts().filter_map(|alert| {
         // Prefer the current text, because the durations in the stored one are out of date.
-        let is_same = |it: &&Alert| it.id == alert.id && it.about == alert.about;
-        let now = found.iter().find(is_same);
+        let now = found.get(&(&alert.id, &alert.about)).copied();
         // Hide an alert whose object was removed. The leader resolves it at its next check.
         if now.is_none() && subject::is_obsolete(state, alert) {
             return None;
@@ -76,7 +80,7 @@ pub(crate) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToke
         count = count.wrapping_add(1);
         let state = control.local_state();
         let now = control.cluster_time(&state);
-        let report = super::examine(&state, &consensus, &standing, now);
+        let report = compute::in_place(|| super::examine(&state, &consensus, &standing, now));
         if !report.has_quorum {
             // A proposal would only be committed after the outage has ended.
             continue;

@@ -49,8 +49,7 @@ pub(super) fn existed(state: &State, kind: &str, about: &str, by: Timestamp) -> 
         let mut nodes = state.nodes();
         return nodes.any(|it| name(it) == about && is_older(it.meta.created_at));
     } else if is_among(OF_SERVICES) {
-        let service = state.find_service(about).ok();
-        service.filter(|it| it.name() == about).map(|it| it.meta)
+        state.find_service_named(about).map(|it| it.meta)
     } else if is_among(&[NETWORK_FULL]) {
         let mut networks = state.networks();
         networks.find(|it| it.name() == about).map(|it| it.meta)

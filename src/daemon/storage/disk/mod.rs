@@ -8,12 +8,13 @@
 use std::fs::{self, File, OpenOptions};
 use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::Context as _;
+use nix::fcntl::{Flock, FlockArg};
 use serde::{Deserialize, Serialize};
 use swarmr_agent::Vault as _;
 use swarmr_net::identity::{NodeIdentity, PeerIdentity};
@@ -24,6 +25,7 @@ use swarmr_state::objects::host_network::HostAddress;
 use super::blocking::without_stalling_tasks;
 use super::keyring::Keyring;
 
+const LOCK: &str = "lock";
 const VERSION: &str = "VERSION";
 /// The directory that keeps the log of a replaced Raft group.
 const FORMER_RAFT: &str = "raft.before";
@@ -64,7 +66,7 @@ pub(crate) struct StateDirectory {
     /// Set while the private key or an agent file may still be encrypted with the previous data
     /// key, or unencrypted.
     is_behind: Arc<AtomicBool>,
-    _lock: Arc<nix::fcntl::Flock<File>>,
+    lock: Arc<Mutex<Flock<File>>>,
 }
 
 impl StateDirectory {
@@ -72,37 +74,14 @@ impl StateDirectory {
     /// it.
     pub(crate) fn open(root: &Path) -> anyhow::Result<Self> {
         let what = || format!("state directory {}", root.display());
-        fs::DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(root)
-            .and_then(|()| fs::set_permissions(root, fs::Permissions::from_mode(0o700)))
-            .with_context(|| {
-                format!(
-                    "cannot use {}: run swarmr as root, or choose a writable directory with --state-dir",
-                    what()
-                )
-            })?;
-        let lock = OpenOptions::new()
-            .create(true)
-            .truncate(false)
-            .write(true)
-            .open(root.join("lock"))
-            .with_context(what)?;
-        let lock = nix::fcntl::Flock::lock(lock, nix::fcntl::FlockArg::LockExclusiveNonblock).map_err(|(_, _)| {
-            anyhow::anyhow!(
-                "{} is in use by another swarmr daemon: stop that daemon, or choose another directory with \
-                 --state-dir",
-                what()
-            )
-        })?;
+        let lock = create_and_lock(root)?;
         let level = read_level(&root.join(VERSION))?;
         let directory = Self {
             root: root.to_owned(),
             keyring: Keyring::load(root, level)?,
             level: Arc::new(Mutex::new(level)),
             is_behind: Arc::default(),
-            _lock: Arc::new(lock),
+            lock: Arc::new(Mutex::new(lock)),
         };
         for part in PARTS {
             fs::DirBuilder::new()
@@ -112,6 +91,23 @@ impl StateDirectory {
                 .with_context(what)?;
         }
         Ok(directory)
+    }
+
+    /// Returns whether the settings are missing. On a member of a cluster, that means that the
+    /// directory was deleted or replaced.
+    pub(crate) fn is_lost(&self) -> bool {
+        matches!(self.settings_path().try_exists(), Ok(false))
+    }
+
+    /// Creates and locks the directory again if it was deleted or replaced.
+    fn reclaim(&self) -> anyhow::Result<()> {
+        let mut lock = self.lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let identity =
+            |file: std::io::Result<fs::Metadata>| file.map(|it| (it.dev(), it.ino())).ok();
+        if identity(fs::metadata(self.root.join(LOCK))) != identity(lock.metadata()) {
+            *lock = create_and_lock(&self.root)?;
+        }
+        Ok(())
     }
 
     /// Returns the directory's format level.
@@ -314,6 +310,7 @@ impl StateDirectory {
     /// Deletes all cluster data. The settings are deleted first, so that after a crash partway
     /// through the node is in no cluster, rather than a member without its keys or its log.
     pub(crate) fn clear_all(&self) -> anyhow::Result<()> {
+        self.reclaim()?;
         let settings = self.settings_path();
         match fs::remove_file(&settings) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
@@ -345,6 +342,35 @@ impl StateDirectory {
             .create(&path)
             .with_context(|| format!("cannot clear {}", path.display()))
     }
+}
+
+/// Creates the directory if necessary, and locks it.
+fn create_and_lock(root: &Path) -> anyhow::Result<Flock<File>> {
+    let what = || format!("state directory {}", root.display());
+    fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(root)
+        .and_then(|()| fs::set_permissions(root, fs::Permissions::from_mode(0o700)))
+        .with_context(|| {
+            format!(
+                "cannot use {}: run swarmr as root, or choose a writable directory with --state-dir",
+                what()
+            )
+        })?;
+    let lock = OpenOptions::new()
+        .create(true)
+        .truncate(false)
+        .write(true)
+        .open(root.join(LOCK))
+        .with_context(what)?;
+    Flock::lock(lock, FlockArg::LockExclusiveNonblock).map_err(|(_, _)| {
+        anyhow::anyhow!(
+            "{} is in use by another swarmr daemon: stop that daemon, or choose another directory with \
+             --state-dir",
+            what()
+        )
+    })
 }
 
 /// Reads the directory's level. A new directory starts at the first level.

@@ -81,3 +81,26 @@ fn settings_are_written_as_their_releases_understand_them() {
     group.hold("settings", written, again);
     group.finish();
 }
+
+#[test]
+fn a_deleted_directory_is_created_and_locked_again() {
+    let folder = tempfile::tempdir().unwrap();
+    let root = folder.path().join("state");
+    let disk = StateDirectory::open(&root).unwrap();
+    fs::remove_dir_all(&root).unwrap();
+    disk.clear_all().unwrap();
+    assert!(PARTS.iter().all(|part| root.join(part).is_dir()));
+    let refused = StateDirectory::open(&root).unwrap_err().to_string();
+    assert!(
+        refused.contains("in use by another swarmr daemon"),
+        "{refused}"
+    );
+
+    fs::remove_dir_all(&root).unwrap();
+    let _successor = StateDirectory::open(&root).unwrap();
+    let refused = disk.clear_all().unwrap_err().to_string();
+    assert!(
+        refused.contains("in use by another swarmr daemon"),
+        "{refused}"
+    );
+}

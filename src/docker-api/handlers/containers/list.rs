@@ -20,8 +20,8 @@ use crate::handlers::networks::{Catalog, Translation};
 use crate::http::error::{ApiError, engine_message};
 use crate::http::filters::Filters;
 use crate::http::query::{ApiVersion, Query};
-use crate::http::reply;
 use crate::http::request::BufferedRequest;
+use crate::http::{chunked, reply};
 
 /// Deadline for another node to list its containers.
 const LIST_DEADLINE: Duration = Duration::from_secs(3);
@@ -79,8 +79,11 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
         all.sort_by_key(|container| std::cmp::Reverse(created(container)));
         all.truncate(limit);
     }
-    all.iter_mut().for_each(|it| translation.apply(it));
-    let mut answer = reply::ok(&all)?;
+    let render = move |mut container: Value| {
+        translation.apply(&mut container);
+        Some(container)
+    };
+    let mut answer = chunked::list(all, render).await?;
     if let Ok(missing) = HeaderValue::from_str(&missing.join(","))
         && !missing.is_empty()
     {

@@ -1,7 +1,9 @@
 //! Event filters. Performs no I/O.
 
 use swarmr_api_types::Event;
-use swarmr_control::events::changes::{ALERT, TASK};
+use swarmr_control::events::changes::{ALERT, OURS, TASK};
+use swarmr_control::events::hub::Interest;
+use swarmr_spec::Timestamp;
 
 use crate::http::error::ApiError;
 use crate::http::filters::{Filters, has_label};
@@ -60,6 +62,30 @@ impl EventFilter {
         self.filters.fits("scope", |scope| scope == "swarm")
     }
 
+    /// Returns the cluster events whose loss this client would notice.
+    pub(super) fn interest(&self, since: Option<Timestamp>) -> Interest {
+        let may_fit = |kind: &str| {
+            let applies =
+                |key: &str| key == kind || (kind == TASK && matches!(key, "service" | "node"));
+            self.has_ours()
+                && self.has_kind(kind)
+                && KINDS
+                    .into_iter()
+                    .all(|key| !self.filters.has(key) || applies(key))
+        };
+        Interest {
+            objects: OURS.into_iter().any(|kind| kind != TASK && may_fit(kind)),
+            tasks: may_fit(TASK),
+            since,
+        }
+    }
+
+    fn has_kind(&self, kind: &str) -> bool {
+        let mut asked_for = UNKNOWN_TO_DOCKER.iter().zip(self.unknown_to_docker);
+        asked_for.all(|(unknown, is_wanted)| *unknown != kind || is_wanted)
+            && self.filters.fits("type", |wanted| wanted == kind)
+    }
+
     /// Returns the filters for the local engine, if its events are selected.
     pub(super) fn of_engine(&self) -> Option<String> {
         let fits = self.filters.fits("scope", |scope| scope == "local");
@@ -90,11 +116,8 @@ impl EventFilter {
                 (of, kind) => of == kind && (event.actor.id.starts_with(start) || says("name")),
             }
         };
-        let asked_for = UNKNOWN_TO_DOCKER.iter().zip(self.unknown_to_docker);
-        let mut asked_for = asked_for.filter(|(kind, _)| **kind == event.kind);
-        asked_for.all(|(_, is_wanted)| is_wanted)
+        self.has_kind(&event.kind)
             && filters.fits("event", |action| event.action == action)
-            && filters.fits("type", |kind| event.kind == kind)
             && filters
                 .values("label")
                 .iter()
@@ -156,6 +179,22 @@ mod tests {
             r#"{"task":["web"]}"#,
         ] {
             assert_eq!(req(filters), None, "{filters}");
+        }
+    }
+
+    #[test]
+    fn only_events_that_can_match_are_missed() {
+        for (filters, more, expected) in [
+            ("{}", "", (true, false)),
+            ("{}", "&tasks=1", (true, true)),
+            (r#"{"service":["web"]}"#, "&tasks=1", (true, true)),
+            (r#"{"config":["c"]}"#, "&tasks=1", (true, false)),
+            (r#"{"type":["task"]}"#, "", (false, true)),
+            (r#"{"type":["container"]}"#, "&tasks=1", (false, false)),
+            (r#"{"scope":["local"]}"#, "&tasks=1", (false, false)),
+        ] {
+            let interest = pick(filters, more).interest(None);
+            assert_eq!((interest.objects, interest.tasks), expected, "{filters}");
         }
     }
 }

@@ -1,29 +1,31 @@
 //! `/events`: merges the events of cluster objects, of task containers on all nodes, and of the
 //! local engine.
 
+mod backlog;
 mod engines;
 mod filter;
 mod order;
 
-use std::pin::Pin;
-use std::sync::Arc;
 use std::time::Duration;
 
-use futures::stream::{self, Stream, StreamExt as _};
+use bytes::Bytes;
+use futures::stream::{self, StreamExt as _};
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::Response;
 use hyper::body::Frame;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
+use swarmr_api_types::event::DROPPED_HEADER;
 use swarmr_control::events::hub::Reader;
+use tokio::time::{Instant, sleep_until};
 
 use self::engines::{Engines, Extent};
 use self::filter::EventFilter;
 pub(crate) use self::filter::filter_keys;
-use self::order::{SourceMessage, ordered};
+use self::order::{Dropped, SourceMessage, ordered};
 use swarmr_api_types::Event;
 
 use crate::context::Api;
-use crate::http::instant::instant;
+use crate::http::instant::{instant, seconds};
 use crate::http::request::BufferedRequest;
 use crate::{Body, HandlerResult};
 
@@ -42,56 +44,95 @@ pub(crate) async fn stream(api: &Api, req: &BufferedRequest) -> HandlerResult {
         until: bound("until")?,
     };
     let pick = EventFilter::read(&req.query)?;
-    let engines = Engines::new(api, &pick, extent);
-    let beginning = engines.len();
-    let messages = stream::select(ours(api, pick, extent), engines.messages());
-    let shutdown = api.engine.shutdown().cancelled_owned();
-    let lines = ordered(messages, beginning, BEGIN_DEADLINE).take_until(Box::pin(shutdown));
-    let body: Body = StreamBody::new(lines.map(|line| Ok(Frame::data(line)))).boxed_unsync();
-    let mut response = Response::new(body);
-    response
-        .headers_mut()
-        .insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    Ok(response)
-}
-
-/// Returns the stream of cluster events.
-fn ours(
-    api: &Api,
-    pick: EventFilter,
-    extent: Extent,
-) -> impl Stream<Item = SourceMessage> + Send + use<> {
     // Without `since` or `until`, the client gets only new events.
     let with_past = extent.since.is_some() || extent.until.is_some();
     let mut reader = Reader::new(api.events.clone(), with_past);
-    let rest = extent
-        .until
-        .map(|until| (until - api.control.now()).to_std());
-    type Events = Pin<Box<dyn Stream<Item = Arc<Event>> + Send>>;
-    let events: Events = if !pick.has_ours() {
-        Box::pin(stream::empty())
-    } else if rest == Some(Duration::ZERO) {
-        Box::pin(stream::iter(std::iter::from_fn(move || reader.take())))
-    } else {
-        let news = stream::unfold(reader, |mut reader| async move {
-            let event = reader.next().await?;
-            Some((event, reader))
-        });
-        match rest {
-            None => Box::pin(news),
-            Some(rest) => Box::pin(news.take_until(Box::pin(tokio::time::sleep(rest)))),
+    let dropped_until = reader.end_at_gap(pick.interest(extent.since));
+    let engines = Engines::new(api, &pick, extent);
+    let beginning = engines.len();
+    let (filling, of_engines) = backlog::queue(engines.messages());
+    api.engine.spawn(filling);
+    let ours = pick.has_ours().then(|| ClusterEvents {
+        reader,
+        pick,
+        extent,
+        ends_at: extent
+            .until
+            .map(|until| Instant::now() + (until - now).to_std()),
+    });
+    let ours = stream::unfold(ours, |ours| async move { ours?.next().await });
+    let messages = stream::select(ours, of_engines);
+    let lines = ordered(
+        messages,
+        beginning,
+        BEGIN_DEADLINE,
+        extent.since.unwrap_or(now),
+    );
+    let lines = lines.take_until(Box::pin(api.engine.shutdown().cancelled_owned()));
+    let frames = lines.flat_map(|line| {
+        // Abort the response after the explanation, so that every client sees an error.
+        let (line, error) = match line {
+            Ok(line) => (line, None),
+            Err(dropped) => (last_line(dropped), Some(Err("events were dropped".into()))),
+        };
+        stream::iter([Ok(Frame::data(line))].into_iter().chain(error))
+    });
+    let body: Body = StreamBody::new(frames).boxed_unsync();
+    let mut response = Response::new(body);
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    if let Some(Ok(at)) = dropped_until.map(|at| HeaderValue::from_str(&seconds(at))) {
+        headers.insert(DROPPED_HEADER, at);
+    }
+    Ok(response)
+}
+
+/// Returns the line that reports dropped events. Like the errors in Docker's other JSON streams, it
+/// has the field `error`.
+fn last_line(Dropped { cursor }: Dropped) -> Bytes {
+    let mut event = serde_json::json!(Event::dropped(cursor));
+    event["error"] = event["Actor"]["Attributes"]["message"].clone();
+    format!("{event}\n").into()
+}
+
+/// The source of cluster events.
+struct ClusterEvents {
+    reader: Reader,
+    pick: EventFilter,
+    extent: Extent,
+    /// The end of the requested time range. The events that are buffered by then are still sent.
+    ends_at: Option<Instant>,
+}
+
+impl ClusterEvents {
+    /// Returns the next message, and this source unless that message is its last.
+    async fn next(mut self) -> Option<(SourceMessage, Option<Self>)> {
+        let Extent { since, until } = self.extent;
+        loop {
+            let event = match self.ends_at {
+                None => self.reader.next().await,
+                Some(end) if end <= Instant::now() => self.reader.take(),
+                Some(end) => tokio::select! {
+                    event = self.reader.next() => event,
+                    () = sleep_until(end) => continue,
+                },
+            };
+            let Some(event) = event else {
+                let gap = self.reader.gap()?;
+                let at = since.map_or(gap, |since| gap.max(since)).0;
+                let matters = until.is_none_or(|until| at <= until.0);
+                return matters.then_some((SourceMessage::Gap { at }, None));
+            };
+            let at = event.time_nano;
+            if since.is_none_or(|since| at >= since.0)
+                && until.is_none_or(|until| at <= until.0)
+                && self.pick.fits(&event)
+            {
+                let mut line = serde_json::to_vec(&*event).unwrap_or_default();
+                line.push(b'\n');
+                let line = line.into();
+                return Some((SourceMessage::Event { at, line }, Some(self)));
+            }
         }
-    };
-    events.filter_map(move |event| {
-        let at = event.time_nano;
-        let wanted = extent.since.is_none_or(|since| at >= since.0)
-            && extent.until.is_none_or(|until| at <= until.0)
-            && pick.fits(&event);
-        let line = wanted.then(|| serde_json::to_vec(&*event).unwrap_or_default());
-        std::future::ready(line.map(|mut line| {
-            line.push(b'\n');
-            let line = line.into();
-            SourceMessage::Event { at, line }
-        }))
-    })
+    }
 }

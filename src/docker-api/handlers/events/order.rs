@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::{self, Stream, StreamExt as _};
+use swarmr_spec::Timestamp;
 use tokio::time::{Instant, sleep_until};
 
 /// How long an event is held back to wait for older ones from other nodes.
@@ -22,6 +23,15 @@ pub(super) enum SourceMessage {
     Begun,
     /// A line of the response, with its time in nanoseconds since the Unix epoch.
     Event { at: i64, line: Bytes },
+    /// The source has dropped events. It has sent all that it still had from before `at`.
+    Gap { at: i64 },
+}
+
+/// The end of a stream that has dropped events.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Dropped {
+    /// No undelivered event is older than this.
+    pub(super) cursor: Timestamp,
 }
 
 struct Ordered<S> {
@@ -38,14 +48,20 @@ struct Ordered<S> {
     holds: VecDeque<(Instant, i64)>,
     /// Events up to this timestamp may be released.
     ripe: i64,
+    /// The timestamp from which events have not been delivered yet.
+    cursor: i64,
+    /// The timestamp at which the stream ends, because events were dropped.
+    gap: Option<i64>,
 }
 
 /// Yields lines in time order, once `beginning` sources have started or `patience` has elapsed.
+/// `since` is the start of the requested time range.
 pub(super) fn ordered(
     messages: impl Stream<Item = SourceMessage> + Send,
     beginning: usize,
     patience: Duration,
-) -> impl Stream<Item = Bytes> + Send {
+    since: Timestamp,
+) -> impl Stream<Item = Result<Bytes, Dropped>> + Send {
     let ordered = Ordered {
         messages: Box::pin(messages),
         has_ended: false,
@@ -55,6 +71,8 @@ pub(super) fn ordered(
         came: 0,
         holds: VecDeque::new(),
         ripe: i64::MIN,
+        cursor: since.0,
+        gap: None,
     };
     stream::unfold(ordered, |mut ordered| async move {
         let line = ordered.next().await?;
@@ -63,15 +81,17 @@ pub(super) fn ordered(
 }
 
 impl<S: Stream<Item = SourceMessage>> Ordered<S> {
-    async fn next(&mut self) -> Option<Bytes> {
+    async fn next(&mut self) -> Option<Result<Bytes, Dropped>> {
         loop {
             if let Some(Reverse((at, ..))) = self.held.peek()
                 && (*at <= self.ripe || self.has_ended || self.held.len() > HELD)
             {
-                return self.held.pop().map(|Reverse((_, _, line))| line);
+                self.cursor = self.cursor.max(at.saturating_add(1));
+                return self.held.pop().map(|Reverse((_, _, line))| Ok(line));
             }
             if self.has_ended {
-                return None;
+                let cursor = Timestamp(self.gap.take()?.min(self.cursor));
+                return Some(Err(Dropped { cursor }));
             }
             let hold = self.holds.front().map(|(until, _)| *until);
             let until = match self.beginning {
@@ -104,6 +124,11 @@ impl<S: Stream<Item = SourceMessage>> Ordered<S> {
                     self.holds.iter_mut().for_each(|hold| hold.0 = until);
                 }
             }
+            SourceMessage::Gap { at } => {
+                // The client gets the later events when it resumes.
+                self.held.retain(|Reverse((held, ..))| *held < at);
+                (self.gap, self.has_ended) = (Some(at), true);
+            }
             SourceMessage::Event { at, line } => {
                 self.held.push(Reverse((at, self.came, line)));
                 self.came += 1;
@@ -122,9 +147,12 @@ mod tests {
         SourceMessage::Event { at, line }
     }
 
-    async fn read(lines: impl Stream<Item = Bytes>, count: usize) -> Vec<String> {
+    async fn read(lines: impl Stream<Item = Result<Bytes, Dropped>>, count: usize) -> Vec<String> {
         let lines = lines.take(count);
-        let texts = lines.map(|line| String::from_utf8_lossy(&line).into_owned());
+        let texts = lines.map(|line| match line {
+            Ok(line) => String::from_utf8_lossy(&line).into_owned(),
+            Err(Dropped { cursor }) => format!("resume from {}", cursor.0),
+        });
         texts.collect().await
     }
 
@@ -141,20 +169,35 @@ mod tests {
         });
         let late = late.chain(stream::iter([event(1), event(4)]));
         let messages = stream::select(early, late).chain(stream::pending());
-        let lines = ordered(messages, 2, Duration::from_secs(600));
+        let lines = ordered(messages, 2, Duration::from_secs(600), Timestamp(0));
         assert_eq!(read(lines, 4).await, ["1", "2", "3", "4"]);
     }
 
     #[tokio::test]
     async fn wait_for_an_unresponsive_node_is_bounded() {
         let messages = stream::iter([event(2), event(1)]).chain(stream::pending());
-        let lines = ordered(messages, 1, Duration::from_millis(1));
+        let lines = ordered(messages, 1, Duration::from_millis(1), Timestamp(0));
         assert_eq!(read(lines, 2).await, ["1", "2"]);
         let ended = ordered(
             stream::iter([event(5), event(4)]),
             1,
             Duration::from_secs(60),
+            Timestamp(0),
         );
         assert_eq!(read(ended, 9).await, ["4", "5"]);
+    }
+
+    #[tokio::test]
+    async fn a_gap_ends_the_stream_with_a_cursor_that_skips_nothing() {
+        for (at, expected) in [
+            (7, vec!["3", "resume from 4"]),
+            (3, vec!["resume from 2"]),
+            (1, vec!["resume from 1"]),
+        ] {
+            let messages = [event(9), event(3), SourceMessage::Gap { at }, event(4)];
+            let messages = stream::iter(messages).chain(stream::pending());
+            let lines = ordered(messages, 0, Duration::ZERO, Timestamp(2));
+            assert_eq!(read(lines, 9).await, expected);
+        }
     }
 }

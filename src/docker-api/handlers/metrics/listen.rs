@@ -13,19 +13,17 @@ use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Mutex, Semaphore};
+use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::TaskTracker;
 
 use crate::Body;
 use crate::context::Api;
+use crate::http::connections::{Connections, Owner, Slot, limits};
 use crate::http::query::Query;
 use crate::http::reply;
 use crate::http::request::ACCEPT_PAUSE;
 
-/// Maximum concurrent connections; further ones are closed. Typically a few clients scrape every
-/// few seconds.
-const MAX_CLIENTS: usize = 16;
 /// Idle timeout. Prometheus keeps its connection open between scrapes.
 const IDLE: Duration = Duration::from_secs(300);
 /// Delay before binding again if the port is in use.
@@ -62,47 +60,44 @@ pub(crate) async fn follow(api: Arc<Api>, tasks: TaskTracker) {
 }
 
 async fn accept(api: &Arc<Api>, tasks: &TaskTracker, listener: TcpListener) {
-    let places = Arc::new(Semaphore::new(MAX_CLIENTS));
+    let connections = Connections::new(limits::METRICS);
     let cache = Arc::<ResponseCache>::default();
     loop {
         let accepted: io::Result<(TcpStream, SocketAddr)> = listener.accept().await;
-        let Ok((stream, _)) = accepted else {
+        let Ok((stream, from)) = accepted else {
             sleep(ACCEPT_PAUSE).await;
             continue;
         };
-        let Ok(place) = places.clone().try_acquire_owned() else {
-            continue;
-        };
+        let slot = connections.admit(Owner::Address(from.ip()));
         let (api, cache) = (api.clone(), cache.clone());
-        tasks.spawn(async move {
-            serve(&api, &cache, stream).await;
-            drop(place);
-        });
+        tasks.spawn(async move { serve(&api, &cache, stream, &slot).await });
     }
 }
 
-async fn serve(api: &Api, cache: &ResponseCache, stream: TcpStream) {
-    let service = service_fn(|request| answer(api, cache, request));
+async fn serve(api: &Api, cache: &ResponseCache, stream: TcpStream, slot: &Slot) {
+    let service = service_fn(|request| {
+        let answer = slot
+            .clone()
+            .serve(request, |request| answer(api, cache, request));
+        async move { Ok::<_, Infallible>(answer.await) }
+    });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(IDLE)
-        .serve_connection(TokioIo::new(stream), service);
+        .serve_connection(TokioIo::new(slot.track(stream)), service);
     tokio::select! {
         () = api.shutdown.cancelled() => {}
+        () = slot.expired() => {}
         // Errors are ignored, because the client scrapes again.
         _ = connection => {}
     }
 }
 
-async fn answer(
-    api: &Api,
-    cache: &ResponseCache,
-    request: Request<Incoming>,
-) -> Result<Response<Body>, Infallible> {
+async fn answer(api: &Api, cache: &ResponseCache, request: Request<Incoming>) -> Response<Body> {
     if request.method() != Method::GET || request.uri().path() != "/metrics" {
         let mut response = Response::new(reply::whole("this port serves only GET /metrics\n"));
         *response.status_mut() = StatusCode::NOT_FOUND;
-        return Ok(response);
+        return response;
     }
     let by_task = Query::parse(request.uri().query()).loose_flag("tasks");
     let [of_services, of_tasks] = cache;
@@ -117,5 +112,5 @@ async fn answer(
         }
     };
     *last = Some((at, text.clone()));
-    Ok(super::response(text))
+    super::response(text)
 }

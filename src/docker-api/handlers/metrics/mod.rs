@@ -9,6 +9,7 @@ mod listen;
 use bytes::Bytes;
 use hyper::Response;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
+use swarmr_control::compute;
 use swarmr_control::metrics::{cluster, node};
 
 pub(crate) use self::listen::follow;
@@ -41,8 +42,11 @@ async fn text(api: &Api, by_task: bool) -> String {
     let state = control.local_state();
     if let (Some(here), Some(_)) = (api.here(), state.cluster()) {
         let (consensus, standing) = (control.consensus(), control.standing());
-        let report = status_report(&state, &consensus, &standing, control.cluster_time(&state));
-        cluster::collect(&state, &report, &mut page);
+        let collect = || {
+            let report = status_report(&state, &consensus, &standing, control.cluster_time(&state));
+            cluster::collect(&state, &report, &mut page);
+        };
+        compute::run(collect).await;
         if let Some(timeout) = control.election_timeout() {
             cluster::collect_election_timeout(timeout, &mut page);
         }

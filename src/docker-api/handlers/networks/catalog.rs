@@ -1,6 +1,7 @@
 //! The cluster's networks as one node knows them: all of them on a manager, and on a worker those
 //! that its containers use.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarmr_api_types as wire;
@@ -11,6 +12,26 @@ use swarmr_state::{AnyNetwork, ClusterVersion, FindError, State};
 
 use crate::context::Api;
 use crate::http::error::ApiError;
+
+/// Returns the networks that have a [`State::network_user`], in one pass over the services and
+/// tasks.
+pub(super) fn in_use(state: &State) -> BTreeSet<NetworkId> {
+    let services = state.services();
+    let mut used: BTreeSet<_> = services
+        .flat_map(|it| state.all_networks_of(&it.spec))
+        .collect();
+    let tasks = state.tasks().filter(|task| task.occupies_node());
+    let specs = tasks.filter_map(|task| state.spec_of(task));
+    used.extend(specs.flat_map(|spec| state.local_networks_of(spec).map(|it| it.id)));
+    for network in state.all_networks() {
+        let id = network.id();
+        let has_tasks = || state.network(id).is_some() && !state.tasks_on_network(id).is_empty();
+        if !used.contains(&id) && (has_tasks() || state.standalone_user_of(id).is_some()) {
+            used.insert(id);
+        }
+    }
+    used
+}
 
 #[derive(Debug)]
 pub(crate) struct Catalog {
@@ -108,11 +129,12 @@ impl Catalog {
         }
     }
 
-    /// Returns whether the network is in use. Always true on a worker, which knows only networks
-    /// that are in use.
-    pub(super) fn is_used(&self, id: NetworkId) -> bool {
-        self.state()
-            .is_none_or(|state| state.network_user(id).is_some())
+    /// Returns the networks that are in use. A worker knows no others.
+    pub(super) fn in_use(&self) -> BTreeSet<NetworkId> {
+        match self.state() {
+            Some(state) => in_use(state),
+            None => self.networks().map(AnyNetwork::id).collect(),
+        }
     }
 
     /// A network as `inspect` shows it on node `here`.

@@ -19,6 +19,7 @@ pub(crate) use self::prune::{PRUNE_FILTERS, Pruned, prune, pruned};
 pub(crate) use self::translate::Translation;
 use swarmr_api_types as wire;
 use swarmr_api_types::{ErrorCode, NetworkCreate, NetworkCreated};
+use swarmr_control::compute;
 use swarmr_spec::NetworkId;
 use swarmr_spec::network::is_nodes_own;
 use swarmr_spec::validate::network_warnings;
@@ -28,7 +29,7 @@ use crate::context::Api;
 use crate::http::error::ApiError;
 use crate::http::filters::Filters;
 use crate::http::request::BufferedRequest;
-use crate::http::{lenient, reply};
+use crate::http::{chunked, lenient, reply};
 use crate::{HandlerResult, admit};
 
 pub(crate) const FILTERS: [&str; 7] =
@@ -45,17 +46,25 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
     filters.check_words("type", &["custom", "builtin"])?;
     let dangling = filters.flag("dangling")?;
     let catalog = Catalog::read(api).await;
-    let mut networks: Vec<_> = catalog
-        .networks()
-        .filter(|network| dangling.is_none_or(|wanted| wanted != catalog.is_used(network.id())))
-        .map(wire::network::render_any)
-        .filter(|network| matches_filters(network, &filters))
-        .filter_map(|network| serde_json::to_value(network).ok())
-        .collect();
+    let mut networks: Vec<_> = compute::in_place(|| {
+        let dangling = dangling.map(|wanted| (wanted, catalog.in_use()));
+        let is_wanted = |id| {
+            dangling
+                .as_ref()
+                .is_none_or(|(wanted, used)| *wanted != used.contains(&id))
+        };
+        catalog
+            .networks()
+            .filter(|network| is_wanted(network.id()))
+            .map(wire::network::render_any)
+            .filter(|network| matches_filters(network, &filters))
+            .filter_map(|network| serde_json::to_value(network).ok())
+            .collect()
+    });
     if filters.fits("scope", |scope| scope == "local") {
         networks.extend(engine_networks(api, req.query.get("filters")).await);
     }
-    reply::ok(&networks)
+    chunked::list(networks, Some).await
 }
 
 pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
@@ -117,7 +126,8 @@ pub(crate) async fn inspect(api: &Api, req: &BufferedRequest, name: &str) -> Han
     let Some(network) = catalog.find(name)? else {
         return pass_to_engine(api, req, name).await;
     };
-    let mut shown = catalog.describe(network, api.here(), req.query.loose_flag("verbose"));
+    let verbose = req.query.loose_flag("verbose");
+    let mut shown = compute::in_place(|| catalog.describe(network, api.here(), verbose));
     if let Some(instance) = instance(api, network).await {
         let containers = shown.containers.get_or_insert_default();
         containers.extend(instance.containers.unwrap_or_default());

@@ -6,10 +6,12 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use swarmr_api_types as wire;
 use swarmr_api_types::uri::encode;
+use swarmr_control::compute;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{OperationId, Timestamp};
 use swarmr_state::{Op, State};
 
+use super::catalog::in_use;
 use super::engine::{ENGINE_DEADLINE, engine_networks};
 use crate::HandlerResult;
 use crate::context::Api;
@@ -37,9 +39,10 @@ pub(crate) async fn prune(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let mut networks_deleted = Vec::new();
     if api.control.standing().is_manager() {
         let state = api.read().await?;
+        let used = compute::run(|| in_use(&state)).await;
         for network in state.all_networks() {
             let (id, shown) = (network.id(), wire::network::render_any(&network));
-            if state.network_user(id).is_some() || !is_selected(&shown, &filters, until) {
+            if used.contains(&id) || !is_selected(&shown, &filters, until) {
                 continue;
             }
             match api

@@ -5,6 +5,7 @@ mod docker_wait;
 mod mounts;
 mod names;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -14,7 +15,7 @@ use hyper::{Method, StatusCode};
 use swarmr_api_types as wire;
 use swarmr_api_types::uri::encode;
 use swarmr_api_types::{Created, RunStarted, ServiceUpdated};
-use swarmr_control::admission;
+use swarmr_control::{admission, compute};
 use swarmr_spec::network::is_nodes_own;
 use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::{Mode, RequestId, ServiceId, ServiceSpec, image};
@@ -28,7 +29,7 @@ use crate::context::Api;
 use crate::http::error::ApiError;
 use crate::http::filters::Filters;
 use crate::http::request::BufferedRequest;
-use crate::http::{lenient, reply};
+use crate::http::{chunked, lenient, reply};
 use crate::{HandlerResult, admit};
 
 pub(crate) const FILTERS: [&str; 5] = ["id", "label", "mode", "name", "runtime"];
@@ -39,15 +40,14 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let filters = Filters::parse(req.query.get("filters"), &FILTERS)?;
     let with_status = req.query.strict_flag("status")?;
     let state = api.read().await?;
-    let services: Vec<wire::Service> = state
-        .services()
-        .filter(|service| fits(service, &filters))
-        .map(|service| wire::Service {
-            service_status: with_status.then(|| wire::service::status(service, &state)),
-            ..wire::service::render(service, &state)
+    let services = state.services().cloned().collect();
+    let render = move |service: Arc<Service>| {
+        fits(&service, &filters).then(|| wire::Service {
+            service_status: with_status.then(|| wire::service::status(&service, &state)),
+            ..wire::service::render(&service, &state)
         })
-        .collect();
-    reply::ok(&services)
+    };
+    chunked::list(services, render).await
 }
 
 pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
@@ -89,7 +89,7 @@ async fn new_service(
 pub(crate) async fn explain(api: &Api, name: &str) -> HandlerResult {
     let state = api.read().await?;
     let service = state.find_service(name)?;
-    let mut explanation = api.control.explain(&state, service);
+    let mut explanation = compute::run(|| api.control.explain(&state, service)).await;
     explanation.scaling = api.control.scaling(&state, service).await;
     reply::ok(&explanation)
 }
@@ -144,7 +144,7 @@ pub(crate) async fn plan(api: &Api, req: &BufferedRequest, name: Option<&str>) -
         of_spec = mistakes(api, req, spec)?;
         of_spec.extend(volumes::warnings(&state, id, spec));
     }
-    let mut rehearsal = api.control.rehearse(&state, op, (id, &name))?;
+    let mut rehearsal = compute::run(|| api.control.rehearse(&state, op, (id, &name))).await?;
     if may_mount {
         rehearsal.warnings = missing.await;
     }
@@ -177,11 +177,12 @@ pub(crate) async fn inspect(api: &Api, req: &BufferedRequest, name: &str) -> Han
     if insert_defaults {
         service.spec = wire::service::insert_defaults(&service.spec).into();
     }
+    let settled = || compute::in_place(|| api.control.settled(&state, found));
     if req.query.strict_flag("settled")? {
-        service.swarmr.settled = api.control.settled(&state, found);
+        service.swarmr.settled = settled();
     }
     if !insert_defaults && docker_wait::is_docker_cli(&req.headers) {
-        docker_wait::end(&mut service, api.control.settled(&state, found));
+        docker_wait::end(&mut service, settled());
     }
     reply::ok(&service)
 }

@@ -4,14 +4,15 @@ pub(crate) mod archive;
 mod prune;
 mod warnings;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::StreamExt as _;
 use hyper::StatusCode;
 use swarmr_api_types::image::NodeError;
 use swarmr_api_types::route::volume_action::Verb;
-use swarmr_api_types::volume::{Volume, VolumeList, render};
+use swarmr_api_types::volume::{Volume, VolumeList, render, render_all};
+use swarmr_control::compute;
 use swarmr_spec::NodeId;
 use swarmr_state::objects::rejected::Kind;
 use swarmr_state::objects::volume::VolumeAction;
@@ -39,15 +40,19 @@ const UNLISTED_POLL: Duration = Duration::from_millis(25);
 pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let filters = Filters::parse(req.query.get("filters"), &FILTERS)?;
     let state = api.read().await?;
-    let names = state.volume_names().into_iter();
-    let names = names.filter(|name| filters.fits_part("name", name));
-    let mut volumes: Vec<Volume> = names.map(|name| render(name, &state)).collect();
+    let render = || {
+        let names = state.volume_names().into_iter();
+        render_all(names.filter(|name| filters.fits_part("name", name)), &state)
+    };
+    let mut volumes = compute::run(render).await;
+    let nodes = filters.values("node").iter();
+    let nodes: Vec<NodeId> = nodes
+        .filter_map(|node| Some(state.find_node(node).ok()?.id))
+        .collect();
     volumes.retain_mut(|volume| {
         volume.copies.retain(|copy| {
             filters.fits("driver", |driver| copy.driver == driver)
-                && filters.fits("node", |node| {
-                    state.find_node(node).is_ok_and(|it| it.id == copy.node_id) || copy.node == node
-                })
+                && (nodes.contains(&copy.node_id) || filters.fits("node", |node| copy.node == node))
         });
         !volume.copies.is_empty()
             && filters.fits("service", |service| {
@@ -58,7 +63,7 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
         true => add_sizes(api, &state, &mut volumes).await,
         false => Vec::new(),
     };
-    reply::ok(&VolumeList { volumes, errors })
+    compute::in_place(|| reply::ok(&VolumeList { volumes, errors }))
 }
 
 pub(crate) async fn inspect(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
@@ -93,6 +98,8 @@ async fn add_sizes(api: &Api, state: &State, volumes: &mut [Volume]) -> Vec<Node
         };
         (node, held)
     });
+    let by_name = volumes.iter_mut().map(|it| (it.name.clone(), it));
+    let mut by_name: BTreeMap<String, &mut Volume> = by_name.collect();
     let mut errors = Vec::new();
     for (node, held) in queries.buffered(CONCURRENCY).collect::<Vec<_>>().await {
         let held = held.unwrap_or_else(|error| {
@@ -101,7 +108,7 @@ async fn add_sizes(api: &Api, state: &State, volumes: &mut [Volume]) -> Vec<Node
             Vec::new()
         });
         for held in held {
-            let volume = volumes.iter_mut().find(|volume| volume.name == held.name);
+            let volume = by_name.get_mut(&held.name);
             let copy =
                 volume.and_then(|it| it.copies.iter_mut().find(|copy| copy.node_id == node.id));
             if let Some(copy) = copy {

@@ -4,6 +4,7 @@
 mod session;
 mod stream;
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -12,27 +13,21 @@ use std::time::Duration;
 use swarmr_net::identity::Ca;
 use swarmr_net::tls::{Predecessor, TlsAcceptor};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
 pub(crate) use self::session::{Peer, answer};
 use swarmr_spec::ClusterId;
-use swarmr_spec::remote::RemoteApi;
+use swarmr_spec::remote::{ClientRole, RemoteApi};
 use swarmr_state::Cluster;
 use swarmr_state::objects::cluster::Authority;
 use swarmr_state::objects::rotation::FormerRoot;
 
 use super::Server;
+use crate::http::connections::{Connections, Owner, limits};
 
-/// Maximum concurrent handshakes. Further connections wait.
-const MAX_HANDSHAKES: usize = 256;
 const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(5);
-/// Maximum concurrent clients, not counting those on the socket. Further ones are disconnected.
-const MAX_CLIENTS: usize = 512;
-/// Separate limit for browsers without a certificate, so that they cannot crowd out clients.
-const MAX_BROWSERS: usize = 256;
 /// Delay before binding again if the port is in use.
 const RETRY: Duration = Duration::from_secs(5);
 /// Delay after a failed accept, which usually means that file descriptors have run out.
@@ -120,8 +115,12 @@ async fn open(
         api: api.clone(),
         tasks: tasks.clone(),
         reception,
-        clients: Arc::new(Semaphore::new(MAX_CLIENTS)),
-        browsers: Arc::new(Semaphore::new(MAX_BROWSERS)),
+        clients: Arc::new(
+            [ClientRole::Viewer, ClientRole::Operator, ClientRole::Admin]
+                .map(|role| (role, Connections::new(limits::remote(role))))
+                .into(),
+        ),
+        browsers: Connections::new(limits::BROWSERS),
         stop: stop.clone(),
     };
     tasks.spawn(listener_context.accept(listener));
@@ -134,35 +133,32 @@ struct ListenerContext {
     api: Arc<Server>,
     tasks: TaskTracker,
     reception: Arc<TlsAcceptor>,
-    clients: Arc<Semaphore>,
-    browsers: Arc<Semaphore>,
+    clients: Arc<BTreeMap<ClientRole, Arc<Connections>>>,
+    /// Connections without the certificate of a known client.
+    browsers: Arc<Connections>,
     stop: CancellationToken,
 }
 
 impl ListenerContext {
     async fn accept(self, listener: TcpListener) {
-        let handshakes = Arc::new(Semaphore::new(MAX_HANDSHAKES));
-        loop {
-            let accepted = async {
-                // The semaphore is never closed, so a permit eventually becomes available.
-                let place = handshakes.clone().acquire_owned().await.ok()?;
-                Some((place, listener.accept().await))
-            };
-            let (place, accepted) = tokio::select! {
-                () = self.stop.cancelled() => return,
-                accepted = accepted => match accepted {
-                    Some(accepted) => accepted,
-                    None => return,
-                },
-            };
+        let handshakes = Connections::new(limits::HANDSHAKES);
+        while let Some(accepted) = self.stop.run_until_cancelled(listener.accept()).await {
             match accepted {
                 Ok((stream, from)) => {
+                    let handshake = handshakes.admit(Owner::Address(from.ip()));
                     let listener_context = self.clone();
                     self.tasks.spawn(async move {
-                        let greeted = listener_context.greet(stream, from).await;
-                        drop(place);
-                        if let Some(greeted) = greeted {
-                            listener_context.serve(greeted, from).await;
+                        let identified = async {
+                            let greeted = listener_context.greet(stream, from).await?;
+                            Some((listener_context.identify(&greeted).await, greeted))
+                        };
+                        let identified = tokio::select! {
+                            identified = identified => identified,
+                            () = handshake.evicted() => None,
+                        };
+                        drop(handshake);
+                        if let Some((client, greeted)) = identified {
+                            listener_context.serve(greeted, client, from).await;
                         }
                     });
                 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use hyper::{Method, Request, StatusCode};
 use swarmr_api_types::ErrorCode;
 use swarmr_control::request::caller::Caller;
+use swarmr_net::tls::AcceptedClient;
 use swarmr_spec::{ClientId, Nanos};
 use swarmr_state::Client;
 use tokio::time::{sleep, timeout};
@@ -15,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 use super::ListenerContext;
 use super::stream::Revocable;
 use crate::HandlerResult;
+use crate::http::connections::Owner;
 use crate::http::error::ApiError;
 use crate::http::upload::Upload;
 use crate::server::ui::{self, RequestOrigin};
@@ -39,27 +41,30 @@ pub(crate) struct Peer {
 }
 
 impl ListenerContext {
+    /// Returns the client whose certificate was presented, if it is valid.
+    pub(super) async fn identify(&self, greeted: &AcceptedClient) -> Option<Arc<Client>> {
+        let id = ClientId::of_certificate(greeted.fingerprint.as_ref()?);
+        recognise(&self.api, id).await
+    }
+
     /// Serves a connection until either side closes it or the client is revoked.
-    pub(super) async fn serve(&self, greeted: swarmr_net::tls::AcceptedClient, from: SocketAddr) {
+    pub(super) async fn serve(
+        &self,
+        greeted: AcceptedClient,
+        client: Option<Arc<Client>>,
+        from: SocketAddr,
+    ) {
         let id = greeted.fingerprint.as_ref();
         let id = id.map(ClientId::of_certificate);
-        let places = match id {
-            Some(_) => &self.clients,
-            None => &self.browsers,
-        };
-        let Ok(place) = places.clone().try_acquire_owned() else {
-            tracing::warn!(%from, "rejected a client: too many connections");
-            return;
-        };
         if id.is_none() && !self.api.front.has_guests(self.api.control.now()) {
             tracing::info!(%from, "rejected a client: it has no certificate, and there is no web UI session or sign-in link");
             return;
         }
         let (revoked, over) = (CancellationToken::new(), CancellationToken::new());
-        let known = match id {
-            Some(id) => recognise(&self.api, id).await.map(|_| id),
-            None => None,
-        };
+        let known = client.as_ref().map(|client| client.id);
+        let pool = client.and_then(|client| self.clients.get(&client.role));
+        let owner = known.map_or(Owner::Address(from.ip()), Owner::Client);
+        let slot = pool.unwrap_or(&self.browsers).admit(owner);
         let idle = match known {
             Some(_) => server::IDLE_DEADLINE,
             None => STRANGER_DEADLINE,
@@ -76,9 +81,9 @@ impl ListenerContext {
                 () = stopped => cut.cancel(),
             }
         });
-        let stream = Revocable::new(greeted.stream, revoked, over.drop_guard(), place);
+        let stream = Revocable::new(greeted.stream, revoked, over.drop_guard());
         let source = RequestSource::Remote(Peer { id, from });
-        server::connection(self.api.clone(), stream, source, idle).await;
+        server::connection(self.api.clone(), stream, slot, source, idle).await;
     }
 }
 

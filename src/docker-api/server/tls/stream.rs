@@ -7,7 +7,6 @@ use std::task::{Context, Poll};
 
 use swarmr_net::tls::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::{CancellationToken, DropGuard, WaitForCancellationFutureOwned};
 
 pub(super) struct Revocable {
@@ -17,22 +16,15 @@ pub(super) struct Revocable {
     wait: Pin<Box<WaitForCancellationFutureOwned>>,
     /// Signals on drop that the connection is closed.
     _over: DropGuard,
-    _place: OwnedSemaphorePermit,
 }
 
 impl Revocable {
-    pub(super) fn new(
-        stream: Stream,
-        revoked: CancellationToken,
-        over: DropGuard,
-        place: OwnedSemaphorePermit,
-    ) -> Self {
+    pub(super) fn new(stream: Stream, revoked: CancellationToken, over: DropGuard) -> Self {
         Self {
             stream,
             wait: Box::pin(revoked.clone().cancelled_owned()),
             revoked,
             _over: over,
-            _place: place,
         }
     }
 

@@ -10,7 +10,7 @@ use swarmr_api_types::ErrorCode;
 use swarmr_api_types::planning::Explanation;
 use swarmr_api_types::status::StatusReport;
 use swarmr_client::{Client, ClientError, Connector};
-use swarmr_control::status;
+use swarmr_control::{compute, status};
 use swarmr_io::pipe::Pipe;
 use swarmr_protocol::status::Consensus;
 use swarmr_spec::remote::ClientRole;
@@ -22,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::HandlerResult;
 use crate::handlers::logs::{self, LogLine, LogQuery, Subject};
+use crate::http::connections::{Connections, Owner, limits};
 use crate::http::upload::Upload;
 use crate::server::{self, RequestSource, Server};
 
@@ -58,8 +59,14 @@ impl Connector for InProcessClient {
     fn open(&self) -> Pipe {
         let (ours, theirs) = duplex(PIPE_BYTES);
         let api = Arc::new(self.api.clone());
-        let connection =
-            server::connection(api, theirs, RequestSource::Page, server::IDLE_DEADLINE);
+        let slot = Connections::new(limits::IN_PROCESS).admit(Owner::Anyone);
+        let connection = server::connection(
+            api,
+            theirs,
+            slot,
+            RequestSource::Page,
+            server::IDLE_DEADLINE,
+        );
         self.api.engine.spawn(connection);
         Box::new(ours)
     }
@@ -107,7 +114,7 @@ impl InProcessClient {
         let control = &*self.api.control;
         Explanation {
             scaling: control.scaling(state, service).await,
-            ..control.explain(state, service)
+            ..compute::run(|| control.explain(state, service)).await
         }
     }
 

@@ -5,16 +5,15 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
 use tokio_util::task::TaskTracker;
 
+use crate::http::connections::{Connections, Owner, limits};
 use crate::server::{self, RequestSource, Server};
 
 /// Preferred port. If it is in use, the kernel picks another. Links contain the actual port.
 const USUAL_PORT: u16 = 2374;
-/// Maximum concurrent connections; further ones are closed. A browser opens at most six.
-const MAX_CONNECTIONS: usize = 256;
 
 /// Channel for requesting the listener. The reply is its address.
 pub(crate) type ListenerRequests = mpsc::Sender<oneshot::Sender<io::Result<SocketAddr>>>;
@@ -25,7 +24,7 @@ pub(crate) async fn listen(
     mut rings: mpsc::Receiver<oneshot::Sender<io::Result<SocketAddr>>>,
     tasks: TaskTracker,
 ) {
-    let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    let connections = Connections::new(limits::LOOPBACK);
     let mut listener: Option<TcpListener> = None;
     loop {
         tokio::select! {
@@ -45,16 +44,10 @@ pub(crate) async fn listen(
             }
             accepted = accept(listener.as_ref()) => match accepted {
                 Ok((stream, from)) => {
-                    let Ok(place) = places.clone().try_acquire_owned() else {
-                        continue;
-                    };
+                    let slot = connections.admit(Owner::Anyone);
                     let source = RequestSource::Loopback(from.ip());
-                    let connection =
-                        server::connection(api.clone(), stream, source, server::IDLE_DEADLINE);
-                    tasks.spawn(async move {
-                        connection.await;
-                        drop(place);
-                    });
+                    let idle = server::IDLE_DEADLINE;
+                    tasks.spawn(server::connection(api.clone(), stream, slot, source, idle));
                 }
                 Err(error) => {
                     tracing::warn!(%error, "failed to accept a web UI connection");

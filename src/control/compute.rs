@@ -1,0 +1,43 @@
+//! Runs long computations, such as a scan of all tasks, without delaying other requests.
+
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::Semaphore;
+use tokio::task::block_in_place;
+
+/// Bounds the threads that compete with heartbeats for the CPU, and the memory that they use.
+static SLOTS: Semaphore = Semaphore::const_new(4);
+
+/// Waits for a free slot, and then runs `work` as [`in_place`] does.
+pub async fn run<T>(work: impl FnOnce() -> T) -> T {
+    // The semaphore is never closed.
+    let _slot = SLOTS.acquire().await;
+    in_place(work)
+}
+
+/// Runs `work` on this thread while another thread takes over the runtime's other tasks. Unlike
+/// with `spawn_blocking`, `work` may borrow.
+pub fn in_place<T>(work: impl FnOnce() -> T) -> T {
+    match Handle::current().runtime_flavor() {
+        RuntimeFlavor::MultiThread => block_in_place(work),
+        _ => work(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+    use std::time::Duration;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn other_tasks_run_during_a_computation() {
+        let (began, begin) = tokio::sync::oneshot::channel();
+        let (release, released) = mpsc::channel();
+        let long = tokio::spawn(super::run(move || {
+            began.send(()).unwrap();
+            released.recv_timeout(Duration::from_secs(60))
+        }));
+        begin.await.unwrap();
+        tokio::spawn(async move { release.send(()) });
+        assert_eq!(long.await.unwrap(), Ok(()));
+    }
+}

@@ -1,0 +1,61 @@
+//! The daemon's two async runtimes. The node's runtime carries Raft's traffic, gossip and sessions.
+//! The API has its own, so that no request can delay a heartbeat.
+
+use std::io;
+use std::num::NonZero;
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tokio::runtime::{Builder, Runtime};
+
+/// Nice value of the node's threads: above ordinary work, below real time.
+const NICE: i32 = -5;
+/// Maximum number of the API's threads for blocking work, such as backups and long computations.
+const API_BLOCKING_THREADS: usize = 32;
+
+pub(crate) fn node() -> io::Result<Runtime> {
+    Builder::new_multi_thread()
+        .worker_threads(worker_threads())
+        .enable_all()
+        .on_thread_start(raise_priority)
+        .build()
+}
+
+/// Builds the API's runtime. Its threads inherit the calling thread's priority.
+pub(crate) fn api() -> io::Result<Runtime> {
+    Builder::new_multi_thread()
+        .thread_name("api")
+        .worker_threads(worker_threads())
+        .max_blocking_threads(API_BLOCKING_THREADS)
+        .enable_all()
+        .build()
+}
+
+/// Returns the number of a runtime's threads: half of the cores, which leaves the rest to
+/// containers. Fewer threads also save CPU time on an idle manager, which spends most of it on
+/// threads waking each other for every heartbeat.
+fn worker_threads() -> usize {
+    let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
+    (cores / 2).clamp(1, 8)
+}
+
+/// Raises the calling thread's priority. Each of the node's threads handles heartbeats, and busy
+/// containers must not delay them enough to trigger an election.
+fn raise_priority() {
+    // On Linux the priority is per thread, and `None` selects the calling thread.
+    if let Err(error) = rustix::process::setpriority_process(None, NICE) {
+        tracing::debug!(%error, "cannot raise the thread priority");
+    }
+}
+
+/// Raises the limit of open files to its maximum. The usual default of 1,024 is below the API's
+/// connection limits, so clients could otherwise use up the descriptors that the Raft log needs.
+pub(crate) fn raise_file_limit() {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    let raised = Rlimit {
+        current: maximum,
+        maximum,
+    };
+    if let Err(error) = setrlimit(Resource::Nofile, raised) {
+        tracing::warn!(%error, "cannot raise the limit of open files");
+    }
+}

@@ -1,0 +1,21 @@
+//! `swarmr events`.
+
+use serde_json::json;
+use swarmr::api::wire::Event;
+use swarmr::spec::Timestamp;
+
+use super::canned::Canned;
+
+#[test]
+fn a_stream_that_dropped_events_is_reported_and_resumed() {
+    let event = |id: &str| json!({"Type": "service", "Action": "create", "Actor": {"ID": id}});
+    let dropped = json!(Event::dropped(Timestamp(5_000_000_007)));
+    let first = format!("{}\n{dropped}\n", event("a"));
+    let second = format!("{}\n", event("b"));
+    let daemon = Canned::start(&[("GET /events", &[(200, &first), (200, &second)])]);
+    let ran = daemon.run(&["events", "--format", "{{.Actor.ID}}"]);
+    assert_eq!((ran.code, ran.stdout.as_str()), (0, "a\nb\n"), "{ran:?}");
+    assert!(ran.stderr.contains("events were dropped"), "{ran:?}");
+    let resumed = daemon.asked().pop().unwrap().line;
+    assert!(resumed.contains("since=5.000000007"), "{resumed}");
+}
