@@ -2,11 +2,13 @@
 
 use std::time::SystemTime;
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
+use swarmr::daemon::saved_identity;
 use swarmr::spec::{Nanos, Timestamp};
 use testhosts::{Local, LocalNode, eventually};
 
 use super::look::{SOON, create_config, leader, run, settled, tasks, text};
+use crate::api::receiver::Receiver;
 
 const HOUR: i64 = 3_600;
 
@@ -23,6 +25,16 @@ fn dates_objects(node: &LocalNode, error: i64) {
         let at: Timestamp = text(&api.get(&format!("/configs/{id}"))?, "/CreatedAt").parse()?;
         let off = at - (real_time() + Nanos::from_secs(error));
         ensure!(off.0.abs() < Nanos::from_secs(60).0, "off by {off}");
+        Ok(())
+    })
+    .unwrap();
+}
+
+/// Waits until the node's certificate was, or was not, signed in the future.
+fn is_certified(node: &LocalNode, in_future: bool) {
+    eventually("the certificate is renewed", SOON, || {
+        let identity = saved_identity(&node.state_dir())?.context("no certificate")?;
+        ensure!((identity.signed_at() > SystemTime::now()) == in_future);
         Ok(())
     })
     .unwrap();
@@ -73,11 +85,30 @@ fn delays_survive_jumps_of_the_only_manager_and_its_restart() {
     node.start().unwrap();
     dates_objects(node, 365 * 24 * HOUR);
     delays_hold(node, "ahead");
+    is_certified(node, true);
     node.kill().unwrap();
     node.set_clock_error(0).unwrap();
     node.start().unwrap();
     dates_objects(node, 0);
     delays_hold(node, "back");
+    is_certified(node, false);
+}
+
+#[test]
+fn events_are_delivered_after_the_clock_was_set_back() {
+    let local = Local::new(env!("CARGO_BIN_EXE_swarmr"), 1).unwrap();
+    let (node, receiver) = (&local[0], Receiver::start());
+    node.set_clock_error(0).unwrap();
+    local.form(1).unwrap();
+    let url = receiver.url();
+    run(node, &format!("webhook create ops {url} --events service"));
+    node.set_clock_error(-HOUR / 2).unwrap();
+    dates_objects(node, -HOUR / 2);
+    run(node, "service create -d --name web web:1");
+    let taken = eventually("the event is delivered", SOON, || {
+        receiver.taken("service").context("nothing was taken")
+    });
+    assert_eq!(taken.unwrap().event()["Actor"]["Attributes"]["name"], "web");
 }
 
 #[test]
