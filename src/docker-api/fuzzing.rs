@@ -62,7 +62,7 @@ pub fn body(bytes: &[u8]) -> Option<()> {
     cluster.iter().for_each(again_in_json);
     network.iter().for_each(again_in_json);
     node.iter().for_each(again_in_json);
-    config.iter().for_each(again_in_json);
+    config.iter().for_each(|(spec, _)| again_in_json(spec));
     let is_taken = service.is_some()
         || cluster.is_some()
         || network.is_some()

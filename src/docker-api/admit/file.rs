@@ -2,6 +2,7 @@
 
 use base64::Engine as _;
 use serde_json::{Value, json};
+use swarmr_spec::config::Templating;
 use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::validate::{template_warnings, validate_config, validate_secret};
 use swarmr_spec::{ConfigSpec, SecretSpec};
@@ -10,19 +11,23 @@ use super::{refuse_own_object, unknown_field};
 use crate::http::error::ApiError;
 use crate::http::lenient::{decode, is_trivial, parse, shape};
 
-/// Decodes and validates a new config.
-pub(crate) fn config(body: &[u8]) -> Result<ConfigSpec, ApiError> {
-    let spec = read_config(body)?;
-    match validate_config(&spec) {
-        problems if problems.is_empty() => Ok(spec),
-        problems => Err(ApiError::invalid("config", problems)),
+/// Decodes and validates a new config. Also returns warnings about probable mistakes.
+pub(crate) fn config(body: &[u8]) -> Result<(ConfigSpec, Vec<String>), ApiError> {
+    let sent = parse_file(body)?;
+    let unknown = unknown_fields(&sent);
+    let spec = read_config(sent)?;
+    let problems = validate_config(&spec);
+    if !problems.is_empty() {
+        return Err(ApiError::invalid("config", problems));
     }
+    let warnings = warnings(spec.templating.as_ref(), &spec.data.0, &unknown);
+    Ok((spec, warnings))
 }
 
 /// Decodes a config update, which changes the labels. An omitted name or templating driver keeps
 /// its value from `former`.
 pub(crate) fn config_update(body: &[u8], former: &ConfigSpec) -> Result<ConfigSpec, ApiError> {
-    let mut spec = read_config(body)?;
+    let mut spec = read_config(parse_file(body)?)?;
     if spec.name.is_empty() {
         spec.name.clone_from(&former.name);
     }
@@ -32,17 +37,24 @@ pub(crate) fn config_update(body: &[u8], former: &ConfigSpec) -> Result<ConfigSp
     Ok(spec)
 }
 
-/// Returns warnings about probable mistakes in the body of a new config or secret.
-pub(crate) fn file_warnings(body: &[u8]) -> Result<Vec<String>, ApiError> {
-    let sent = parse_file(body)?;
-    let spec = read_secret(body)?;
-    let mistakes = template_warnings(spec.templating.as_ref(), spec.data.expose());
-    let kept = json!({"Name": spec.name, "Labels": spec.labels, "Templating": spec.templating, "Data": ""});
-    let unknown = shape::dropped(&sent, &kept, "");
+/// Returns the paths of the fields that a secret or config does not have.
+fn unknown_fields(sent: &Value) -> Vec<String> {
+    let fields = sent.as_object().into_iter().flatten();
+    fields
+        .flat_map(|(name, value)| match name.as_str() {
+            "Name" | "Labels" | "Data" => Vec::new(),
+            "Templating" => shape::dropped(value, &json!({"Name": ""}), name),
+            _ => shape::dropped(value, &Value::Null, name),
+        })
+        .collect()
+}
+
+fn warnings(templating: Option<&Templating>, data: &[u8], unknown: &[String]) -> Vec<String> {
+    let mistakes = template_warnings(templating, data);
     let mistakes = mistakes.iter().map(ToString::to_string);
-    Ok(mistakes
+    mistakes
         .chain(unknown.iter().map(|path| unknown_field(path)))
-        .collect())
+        .collect()
 }
 
 fn parse_file(body: &[u8]) -> Result<Value, ApiError> {
@@ -63,25 +75,28 @@ fn parse_file(body: &[u8]) -> Result<Value, ApiError> {
     Ok(value)
 }
 
-fn read_config(body: &[u8]) -> Result<ConfigSpec, ApiError> {
-    let value = parse_file(body)?;
+fn read_config(value: Value) -> Result<ConfigSpec, ApiError> {
     refuse_own_object(&value)?;
     decode(value)
 }
 
-/// Decodes and validates a new secret.
-pub(crate) fn secret(body: &[u8]) -> Result<SecretSpec, ApiError> {
-    let spec = read_secret(body)?;
-    match validate_secret(&spec) {
-        problems if problems.is_empty() => Ok(spec),
-        problems => Err(ApiError::invalid("secret", problems)),
+/// Decodes and validates a new secret. Also returns warnings about probable mistakes.
+pub(crate) fn secret(body: &[u8]) -> Result<(SecretSpec, Vec<String>), ApiError> {
+    let sent = parse_file(body)?;
+    let unknown = unknown_fields(&sent);
+    let spec = read_secret(sent)?;
+    let problems = validate_secret(&spec);
+    if !problems.is_empty() {
+        return Err(ApiError::invalid("secret", problems));
     }
+    let warnings = warnings(spec.templating.as_ref(), spec.data.expose(), &unknown);
+    Ok((spec, warnings))
 }
 
 /// Decodes a secret update, which changes the labels. An omitted name or templating driver keeps
 /// its value from `former`.
 pub(crate) fn secret_update(body: &[u8], former: &SecretSpec) -> Result<SecretSpec, ApiError> {
-    let mut spec = read_secret(body)?;
+    let mut spec = read_secret(parse_file(body)?)?;
     if spec.name.is_empty() {
         spec.name.clone_from(&former.name);
     }
@@ -93,8 +108,7 @@ pub(crate) fn secret_update(body: &[u8], former: &SecretSpec) -> Result<SecretSp
 
 /// Decodes a secret spec. The payload is removed before the rest is decoded, because decoding
 /// errors quote their input.
-fn read_secret(body: &[u8]) -> Result<SecretSpec, ApiError> {
-    let mut value = parse_file(body)?;
+fn read_secret(mut value: Value) -> Result<SecretSpec, ApiError> {
     let data = value.as_object_mut().and_then(|spec| spec.remove("Data"));
     let data = payload(data.as_ref())?;
     refuse_own_object(&value)?;

@@ -18,7 +18,7 @@ use crate::http::error::ApiError;
 use crate::http::lenient::{decode, is_trivial, parse};
 
 pub(crate) use cluster::{cluster, init, join};
-pub(crate) use file::{config, config_update, file_warnings, secret, secret_update};
+pub(crate) use file::{config, config_update, secret, secret_update};
 pub(crate) use network::{local_network, network};
 pub(crate) use registry::{registry, registry_name};
 pub(crate) use service::{service, service_warnings, with_name};

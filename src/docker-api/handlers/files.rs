@@ -28,7 +28,8 @@ pub(crate) trait FileResource:
     fn find<'a>(state: &'a State, name: &str) -> Result<&'a File<Self>, FindError>;
     fn shown(file: &File<Self>) -> Self::Shown;
 
-    fn admitted(body: &[u8]) -> Result<Self, ApiError>;
+    /// Decodes and validates a new spec, and returns it with its warnings.
+    fn admitted(body: &[u8]) -> Result<(Self, Vec<String>), ApiError>;
     /// Decodes an update of the labels. Omitted fields keep their values.
     fn admitted_update(body: &[u8], former: &Self) -> Result<Self, ApiError>;
 
@@ -46,8 +47,7 @@ pub(crate) async fn list<S: FileResource>(api: &Api, req: &BufferedRequest) -> H
 }
 
 pub(crate) async fn create<S: FileResource>(api: &Api, req: &BufferedRequest) -> HandlerResult {
-    let spec = S::admitted(&req.body)?;
-    let warnings = admit::file_warnings(&req.body)?;
+    let (spec, warnings) = S::admitted(&req.body)?;
     let id = S::id(api.control.fresh_id());
     api.propose(S::create(id, Box::new(spec))).await?;
     let created = Created {
@@ -84,10 +84,10 @@ pub(crate) async fn renew<S: FileResource>(
 ) -> HandlerResult {
     let version = req.query.version(S::KIND.word())?;
     let former = S::find(&*api.read().await?, name)?.id;
-    let spec = S::admitted(&req.body)?;
+    let (spec, warnings) = S::admitted(&req.body)?;
     // Running services receive the new payload immediately, so a probable mistake is an error
     // instead of a warning.
-    if let Some(mistake) = admit::file_warnings(&req.body)?.first() {
+    if let Some(mistake) = warnings.first() {
         return Err(ApiError::bad_request(format!(
             "invalid {}: {mistake}",
             S::KIND.word()
@@ -139,7 +139,7 @@ impl FileResource for ConfigSpec {
     fn shown(file: &File<Self>) -> wire::Config {
         wire::file::config(file)
     }
-    fn admitted(body: &[u8]) -> Result<Self, ApiError> {
+    fn admitted(body: &[u8]) -> Result<(Self, Vec<String>), ApiError> {
         admit::config(body)
     }
     fn admitted_update(body: &[u8], former: &Self) -> Result<Self, ApiError> {
@@ -178,7 +178,7 @@ impl FileResource for SecretSpec {
     fn shown(file: &File<Self>) -> wire::Secret {
         wire::file::secret(file)
     }
-    fn admitted(body: &[u8]) -> Result<Self, ApiError> {
+    fn admitted(body: &[u8]) -> Result<(Self, Vec<String>), ApiError> {
         admit::secret(body)
     }
     fn admitted_update(body: &[u8], former: &Self) -> Result<Self, ApiError> {
