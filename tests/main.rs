@@ -10,6 +10,7 @@ mod cli;
 mod cluster;
 mod dependencies;
 mod formats;
+mod limits;
 mod page;
 mod public_paths;
 mod real;

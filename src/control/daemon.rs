@@ -13,7 +13,9 @@ use swarmr_io::pipe::Pipe;
 use swarmr_protocol::attachment::{AttachError, OverlayAddress, ReservedAttachment};
 use swarmr_protocol::image::{HeldImage, ImageHolder};
 use swarmr_protocol::load::{HistoryQuery, LoadHistory, Loads};
-use swarmr_protocol::status::{Consensus, Lag, LocalNodeState, ProposeError, Unavailable};
+use swarmr_protocol::status::{
+    Consensus, FailingLoop, Lag, LocalNodeState, ProposeError, Unavailable,
+};
 use swarmr_protocol::volume::HeldVolume;
 use swarmr_spec::network::Subnet;
 use swarmr_spec::{Availability, ClusterSpec, NodeId, ServiceId, TaskId, Timestamp, UnlockKey};
@@ -199,6 +201,11 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
     /// Returns the status of autopilot; `None` if it is disabled.
     fn autopilot(&self, _state: &State) -> Option<String> {
         None
+    }
+
+    /// Returns the loops that keep failing, if this node is the leader.
+    fn failing_loops(&self) -> Vec<FailingLoop> {
+        Vec::new()
     }
 
     /// Collects this node's metrics. Components that do not respond within a second or two are omitted.

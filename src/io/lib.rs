@@ -1,5 +1,5 @@
-//! Small I/O facilities that nodes and clients share: the clock, outbound HTTP, credential helpers and
-//! byte streams.
+//! Small I/O facilities that nodes and clients share: the clock, outbound HTTP, credential helpers,
+//! rate limits and byte streams.
 
 pub mod clock;
 pub mod credential;
@@ -8,4 +8,5 @@ pub mod fetch;
 pub mod framing;
 pub mod http;
 pub mod pipe;
+pub mod rate_limit;
 pub mod task_socket;

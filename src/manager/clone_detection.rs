@@ -22,8 +22,8 @@ use crate::returning::is_impostor;
 use crate::session::send_final;
 use crate::store::Store;
 
-/// Deadline for one probe, in addition to its round trips. Together with `PAUSE`, it is shorter than the time after which the
-/// waiting agent gives up on the leader.
+/// Deadline for one probe, in addition to its round trips. Together with `PAUSE`, it is shorter than
+/// the time after which the waiting agent gives up on the leader.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// A probe takes two round trips to connect and one for its request.
 const PROBE_ROUND_TRIPS: u32 = 3;

@@ -20,6 +20,8 @@ use crate::authority::{self, TokenGrant};
 use crate::peers::ask;
 use crate::store::Store;
 
+/// Maximum number of nodes, including those that are down.
+const NODES_MAX: usize = 5_000;
 /// How long a newly issued certificate can be used for admission.
 const GRANT_TTL: Duration = Duration::from_secs(120);
 /// Maximum number of pending admissions. Further joins are refused until some complete or expire.
@@ -186,6 +188,13 @@ async fn admit(store: &Store, grants: &Grants, peer: &Peer, request: AdmitReques
                 request.addr
             ));
         }
+    }
+    let state = store.state();
+    if state.nodes().len() >= NODES_MAX && state.node(node).is_none() {
+        return AdmitReply::Refused(format!(
+            "the cluster has reached the limit of {NODES_MAX} nodes: remove nodes that are gone with \
+             swarmr node rm"
+        ));
     }
     let add = AddNode {
         id: node,

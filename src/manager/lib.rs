@@ -42,6 +42,7 @@ use swarmr_net::gossip;
 use swarmr_net::membership::Membership;
 use swarmr_net::quic::{Connection, Pool};
 use swarmr_protocol::control::{ControlRequest, ControlResponse};
+use swarmr_protocol::status::FailingLoop;
 use swarmr_raft::{Config, Member, Raft, Sealing, Timing};
 use swarmr_spec::NodeId;
 use swarmr_state::command::{InitCluster, Op};
@@ -252,6 +253,13 @@ impl Manager {
             }
             _ => Err("this manager has not loaded the cluster CA".to_owned()),
         }
+    }
+
+    /// Returns the loops that keep failing, if this manager is the leader.
+    pub fn failing_loops(&self) -> Vec<FailingLoop> {
+        let leading = self.leading.borrow();
+        let lasting = |it: &LeaderHandle| it.failures.lasting(tokio::time::Instant::now());
+        leading.as_ref().map(lasting).unwrap_or_default()
     }
 
     /// Returns the voters and learners, as far as this manager knows.

@@ -10,8 +10,8 @@ use crate::nodes::candidate_cache::CandidateCache;
 use crate::nodes::capacity::CapacityTracker;
 use crate::reconcile;
 
-/// Number of changes after which a pass defers the remaining services to the next one, which bounds
-/// the size of a command. A single service may exceed it.
+/// Number of changes after which a pass defers the remaining services to the next one. A single
+/// service may exceed it, so the leader splits a plan into log entries itself.
 const CHANGES_PER_PASS: usize = 10_000;
 
 /// The services that the next pass must reconcile. There is one queue per leadership term. It can
@@ -45,6 +45,13 @@ pub struct WorkQueue {
     unseen: BTreeSet<ServiceId>,
     /// Cached node rankings, which make the cost of placement proportional to the changes on nodes.
     rankings: CandidateCache,
+    /// The service with which the next pass starts, if the last one deferred some. A service that
+    /// fills every pass thus cannot starve those after it.
+    resume_at: Option<ServiceId>,
+    /// Services that passes skip.
+    suspended: BTreeSet<ServiceId>,
+    /// The service that is being reconciled. It remains set if that panics.
+    in_progress: Option<ServiceId>,
 }
 
 /// The result of one pass.
@@ -111,6 +118,25 @@ impl WorkQueue {
         self.wakes.values().min().copied()
     }
 
+    /// Excludes a service from passes, so that its failure does not hold up the others.
+    pub fn suspend(&mut self, service: ServiceId) {
+        self.suspended.insert(service);
+        self.wakes.remove(&service);
+    }
+
+    /// Ends a suspension. The next pass reconciles the service in full.
+    pub fn resume(&mut self, service: ServiceId) {
+        self.suspended.remove(&service);
+        self.unseen.insert(service);
+        self.unsettled.insert(service);
+    }
+
+    /// Returns the service whose reconciliation panicked in the last pass. The queue must be
+    /// replaced after a panic.
+    pub const fn interrupted(&self) -> Option<ServiceId> {
+        self.in_progress
+    }
+
     /// Reconciles services until the limit of changes is reached, and leaves the rest in `due`.
     fn reconcile_due(
         &mut self,
@@ -120,9 +146,17 @@ impl WorkQueue {
         capacity: &mut CapacityTracker<'_>,
     ) -> Vec<Change> {
         let mut changes = Vec::new();
-        while changes.len() < CHANGES_PER_PASS
-            && let Some(service) = due.pop_first()
-        {
+        let start = self.resume_at.take().unwrap_or(ServiceId::from_bits(0));
+        while let Some(&service) = due.range(start..).next().or(due.first()) {
+            if changes.len() >= CHANGES_PER_PASS {
+                self.resume_at = Some(service);
+                break;
+            }
+            due.remove(&service);
+            if self.suspended.contains(&service) {
+                continue;
+            }
+            self.in_progress = Some(service);
             let changed_at = state.service(service).map(|service| service.meta.version);
             let changed = changed_at.is_none_or(|at| at > self.settled.unwrap_or(0));
             capacity.begin_service(self.unseen.contains(&service) || changed);
@@ -139,6 +173,7 @@ impl WorkQueue {
             };
             changes.extend(result.changes);
         }
+        self.in_progress = None;
         let affects_placement = |change: &Change| {
             let stops = matches!(
                 change,

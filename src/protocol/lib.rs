@@ -40,7 +40,12 @@ pub const VOLUME: &str = "swarmr/volume/1";
 pub const ARCHIVE: &str = "swarmr/archive/1";
 pub const RAFT: &str = "swarmr/raft/1";
 
-/// Maximum size of a session frame. Fits an assignment of a few thousand tasks with their specs.
+/// Maximum size of a session frame from the leader. It limits the assignments of agents below level
+/// 3, which receive each in one frame.
 pub const FRAME_BYTES_MAX: usize = 64 << 20;
+/// Maximum size of a session frame from an agent.
+pub const AGENT_FRAME_BYTES_MAX: usize = 4 << 20;
+/// Maximum encoded size of an assignment that is sent in chunks.
+pub const ASSIGNMENT_BYTES_MAX: usize = 2 << 30;
 /// Maximum size of a response to a control call.
 pub const ANSWER_BYTES_MAX: usize = 4 << 20;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::{ServiceId, Timestamp};
 use swarmr_state::assignment::{Assignment, ManagerAddr, Stamp};
@@ -47,9 +48,8 @@ pub enum ToManager {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum ToAgent {
     /// This manager is not the leader; connect to `leader` instead.
-    Redirect {
-        leader: Option<ManagerAddr>,
-    },
+    Redirect { leader: Option<ManagerAddr> },
+    /// A complete assignment, for agents below level 3.
     Assign(Box<Assignment>),
     /// Shows that the sender is still the leader.
     Heartbeat,
@@ -59,12 +59,25 @@ pub enum ToAgent {
     MayRun(u64),
     /// The recipient is a clone of the node at the address `of`. Sent only to agents that report a
     /// start ID.
-    Twin {
-        of: String,
-    },
+    Twin { of: String },
     /// The response to `AskTime`.
-    Time {
-        asked: Timestamp,
-        now: Timestamp,
-    },
+    Time { asked: Timestamp, now: Timestamp },
+    /// A piece of an encoded `AssignmentDelta`, which is relative to the previous one of this
+    /// session. Sent only to agents of level 3 or higher.
+    AssignChunk { bytes: Bytes, is_last: bool },
+}
+
+/// Maximum length in bytes of a task report's message and of its error.
+pub const REPORT_TEXT_BYTES_MAX: usize = 4 << 10;
+/// Maximum length of a container ID, which normally has 64 characters.
+const CONTAINER_BYTES_MAX: usize = 128;
+
+/// Cuts a report down to the size that the leader records.
+pub fn shortened(mut report: TaskReport) -> TaskReport {
+    for text in [&mut report.message, &mut report.err] {
+        text.truncate(text.floor_char_boundary(REPORT_TEXT_BYTES_MAX));
+    }
+    let container = report.container.take();
+    report.container = container.filter(|it| it.id.to_string().len() <= CONTAINER_BYTES_MAX);
+    report
 }

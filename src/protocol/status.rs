@@ -6,6 +6,16 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::{ClusterId, NodeId, Role, Timestamp};
 
+/// A control loop of the leader whose attempts keep failing.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FailingLoop {
+    /// What the loop does, such as `scheduling service web`.
+    pub activity: String,
+    /// The most recent error.
+    pub error: String,
+    pub failing_for: Duration,
+}
+
 /// This node's cluster membership.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LocalNodeState {

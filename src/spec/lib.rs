@@ -21,6 +21,7 @@ pub mod file;
 pub mod generic;
 pub mod id;
 pub mod image;
+pub mod json_size;
 pub mod local_network;
 pub mod network;
 pub mod node;

@@ -55,6 +55,7 @@ pub use objects::usage::Usage;
 pub use objects::webhook::Webhook;
 pub use store::difference::Difference;
 pub use store::find::{AnyNetwork, FindError, Named};
+use store::service_index::ServiceIndex;
 use store::tasks::Tasks;
 pub use store::touched::Touched;
 
@@ -103,6 +104,7 @@ pub struct State {
     /// Services with affinity rules.
     keeping_near: OrdSet<ServiceId>,
     service_names: OrdMap<String, ServiceId>,
+    service_index: ServiceIndex,
     /// Services whose tasks are to be rebalanced across the nodes.
     balanced: OrdSet<ServiceId>,
     /// The reverse dependency index: pairs of a service's name and the ID of a service that depends
@@ -158,7 +160,7 @@ impl State {
     }
 
     /// All services, by id.
-    pub fn services(&self) -> impl Iterator<Item = &Arc<Service>> {
+    pub fn services(&self) -> impl ExactSizeIterator<Item = &Arc<Service>> {
         self.services.values()
     }
 
@@ -241,12 +243,12 @@ impl State {
     }
 
     /// All networks of the cluster, by id.
-    pub fn networks(&self) -> impl Iterator<Item = &Arc<Network>> {
+    pub fn networks(&self) -> impl ExactSizeIterator<Item = &Arc<Network>> {
         self.networks.values()
     }
 
     /// All node-local networks, by id.
-    pub fn local_networks(&self) -> impl Iterator<Item = &Arc<LocalNetwork>> {
+    pub fn local_networks(&self) -> impl ExactSizeIterator<Item = &Arc<LocalNetwork>> {
         self.local_networks.values()
     }
 
@@ -282,18 +284,28 @@ impl State {
         self.secrets.newest()
     }
 
+    /// Returns the number of secrets and configs, including superseded versions.
+    pub fn file_count(&self) -> usize {
+        self.secrets.all.len() + self.configs.all.len()
+    }
+
+    /// Returns the total [`FileSpec::size`] of secrets and configs, including superseded versions.
+    pub const fn file_bytes(&self) -> usize {
+        self.secrets.bytes + self.configs.bytes
+    }
+
     /// Returns a remote client, unless it has been revoked.
     pub fn client(&self, id: ClientId) -> Option<&Arc<Client>> {
         self.clients.get(&id)
     }
 
     /// Returns all remote clients, ordered by ID.
-    pub fn clients(&self) -> impl Iterator<Item = &Arc<Client>> {
+    pub fn clients(&self) -> impl ExactSizeIterator<Item = &Arc<Client>> {
         self.clients.values()
     }
 
     /// Returns the registries for which the cluster has credentials, ordered by name.
-    pub fn registries(&self) -> impl Iterator<Item = &Arc<Registry>> {
+    pub fn registries(&self) -> impl ExactSizeIterator<Item = &Arc<Registry>> {
         self.registries.values()
     }
 

@@ -19,6 +19,7 @@ mod import;
 mod jobs;
 mod joining;
 mod leaving;
+mod limits;
 mod loads;
 mod locking;
 mod look;

@@ -27,8 +27,8 @@ use super::look::{
 };
 use super::visitor::{Visitor, identity, is_turned_away};
 
-/// More than the maximum size of a log entry.
-const MUCH: usize = 10 << 20;
+/// Nearly the largest message that the leader accepts from an agent. `limits` tests larger ones.
+const MUCH: usize = swarmr::message::AGENT_FRAME_BYTES_MAX - (64 << 10);
 
 /// Returns all protocols between nodes.
 pub(super) fn protocols() -> BTreeSet<&'static str> {

@@ -16,6 +16,7 @@ use swarmr_net::quic::{
 };
 use testhosts::LocalNode;
 use tokio::runtime::Runtime;
+use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::look::{BOUNDED, SOON, id};
@@ -100,7 +101,7 @@ impl Visitor {
                     frame = receiver.recv() => {
                         let frame = frame?.context("the leader ended the session")?;
                         match codec::decode::<ToAgent>(&frame)? {
-                            ToAgent::Assign(_) => is_assigned = true,
+                            ToAgent::Assign(_) | ToAgent::AssignChunk { is_last: true, .. } => is_assigned = true,
                             ToAgent::MayRun(1) => is_answered = true,
                             _ => {}
                         }
@@ -113,6 +114,28 @@ impl Visitor {
         let reported = async { timeout(SOON, reporting).await };
         let heard = self.runtime.block_on(reported);
         heard.context("the leader does not answer an agent")?
+    }
+
+    /// Sends `messages` as the node's agent and then keeps the session alive, until the leader ends
+    /// it or the visitor is dropped. The returned task finishes when the session ends.
+    pub(super) fn hold_session(
+        &self,
+        leader: &LocalNode,
+        messages: Vec<ToManager>,
+    ) -> Result<JoinHandle<Result<()>>> {
+        let connection = self.open(leader, SESSION)?;
+        Ok(self.runtime.spawn(async move {
+            let mut stream = connection.open_framed(FRAME_BYTES_MAX).await?;
+            for message in messages {
+                stream.send(codec::encode(&message)?.into()).await?;
+            }
+            while stream.recv().await?.is_some() {
+                stream
+                    .send(codec::encode(&ToManager::Heartbeat)?.into())
+                    .await?;
+            }
+            Ok(())
+        }))
     }
 
     /// Waits until the peer closes a connection, and returns the reason.

@@ -231,6 +231,10 @@ fn sessions_are_written_as_their_releases_understand_them() {
             asked: Timestamp(5_000),
             now: Timestamp(6_000),
         },
+        ToAgent::AssignChunk {
+            bytes: vec![1, 2, 3].into(),
+            is_last: true,
+        },
     ];
     hold_all(
         &mut group,

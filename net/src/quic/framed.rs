@@ -140,6 +140,11 @@ impl FramedSender {
 }
 
 impl FramedReceiver {
+    /// Sets the maximum size of incoming frames, where it differs from that of outgoing ones.
+    pub const fn set_max_frame(&mut self, max_frame: usize) {
+        self.max_frame = max_frame;
+    }
+
     /// Receives the next frame, or `None` if the peer closed the stream between frames.
     /// Cancel-safe.
     pub async fn recv(&mut self) -> Result<Option<Bytes>, FrameError> {

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use swarmr_protocol::session::shortened;
 use swarmr_spec::NodeId;
 use swarmr_state::State;
 use swarmr_state::command::TaskReport;
@@ -19,10 +20,6 @@ const DESCRIPTION_BYTES_MAX: usize = 64 << 10;
 const VOLUMES_BYTES_MAX: usize = 256 << 10;
 /// Maximum length of `HOST:PORT`. A host name has at most 255 bytes.
 const ADDRESS_BYTES_MAX: usize = 261;
-/// Maximum length in bytes of a task report's message and of its error. Longer text is truncated.
-const TEXT_BYTES_MAX: usize = 4 << 10;
-/// Maximum length of a container ID, which normally has 64 characters.
-const CONTAINER_BYTES_MAX: usize = 128;
 
 /// Returns the latest report for each task that is assigned to the node, and drops the rest.
 pub fn own_reports(state: &State, node: NodeId, reported: Vec<TaskReport>) -> Vec<TaskReport> {
@@ -33,15 +30,6 @@ pub fn own_reports(state: &State, node: NodeId, reported: Vec<TaskReport>) -> Ve
     let own = reported.into_iter().filter(is_own);
     let newest: BTreeMap<_, _> = own.map(|report| (report.task, report)).collect();
     newest.into_values().map(shortened).collect()
-}
-
-fn shortened(mut report: TaskReport) -> TaskReport {
-    for text in [&mut report.message, &mut report.err] {
-        text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
-    }
-    let container = report.container.take();
-    report.container = container.filter(|it| it.id.to_string().len() <= CONTAINER_BYTES_MAX);
-    report
 }
 
 /// Validates a node's description. Removes any tunnel key that another node already uses, because a
@@ -85,6 +73,7 @@ pub fn own_address(reported: String) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use swarmr_protocol::session::REPORT_TEXT_BYTES_MAX;
     use swarmr_spec::{Role, ServiceId, ServiceSpec, TaskId, Timestamp};
     use swarmr_state::command::{NewTask, NodeObservation};
     use swarmr_state::encoding::rare::DefaultBox;
@@ -192,7 +181,7 @@ mod tests {
 
     #[test]
     fn a_node_speaks_of_its_own_tasks_and_not_for_long() {
-        let long = "é".repeat(TEXT_BYTES_MAX);
+        let long = "é".repeat(REPORT_TEXT_BYTES_MAX);
         let reported = vec![
             report(2, 2, "first"),
             report(2, 3, "of another"),
@@ -205,7 +194,7 @@ mod tests {
             panic!("{taken:?}");
         };
         assert_eq!(report.task, task(2));
-        assert_eq!(report.err, long[..TEXT_BYTES_MAX]);
+        assert_eq!(report.err, long[..REPORT_TEXT_BYTES_MAX]);
         assert_eq!(report.container, None);
     }
 

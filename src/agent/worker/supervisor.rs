@@ -9,7 +9,7 @@ use swarmr_spec::TaskId;
 use swarmr_state::assignment::{Assignment, Stamp};
 use swarmr_state::objects::task::TaskState;
 use tokio::sync::{mpsc, watch};
-use tokio::task::JoinSet;
+use tokio::task::{JoinError, JoinSet};
 use tokio_util::sync::CancellationToken;
 
 use super::{Shared, Worker};
@@ -58,17 +58,11 @@ impl Supervisor {
                     self.reconcile(&mut workers);
                 }
                 Some(ended) = workers.running.join_next_with_id() => {
-                    let id = match &ended {
-                        Ok((id, _)) => *id,
-                        Err(error) => {
-                            tracing::error!(%error, "a task's worker panicked or was cancelled");
-                            error.id()
-                        }
-                    };
-                    workers.handles.retain(|_, handle| handle.id != id);
-                    if let (Ok((_, task)), Some(listed)) = (ended, &mut workers.listed) {
-                        // The worker has removed the task's containers.
-                        listed.remove(&task);
+                    // Workers often end together, and each reconciliation visits all tasks.
+                    let mut next = Some(ended);
+                    while let Some(ended) = next {
+                        workers.forget(ended);
+                        next = workers.running.try_join_next_with_id();
                     }
                     self.reconcile(&mut workers);
                 }
@@ -213,6 +207,23 @@ impl Supervisor {
 }
 
 impl Workers {
+    /// Removes a worker that has ended.
+    fn forget(&mut self, ended: Result<(tokio::task::Id, TaskId), JoinError>) {
+        match ended {
+            Ok((_, task)) => {
+                self.handles.remove(&task);
+                if let Some(listed) = &mut self.listed {
+                    // The worker has removed the task's containers.
+                    listed.remove(&task);
+                }
+            }
+            Err(error) => {
+                tracing::error!(%error, "a task's worker panicked or was cancelled");
+                self.handles.retain(|_, handle| handle.id != error.id());
+            }
+        }
+    }
+
     fn nudge(&self, task: TaskId) {
         if let Some(handle) = self.handles.get(&task) {
             handle.nudges.send_modify(|nudges| *nudges += 1);

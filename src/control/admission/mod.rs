@@ -2,6 +2,7 @@
 //! I/O.
 
 pub mod autoscale;
+pub mod limits;
 pub mod ports;
 pub mod service;
 
@@ -47,10 +48,11 @@ fn require_none(kind: &'static str, problems: Vec<Problem>) -> Result<(), Admiss
     }
 }
 
-/// Validates the spec in an operation. Front ends should validate earlier, to report all problems
+/// Validates the spec in an operation, and checks the limits. Front ends should validate earlier, to report all problems
 /// of a request together. This check prevents a front end that omits validation from storing an
 /// invalid spec.
 pub(crate) fn check(op: &Op, state: &State) -> Result<(), AdmissionError> {
+    limits::check(op, state, &limits::CLUSTER)?;
     match op {
         Op::CreateService { spec, .. } => {
             require_none("service", validate(spec))?;

@@ -5,6 +5,7 @@ pub mod alerts;
 mod certificates;
 pub mod conditions;
 mod engines;
+mod loops;
 mod nodes;
 mod services;
 mod volumes;
@@ -54,6 +55,7 @@ pub async fn findings(context: &RequestContext) -> StatusReport {
     report.at = now;
     if report.has_quorum {
         report.autopilot = context.control.autopilot(&state);
+        loops::describe(&state, &context.control.failing_loops(), &mut report);
     }
     // Only a worker adds its own renewal failure, because a manager's report already covers all
     // nodes.

@@ -23,7 +23,9 @@ use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_protocol::examination::DriftReport;
 use swarmr_protocol::image::{HeldImage, ImageHolder};
 use swarmr_protocol::load::{HistoryQuery, LoadHistory, Loads};
-use swarmr_protocol::status::{Consensus, Lag, LocalNodeState, ProposeError, Unavailable};
+use swarmr_protocol::status::{
+    Consensus, FailingLoop, Lag, LocalNodeState, ProposeError, Unavailable,
+};
 use swarmr_protocol::volume::{ARCHIVE_CHUNK_BYTES, HeldVolume};
 use swarmr_spec::{NodeId, Role, ServiceId, TaskId, Timestamp, UnlockKey};
 use swarmr_state::assignment::Assignment;
@@ -463,6 +465,11 @@ impl Control for Daemon {
         };
         let outlook = swarmr_plan::choose_managers(state, &voters, self.cluster_time(state));
         outlook.map(|outlook| outlook.to_string())
+    }
+
+    fn failing_loops(&self) -> Vec<FailingLoop> {
+        let manager = self.manager();
+        manager.map(|it| it.failing_loops()).unwrap_or_default()
     }
 
     async fn figures(&self) -> NodeMetrics {

@@ -2,11 +2,13 @@
 //! requests.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context as _;
 use bytes::Bytes;
 use swarmr_access::nodes::{self, Rank, Request};
 use swarmr_docker_api::EngineProxy;
+use swarmr_io::rate_limit::NodeRateLimits;
 use swarmr_manager::Manager;
 use swarmr_manager::returning::is_impostor;
 use swarmr_net::identity::{PeerIdentity, Role as CertificateRole};
@@ -26,6 +28,10 @@ use crate::peers::engines;
 /// they forward many clients' proposals.
 const OF_MANAGER: (usize, usize) = (256, 8 << 20);
 const OF_WORKER: (usize, usize) = (16, 64 << 10);
+/// A worker may make 1,000 calls at once, and then 200 per second. Some calls cost a signature or
+/// a log entry.
+const WORKER_CALL_COST: Duration = Duration::from_millis(5);
+const WORKER_CALL_BURST: Duration = Duration::from_secs(5);
 
 impl Node {
     /// Starts serving all protocols, each restricted to the peers that may use it.
@@ -142,18 +148,25 @@ impl Node {
     ) -> impl Fn(Connection) -> futures::future::BoxFuture<'static, ()> + Send + Sync + 'static
     {
         let node = Arc::downgrade(self);
+        let limits = Arc::new(NodeRateLimits::new(WORKER_CALL_BURST));
         move |connection| {
-            let (node, admission) = (node.clone(), admission.clone());
+            let (node, admission, limits) = (node.clone(), admission.clone(), limits.clone());
             let peer = connection.peer().identity.as_ref();
-            let (at_once, bytes_max) = match peer.map(|peer| peer.role) {
-                Some(CertificateRole::Manager) => OF_MANAGER,
+            let worker = peer.filter(|peer| peer.role != CertificateRole::Manager);
+            let (at_once, bytes_max) = match (peer, worker) {
+                (Some(_), None) => OF_MANAGER,
                 _ => OF_WORKER,
             };
+            let worker = worker.and_then(|peer| peer.node_id.parse::<NodeId>().ok());
             Box::pin(async move {
                 serve_calls(connection, at_once, bytes_max, move |peer, request| {
-                    let (node, admission) = (node.upgrade(), admission.clone());
+                    let (node, admission, limits) =
+                        (node.clone(), admission.clone(), limits.clone());
                     async move {
-                        let answer = match (node, &peer.identity) {
+                        if let Some(worker) = worker {
+                            limits.throttle(worker, WORKER_CALL_COST).await;
+                        }
+                        let answer = match (node.upgrade(), &peer.identity) {
                             (Some(node), Some(_)) if node.has_wrong_key(&peer, &request) => {
                                 ControlResponse::Refused(
                                     "the peer's key does not match the key recorded for that node"

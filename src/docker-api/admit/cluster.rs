@@ -70,6 +70,7 @@ pub(crate) fn init(body: &[u8]) -> Result<InitRequest, ApiError> {
         .and_then(|body| body.remove("Spec"))
         .unwrap_or_else(|| Value::Object(serde_json::Map::new()));
     let mut spec = cluster(spec)?;
+    swarmr_control::admission::limits::check_spec("cluster", &spec, None)?;
     // A new cluster always generates its root CA, which can be rotated immediately afterwards.
     refuse_ca_config(&spec, &["SigningCACert", "SigningCAKey"])?;
     let init: SwarmInit = decode(value)?;

@@ -1,6 +1,7 @@
 //! Admission of service specs: decoding, validation and normalization.
 
 use serde_json::Value;
+use swarmr_control::admission::limits::check_service_spec;
 use swarmr_control::admission::service::normalise;
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::validate::{Problem, allow_stored, validate, warnings};
@@ -20,6 +21,7 @@ pub(crate) fn service(
     let mut problems = read_mode(&mut value);
     let mut spec: ServiceSpec = decode(value)?;
     normalise(&mut spec);
+    check_service_spec(&spec, stored)?;
     problems.extend(validate(&spec));
     if let Some(stored) = stored {
         allow_stored(&mut problems, stored);

@@ -9,20 +9,22 @@ use swarmr_state::command::Op;
 use swarmr_state::{Reply, State};
 use tokio_util::sync::CancellationToken;
 
+use super::failures::Failures;
 use crate::store::Store;
 
+pub(super) const ACTIVITY: &str = "choosing managers automatically";
 /// Delay after an attempted role change, whether or not it succeeded.
 const RETRY_AFTER: Duration = Duration::from_millis(300);
 /// Sleep time when no timer is pending, so that only a state change can create new work.
 const IDLE_WAIT: Duration = Duration::from_secs(3_600);
 
-pub(super) async fn run(store: Store, over: CancellationToken) {
+pub(super) async fn run(store: Store, failures: Failures, over: CancellationToken) {
     let mut states = store.watch();
     loop {
         let state = states.borrow_and_update().clone();
         let wait = tokio::select! {
             () = over.cancelled() => return,
-            wait = reconcile(&store, &state) => wait,
+            wait = reconcile(&store, &state, &failures) => wait,
         };
         tokio::select! {
             () = over.cancelled() => return,
@@ -33,19 +35,17 @@ pub(super) async fn run(store: Store, over: CancellationToken) {
 }
 
 /// Runs one reconciliation pass. Returns how long to wait unless the state changes.
-async fn reconcile(store: &Store, state: &State) -> Duration {
-    match outlook(store, state) {
-        None => return IDLE_WAIT,
-        Some(outlook) if outlook.change.is_none() => {
-            let wake_at = outlook.wake_at;
-            return wake_at.map_or(IDLE_WAIT, |at| (at - store.cluster_time(state)).to_std());
-        }
-        Some(_) => {}
+async fn reconcile(store: &Store, state: &State, failures: &Failures) -> Duration {
+    let outlook = outlook(store, state);
+    if outlook.as_ref().is_none_or(|it| it.change.is_none()) {
+        failures.clear(ACTIVITY);
+        let wake_at = outlook.and_then(|it| it.wake_at);
+        return wake_at.map_or(IDLE_WAIT, |at| (at - store.cluster_time(state)).to_std());
     }
     // Decide only after confirming leadership, on a state that includes all earlier leaders'
     // changes.
     if store.raft().read_barrier().await.is_ok() {
-        change(store, &store.state()).await;
+        change(store, &store.state(), failures).await;
     }
     RETRY_AFTER
 }
@@ -60,7 +60,7 @@ fn outlook(store: &Store, state: &State) -> Option<AutopilotStatus> {
     choose_managers(state, &voters, store.cluster_time(state))
 }
 
-async fn change(store: &Store, state: &State) {
+async fn change(store: &Store, state: &State, failures: &Failures) {
     let Some(AutopilotStatus { change, why, .. }) = outlook(store, state) else {
         return;
     };
@@ -78,10 +78,12 @@ async fn change(store: &Store, state: &State) {
     match store.propose_here(op).await {
         Ok((Reply::Rejected(refusal), _)) => {
             tracing::warn!(node = %id, %role, why, %refusal, "autopilot role change rejected");
+            failures.failed(ACTIVITY, refusal);
         }
-        Ok(_) => tracing::info!(node = %id, %role, why, "autopilot changed a node's role"),
-        Err(error) => {
-            tracing::debug!(node = %id, %role, why, ?error, "autopilot role change failed")
+        Ok(_) => {
+            tracing::info!(node = %id, %role, why, "autopilot changed a node's role");
+            failures.clear(ACTIVITY);
         }
+        Err(error) => failures.failed(ACTIVITY, error),
     }
 }

@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use swarmr_spec::TaskId;
+use swarmr_spec::{NodeId, TaskId};
 use swarmr_state::State;
 use swarmr_state::assignment::Stamp;
 use swarmr_state::objects::node::NodeState;
@@ -85,17 +85,23 @@ impl Draining {
             .map(|node| node.id)
             .collect();
         let now = Instant::now();
+        // Tasks that began to stop together wait for the same nodes.
+        let mut laggards: BTreeMap<Stamp, Option<NodeId>> = BTreeMap::new();
+        let mut timed_out: BTreeMap<NodeId, usize> = BTreeMap::new();
         let mut news = false;
-        for (task, drain) in self.tasks.iter_mut().filter(|(_, drain)| !drain.done) {
-            let mut missing = waited_for
-                .iter()
-                .filter(|node| !sessions.has_applied(**node, drain.since));
-            let missing = missing.next();
-            drain.done = missing.is_none() || now >= drain.deadline;
-            if let Some(node) = missing.filter(|_| drain.done) {
-                tracing::warn!(%task, %node, "drain timed out; stopping a task that a node may still route to");
+        for drain in self.tasks.values_mut().filter(|drain| !drain.done) {
+            let laggard = *laggards.entry(drain.since).or_insert_with(|| {
+                let mut nodes = waited_for.iter().copied();
+                nodes.find(|node| !sessions.has_applied(*node, drain.since))
+            });
+            drain.done = laggard.is_none() || now >= drain.deadline;
+            if let Some(node) = laggard.filter(|_| drain.done) {
+                *timed_out.entry(node).or_default() += 1;
             }
             news |= drain.done;
+        }
+        for (node, tasks) in timed_out {
+            tracing::warn!(tasks, %node, "drain timed out; stopping tasks that a node may still route to");
         }
         news
     }

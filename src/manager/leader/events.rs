@@ -35,9 +35,12 @@ impl Leader {
             } => {
                 self.sessions.open(node, session, outbox);
                 self.liveness.heard(node);
-                self.assign_again = true;
+                self.assigner.request();
             }
-            Event::Closed { node, session } => self.sessions.close(node, session),
+            Event::Closed { node, session } => {
+                self.sessions.close(node, session);
+                self.failures.clear(&description_activity(node));
+            }
             Event::Twin { node, twin } => self.clones.heard(node, twin, Instant::now()),
             Event::Message {
                 node,
@@ -63,7 +66,7 @@ impl Leader {
                     } => {
                         self.sessions.applied(node, applied);
                         self.described(node, nodes::own_address(addr), description);
-                        self.assign_again = true;
+                        self.assigner.confirmed();
                     }
                     ToManager::Described(description) => self.described(node, None, description),
                     ToManager::Reports(reports) => {
@@ -77,7 +80,7 @@ impl Leader {
                     }
                     ToManager::Applied(stamp) => {
                         self.sessions.applied(node, stamp);
-                        self.assign_again = true;
+                        self.assigner.confirmed();
                     }
                 }
             }
@@ -85,11 +88,20 @@ impl Leader {
     }
 
     fn described(&mut self, node: NodeId, addr: Option<String>, reported: NodeDescription) {
+        let activity = description_activity(node);
         match nodes::own_description(&self.store.state(), node, reported) {
-            Some(description) => self.liveness.described(node, addr, description),
-            None => {
-                tracing::warn!(%node, "ignoring a node description that exceeds the size limits")
+            Some(description) => {
+                self.failures.clear(&activity);
+                self.liveness.described(node, addr, description);
             }
+            None => self.failures.failed(
+                &activity,
+                "it exceeds the limit of 64 KiB: remove engine labels or devices on that node",
+            ),
         }
     }
+}
+
+fn description_activity(node: NodeId) -> String {
+    format!("recording the description of node {node}")
 }

@@ -11,20 +11,23 @@ use swarmr_state::command::{Op, RaiseLevel};
 use swarmr_state::{ClusterVersion, Named as _, Reply, State};
 use tokio_util::sync::CancellationToken;
 
+use super::failures::Failures;
 use crate::peers::ask;
 use crate::store::Store;
 
+pub(super) const ACTIVITY: &str = "raising the cluster's format level";
 /// Delay before retrying, after a manager was unreachable or a node changed concurrently.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// Deadline for a manager to upgrade its disk format, which may rewrite its whole log.
 const PREPARE_DEADLINE: Duration = Duration::from_secs(60);
 
-pub(super) async fn run(store: Store, me: NodeId, over: CancellationToken) {
+pub(super) async fn run(store: Store, me: NodeId, failures: Failures, over: CancellationToken) {
     let mut states = store.watch();
     let mut last_error = String::new();
     loop {
         let state = states.borrow_and_update().clone();
         let Some(level) = state.next_level() else {
+            failures.clear(ACTIVITY);
             tokio::select! {
                 () = over.cancelled() => return,
                 changed = states.changed() => if changed.is_err() { return },
@@ -40,6 +43,7 @@ pub(super) async fn run(store: Store, me: NodeId, over: CancellationToken) {
                 tracing::info!(%level, "raised the cluster level; nodes can no longer be downgraded")
             }
             Err(error) => {
+                failures.failed(ACTIVITY, &error);
                 if error != last_error {
                     tracing::info!(%level, error, "cannot raise the cluster level yet");
                     last_error = error;
@@ -97,6 +101,6 @@ async fn raise(
     match store.propose_here(Op::RaiseLevel(Box::new(raise))).await {
         Ok((Reply::Rejected(why), _)) => Err(why.to_string()),
         Ok(_) => Ok(()),
-        Err(error) => Err(format!("{error:?}")),
+        Err(error) => Err(error.to_string()),
     }
 }

@@ -4,15 +4,19 @@
 //! It keeps no essential state in memory. Everything that a new leader needs is replicated, and it
 //! rebuilds sessions and liveness itself.
 
+mod assigner;
 mod autopilot;
+mod batch;
 mod clock_jumps;
 mod clones;
 mod disk_pressure;
 mod draining;
 mod events;
+mod failures;
 mod level;
 mod liveness;
 mod members;
+mod planner;
 mod previous_managers;
 mod reporter;
 mod rotation;
@@ -20,33 +24,37 @@ mod scaling;
 mod sessions;
 mod transfers;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarmr_plan::WorkQueue;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use swarmr_protocol::session::ToManager;
 use swarmr_spec::NodeId;
-use swarmr_state::assignment::Stamp;
 use swarmr_state::command::{NodeObservation, Op};
 use swarmr_state::objects::node::NodeState;
 use swarmr_state::{ClusterVersion, Reply, State};
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use self::assigner::Assigner;
 use self::clock_jumps::ClockJumps;
 use self::clones::CloneTracker;
-use self::draining::Draining;
+use self::planner::Planner;
 use self::reporter::Reporter;
 use self::scaling::WakeRequests;
 use self::sessions::Sessions;
 use self::transfers::TransferReporter;
 use crate::loads::LoadReader;
 use crate::metrics::Stage;
+use crate::session::SessionLimits;
 use crate::store::{LocalProposeError, Store};
 
+pub(crate) use self::failures::Failures;
 pub(crate) use self::liveness::Liveness;
 pub(crate) use self::sessions::{Outbox, SessionId};
 
@@ -56,6 +64,10 @@ const INBOX: usize = 4_096;
 const LIVENESS_EVERY: Duration = Duration::from_millis(100);
 /// Delay before retrying a proposal that found no quorum.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
+
+/// The names under which failures are reported.
+const SCHEDULING: &str = "scheduling";
+const NODE_STATUS: &str = "recording node statuses";
 
 /// An event from a session to the leader's loop.
 #[derive(Debug)]
@@ -85,6 +97,8 @@ pub(crate) enum Event {
 #[derive(Debug, Clone)]
 pub(crate) struct LeaderHandle {
     pub(crate) inbox: mpsc::Sender<Event>,
+    pub(crate) failures: Failures,
+    pub(crate) limits: Arc<SessionLimits>,
 }
 
 /// The leader's state for one term.
@@ -92,10 +106,13 @@ pub(crate) struct Leader {
     store: Store,
     clock_jumps: ClockJumps,
     term: u64,
-    agenda: WorkQueue,
+    planner: Planner,
+    /// The planner waits until this time after a failed proposal.
+    retry_at: Instant,
+    assigner: Assigner,
+    failures: Failures,
     sessions: Sessions,
     clones: CloneTracker,
-    draining: Draining,
     liveness: Liveness,
     reporter: Reporter,
     transfers: TransferReporter,
@@ -103,12 +120,6 @@ pub(crate) struct Leader {
     asking: BTreeMap<NodeId, u64>,
     /// Services to wake from zero replicas.
     calls: WakeRequests,
-    /// The log index from which assignments were last computed.
-    assigned_at: u64,
-    /// Number of assignment passes in this term.
-    looks: u64,
-    /// Whether assignments must be recomputed for a reason other than a state change.
-    assign_again: bool,
 }
 
 /// Spawns the leader's tasks, which run until `over` is cancelled. Returns the handle for sessions.
@@ -123,45 +134,65 @@ pub(crate) fn lead(
     let me = store.here();
     let (inbox, events) = mpsc::channel(INBOX);
     let (calls, called) = scaling::calls();
-    let reporter = Reporter::start(store.clone(), tracker, over.clone());
-    let transfers = TransferReporter::start(store.clone(), tracker, over.clone());
-    tracker.spawn(members::run(store.clone(), me, over.clone()));
-    tracker.spawn(autopilot::run(store.clone(), over.clone()));
-    tracker.spawn(previous_managers::run(store.clone(), term, over.clone()));
-    tracker.spawn(rotation::run(store.clone(), over.clone()));
-    tracker.spawn(disk_pressure::run(store.clone(), me, over.clone()));
-    tracker.spawn(level::run(store.clone(), me, over.clone()));
-    tracker.spawn(scaling::run(store.clone(), loads, called, over.clone()));
+    let failures = Failures::default();
+    let reporter = Reporter::start(store.clone(), failures.clone(), tracker, over.clone());
+    let transfers = TransferReporter::start(store.clone(), failures.clone(), tracker, over.clone());
+    let spawn = |activity, work: BoxFuture<'static, ()>| {
+        tracker.spawn(failures.clone().watch(activity, work));
+    };
+    let work = members::run(store.clone(), me, failures.clone(), over.clone());
+    spawn(members::ACTIVITY, work.boxed());
+    let work = autopilot::run(store.clone(), failures.clone(), over.clone());
+    spawn(autopilot::ACTIVITY, work.boxed());
+    let work = previous_managers::run(store.clone(), term, over.clone());
+    spawn("notifying previous managers", work.boxed());
+    let work = rotation::run(store.clone(), failures.clone(), over.clone());
+    spawn(rotation::ACTIVITY, work.boxed());
+    let work = disk_pressure::run(store.clone(), me, over.clone());
+    spawn("watching its disk space", work.boxed());
+    let work = level::run(store.clone(), me, failures.clone(), over.clone());
+    spawn(level::ACTIVITY, work.boxed());
+    let work = scaling::run(store.clone(), loads, called, failures.clone(), over.clone());
+    spawn(scaling::ACTIVITY, work.boxed());
     let leader = Leader {
         store,
         clock_jumps: ClockJumps::default(),
         term,
-        agenda: WorkQueue::new_leader(),
+        planner: Planner::new(failures.clone()),
+        retry_at: Instant::now(),
+        assigner: Assigner::new(term),
+        failures: failures.clone(),
         sessions: Sessions::default(),
         clones: CloneTracker::default(),
-        draining: Draining::default(),
         liveness,
         reporter,
         transfers,
         asking: BTreeMap::new(),
         calls,
-        assigned_at: 0,
-        looks: 0,
-        assign_again: true,
     };
-    tracker.spawn(leader.run(events, over));
-    LeaderHandle { inbox }
+    // A pass over a large cluster computes for a long time, so the loop gets its own thread instead
+    // of one that also serves Raft, gossip and sessions.
+    let (runtime, work) = (
+        Handle::current(),
+        failures.clone().watch(SCHEDULING, leader.run(events)),
+    );
+    tracker.spawn_blocking(move || {
+        runtime.block_on(over.run_until_cancelled(work));
+        tracing::info!(term, "no longer the leader");
+    });
+    LeaderHandle {
+        inbox,
+        failures,
+        limits: Arc::default(),
+    }
 }
 
 impl Leader {
-    async fn run(mut self, mut events: mpsc::Receiver<Event>, over: CancellationToken) {
+    async fn run(mut self, mut events: mpsc::Receiver<Event>) {
         tracing::info!(term = self.term, "leading");
         // Plan only on a state that includes everything that earlier leaders committed.
         while self.store.raft().read_barrier().await.is_err() {
-            tokio::select! {
-                () = over.cancelled() => return,
-                () = tokio::time::sleep(RETRY_AFTER) => {}
-            }
+            tokio::time::sleep(RETRY_AFTER).await;
         }
         let mut published = self.store.watch();
         let mut liveness = tokio::time::interval(LIVENESS_EVERY);
@@ -172,7 +203,6 @@ impl Leader {
             let wake = self.turn(&state).await;
             let wake = wake.unwrap_or_else(|| Instant::now() + Duration::from_secs(3_600));
             tokio::select! {
-                () = over.cancelled() => break,
                 changed = published.changed() => if changed.is_err() { break },
                 event = events.recv() => match event {
                     Some(event) => self.handle_events(&mut events, event),
@@ -183,7 +213,6 @@ impl Leader {
                 () = sleep_until(wake) => {}
             }
         }
-        tracing::info!(term = self.term, "no longer the leader");
     }
 
     /// Grants the pending lease requests of nodes that this leader has not declared down.
@@ -202,50 +231,62 @@ impl Leader {
         }
     }
 
-    /// Runs one pass: plan, propose, assign. Returns when the next pass is due if nothing else
-    /// happens.
-    async fn turn(&mut self, state: &Arc<State>) -> Option<Instant> {
+    /// Commits the next batch of planned changes, and sends assignments. Returns when the next turn
+    /// is due if nothing else happens.
+    async fn turn(&mut self, state: &State) -> Option<Instant> {
         if !self.clock_jumps.settle(&self.store, state).await {
+            // The rest of the plan has timestamps from before the jump.
+            self.planner.abandon_plan();
             return Some(Instant::now() + RETRY_AFTER);
         }
-        let (now, begun) = (self.store.cluster_time(state), Instant::now());
-        let plan = self.agenda.pass(state, now);
-        let is_change = !plan.changes.is_empty();
-        if is_change {
-            self.store.counters().worked(Stage::Plan, begun.elapsed());
-            tracing::debug!(
-                changes = plan.changes.len(),
-                index = state.index(),
-                "planned"
-            );
-            // If the plan is not committed, its services stay in the work queue and are planned
-            // again.
-            let begun = Instant::now();
-            match self.store.propose_here(Op::Plan(plan.changes)).await {
-                Ok((Reply::Planned { taken, skipped }, _)) => {
-                    self.store.counters().planned(taken, skipped);
-                }
-                Ok(_) => {}
-                Err(error) => {
-                    tracing::debug!(?error, "cannot commit a plan");
-                    return Some(Instant::now() + RETRY_AFTER);
-                }
-            }
-            self.store
-                .counters()
-                .worked(Stage::Propose, begun.elapsed());
-            // The next pass plans on the new state, but assignments are sent right away.
-        }
+        let is_change = Instant::now() >= self.retry_at && self.commit_next_batch(state).await;
+        // The next turn plans on the new state, but assignments are sent right away.
         let (state, begun) = (self.store.state(), Instant::now());
-        self.assign(&state);
+        let assign_at = self.assigner.run(&state, &mut self.sessions);
         if is_change {
             self.store.counters().worked(Stage::Assign, begun.elapsed());
         }
-        let planned = plan.wake_at.map(|at| Instant::now() + (at - now).to_std());
-        planned
-            .into_iter()
-            .chain(self.draining.next_deadline())
-            .min()
+        let plan_at = match is_change || begun < self.retry_at {
+            true => Some(self.retry_at),
+            false => self.planner.wake_at(self.store.cluster_time(&state)),
+        };
+        plan_at.into_iter().chain(assign_at).min()
+    }
+
+    /// Returns whether there were changes to propose. A large plan takes several turns, between
+    /// which leases are granted and nodes are watched.
+    async fn commit_next_batch(&mut self, state: &State) -> bool {
+        let begun = Instant::now();
+        let changes = self.planner.next_batch(state, self.store.cluster_time(state));
+        if changes.is_empty() {
+            self.failures.clear(SCHEDULING);
+            return false;
+        }
+        self.store.counters().worked(Stage::Plan, begun.elapsed());
+        tracing::debug!(changes = changes.len(), index = state.index(), "planned");
+        let begun = Instant::now();
+        let error = match self.store.propose_here(Op::Plan(changes)).await {
+            Ok((Reply::Planned { taken, skipped }, _)) => {
+                self.store.counters().planned(taken, skipped);
+                self.store
+                    .counters()
+                    .worked(Stage::Propose, begun.elapsed());
+                self.planner.committed(state, taken);
+                self.failures.clear(SCHEDULING);
+                return true;
+            }
+            Err(LocalProposeError::TooLarge(why)) => {
+                self.planner.refused(state, &why);
+                return true;
+            }
+            Ok((Reply::Rejected(why), _)) => why.to_string(),
+            Ok((reply, _)) => format!("unexpected reply: {reply:?}"),
+            Err(error) => error.to_string(),
+        };
+        self.planner.abandon_plan();
+        self.failures.failed(SCHEDULING, error);
+        self.retry_at = Instant::now() + RETRY_AFTER;
+        true
     }
 
     /// Proposes changes to the nodes' liveness and descriptions.
@@ -268,7 +309,7 @@ impl Leader {
         };
         let news: Vec<NodeObservation> = self.liveness.check(state, status_message);
         if news.is_empty() {
-            return;
+            return self.failures.clear(NODE_STATUS);
         }
         for observation in &news {
             if let Some((node_state, message)) = &observation.state {
@@ -278,32 +319,25 @@ impl Leader {
                 }
             }
         }
-        let mut waiting = vec![news];
-        while let Some(mut news) = waiting.pop() {
-            let op = Op::ObserveNodes(news.clone());
-            match self.store.propose_here(op).await {
-                Ok((Reply::Done | Reply::Written { .. } | Reply::Planned { .. }, _)) => {
+        let mut queue = VecDeque::from(news);
+        while !queue.is_empty() {
+            let news = batch::take(&mut queue);
+            match self
+                .store
+                .propose_here(Op::ObserveNodes(news.clone()))
+                .await
+            {
+                Ok((Reply::Rejected(why), _)) => self.failures.failed(NODE_STATUS, why),
+                Ok(_) => {
+                    self.failures.clear(NODE_STATUS);
                     self.liveness.taken(&news);
                     self.note_silences(state, &news).await;
                 }
-                Ok((Reply::Rejected(why), _)) => {
-                    tracing::warn!(%why, "node status update rejected")
-                }
-                // The observations do not fit in one log entry, so split them.
-                Err(LocalProposeError::TooLarge(_)) if news.len() > 1 => {
-                    let rest = news.split_off(news.len() / 2);
-                    waiting.extend([rest, news]);
-                }
-                Err(
-                    LocalProposeError::Unknown(why)
-                    | LocalProposeError::Refused(why)
-                    | LocalProposeError::TooLarge(why),
-                ) => {
-                    tracing::debug!(why, "cannot commit a node status update");
+                Err(LocalProposeError::NotLeader) => {}
+                Err(error) => {
+                    self.failures.failed(NODE_STATUS, error);
                     self.liveness.requeue(news);
                 }
-                Err(LocalProposeError::NoQuorum) => self.liveness.requeue(news),
-                Err(LocalProposeError::NotLeader) => {}
             }
         }
     }
@@ -318,44 +352,6 @@ impl Leader {
         }
         if let Err(error) = self.store.propose_here(Op::NoteSilences(silences)).await {
             tracing::debug!(?error, "cannot record how long nodes were unresponsive");
-        }
-    }
-
-    /// Recomputes assignments if necessary, and sends those that changed.
-    fn assign(&mut self, state: &State) {
-        if state.touched().assignments() <= self.assigned_at
-            && !self.assign_again
-            && !self.draining.is_due()
-        {
-            return;
-        }
-        self.assigned_at = state.index();
-        self.assign_again = false;
-        self.draining.note(state, self.next_stamp());
-        loop {
-            let stamp = self.next_stamp();
-            self.looks += 1;
-            let drained = self.draining.drained();
-            for node in self.sessions.nodes() {
-                match state.assignment(node, stamp, &drained) {
-                    Some(assignment) => self.sessions.tell(node, assignment),
-                    // The node was removed from the cluster, and is notified when it reconnects.
-                    None => self.sessions.drop_node(node),
-                }
-            }
-            // A task can finish draining at once, because nodes that never had it as a backend have
-            // nothing to confirm. Assignments are then computed again.
-            if !self.draining.confirm(state, &self.sessions) {
-                break;
-            }
-        }
-    }
-
-    /// Returns the stamp for the next assignments. Stamps are ordered by term, then by pass.
-    const fn next_stamp(&self) -> Stamp {
-        Stamp {
-            term: self.term,
-            revision: self.looks + 1,
         }
     }
 }

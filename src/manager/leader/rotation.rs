@@ -10,19 +10,31 @@ use swarmr_state::State;
 use swarmr_state::command::Op;
 use tokio_util::sync::CancellationToken;
 
+use super::failures::Failures;
 use crate::store::Store;
 
+pub(super) const ACTIVITY: &str = "completing the root CA rotation";
 /// Delay before retrying a failed proposal.
 const RETRY_AFTER: Duration = Duration::from_millis(300);
 /// Interval between checks of whether an emergency rotation can stop waiting for unresponsive
 /// nodes.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(super) async fn run(store: Store, over: CancellationToken) {
+pub(super) async fn run(store: Store, failures: Failures, over: CancellationToken) {
     let mut states = store.watch();
     loop {
         let state = states.borrow_and_update().clone();
-        let end = end_of_rotation(&state, store.cluster_time(&state));
+        let end = match end_of_rotation(&state, store.cluster_time(&state)) {
+            Ok(None) => {
+                failures.clear(ACTIVITY);
+                None
+            }
+            Ok(end) => end,
+            Err(error) => {
+                failures.failed(ACTIVITY, error);
+                None
+            }
+        };
         if let Some(end) = end {
             let proposed = tokio::select! {
                 () = over.cancelled() => return,
@@ -33,7 +45,7 @@ pub(super) async fn run(store: Store, over: CancellationToken) {
                     "root CA rotation completed; the previous root is no longer trusted"
                 ),
                 Err(error) => {
-                    tracing::debug!(?error, "cannot commit the end of the root CA rotation");
+                    failures.failed(ACTIVITY, error);
                     tokio::select! {
                         () = over.cancelled() => return,
                         () = tokio::time::sleep(RETRY_AFTER) => continue,
@@ -52,17 +64,16 @@ pub(super) async fn run(store: Store, over: CancellationToken) {
 }
 
 /// Returns the operation that completes the current rotation, unless a node still blocks it.
-fn end_of_rotation(state: &State, now: Timestamp) -> Option<Op> {
-    let rotation = state.cluster()?.rotation.as_ref()?;
-    if !state.former_root_can_go(now) {
-        return None;
-    }
+fn end_of_rotation(state: &State, now: Timestamp) -> Result<Option<Op>, String> {
+    let rotation = state.cluster().and_then(|it| it.rotation.as_ref());
+    let Some(rotation) = rotation.filter(|_| state.former_root_can_go(now)) else {
+        return Ok(None);
+    };
     let next = &rotation.next.authority;
     let root = Ca::from_pem(&next.root_pem, &next.key_pem)
-        .inspect_err(|error| tracing::error!(%error, "cannot load the new root CA"))
-        .ok()?;
-    Some(Op::EndRotation {
+        .map_err(|error| format!("cannot load the new root CA: {error}"))?;
+    Ok(Some(Op::EndRotation {
         since: rotation.since,
         digest: Token::digest_text(&root.digest()),
-    })
+    }))
 }

@@ -2,7 +2,7 @@
 //! requests for services that are scaled to zero, and proposes the planner's decisions. All
 //! progress is in the replicated state, so a new leader can continue.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,9 +14,12 @@ use tokio::sync::mpsc;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
+use super::batch;
+use super::failures::Failures;
 use crate::loads::LoadReader;
 use crate::store::Store;
 
+pub(super) const ACTIVITY: &str = "autoscaling";
 /// Polling interval, equal to the nodes' sampling interval.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Capacity of the wake-up queue. Nodes repeat their requests every second.
@@ -34,17 +37,23 @@ pub(super) async fn run(
     store: Store,
     loads: Arc<LoadReader>,
     called: mpsc::Receiver<BTreeSet<ServiceId>>,
+    failures: Failures,
     over: CancellationToken,
 ) {
     // Run both concurrently, so that a wake-up does not wait for the polling of nodes.
-    let working = async { tokio::join!(recheck(&store, &loads), wake_called(&store, called)) };
+    let working = async {
+        tokio::join!(
+            recheck(&store, &loads, &failures),
+            wake_called(&store, called, &failures)
+        )
+    };
     tokio::select! {
         () = over.cancelled() => {}
         _ = working => {}
     }
 }
 
-async fn recheck(store: &Store, loads: &LoadReader) {
+async fn recheck(store: &Store, loads: &LoadReader, failures: &Failures) {
     let mut looks = tokio::time::interval(CHECK_INTERVAL);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -52,22 +61,32 @@ async fn recheck(store: &Store, loads: &LoadReader) {
         let state = store.state();
         let services = scaling(&state);
         if services.is_empty() {
+            failures.clear(ACTIVITY);
             continue;
         }
         let measured = loads.of_tasks(&state, &services).await;
         let state = store.state();
         let now = store.cluster_time(&state);
         let change = |id: &ServiceId| autoscale(&state, *id, &measured, now)?.change;
-        propose(store, services.iter().filter_map(change).collect()).await;
+        propose(
+            store,
+            services.iter().filter_map(change).collect(),
+            failures,
+        )
+        .await;
     }
 }
 
-async fn wake_called(store: &Store, mut called: mpsc::Receiver<BTreeSet<ServiceId>>) {
+async fn wake_called(
+    store: &Store,
+    mut called: mpsc::Receiver<BTreeSet<ServiceId>>,
+    failures: &Failures,
+) {
     while let Some(services) = called.recv().await {
         let state = store.state();
         let now = store.cluster_time(&state);
         let woken = services.iter().filter_map(|id| wake(&state, *id, now));
-        propose(store, woken.collect()).await;
+        propose(store, woken.collect(), failures).await;
     }
 }
 
@@ -78,19 +97,20 @@ fn scaling(state: &State) -> Vec<ServiceId> {
     scaling.map(|service| service.id).collect()
 }
 
-async fn propose(store: &Store, found: Vec<ServiceScaling>) {
-    if found.is_empty() {
-        return;
-    }
+async fn propose(store: &Store, mut found: VecDeque<ServiceScaling>, failures: &Failures) {
     for ServiceScaling { service, scale, .. } in &found {
         if let Some((replicas, why)) = scale {
             tracing::info!(%service, replicas, why, "scaling service");
         }
     }
-    match store.propose_here(Op::ScaleServices(found)).await {
-        Ok((Reply::Rejected(refusal), _)) => tracing::warn!(%refusal, "autoscaling rejected"),
-        Ok(_) => {}
-        // No retry is needed, because the next pass reaches the same decision.
-        Err(error) => tracing::debug!(?error, "cannot commit an autoscaling decision"),
+    while !found.is_empty() {
+        let op = Op::ScaleServices(batch::take(&mut found));
+        // No retry is needed, because the next pass reaches the same decisions.
+        match store.propose_here(op).await {
+            Ok((Reply::Rejected(refusal), _)) => return failures.failed(ACTIVITY, refusal),
+            Ok(_) => {}
+            Err(error) => return failures.failed(ACTIVITY, error),
+        }
     }
+    failures.clear(ACTIVITY);
 }

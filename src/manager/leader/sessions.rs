@@ -4,11 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
-use swarmr_protocol::session::ToAgent;
 use swarmr_spec::NodeId;
-use swarmr_state::assignment::{Assignment, Stamp};
-use swarmr_state::encoding::codec;
+use swarmr_state::assignment::{AssignmentParts, Stamp};
 use tokio::sync::watch;
 
 /// Distinguishes a node's sessions. While a node reconnects, it has two for a moment.
@@ -17,8 +14,8 @@ pub(crate) type SessionId = u64;
 /// newest of each kind matters.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Outbox {
-    /// The node's assignment, encoded as a frame.
-    pub(crate) assignment: Arc<watch::Sender<Option<Bytes>>>,
+    /// The node's newest assignment.
+    pub(crate) assignment: Arc<watch::Sender<Option<Arc<AssignmentParts>>>>,
     /// The newest granted lease request for strict services, identified by the time at which the
     /// node sent it.
     pub(crate) may_run: Arc<watch::Sender<Option<u64>>>,
@@ -34,8 +31,6 @@ pub(super) struct Sessions {
 struct Session {
     id: SessionId,
     outbox: Outbox,
-    /// The last assignment sent.
-    sent: Option<Assignment>,
     applied: Stamp,
 }
 
@@ -44,7 +39,6 @@ impl Sessions {
         let session = Session {
             id,
             outbox,
-            sent: None,
             applied: Stamp::default(),
         };
         self.sessions.insert(node, session);
@@ -77,28 +71,15 @@ impl Sessions {
         }
     }
 
-    /// Sends an assignment, unless its content equals that of the last one.
-    pub(super) fn tell(&mut self, node: NodeId, assignment: Assignment) {
-        let Some(session) = self.sessions.get_mut(&node) else {
+    /// Queues an assignment, unless its content equals that of the last one.
+    pub(super) fn assign(&self, node: NodeId, assignment: AssignmentParts) {
+        let Some(session) = self.sessions.get(&node) else {
             return;
         };
-        let same = session.sent.clone().is_some_and(|mut sent| {
-            sent.stamp = assignment.stamp;
-            sent.trust.as_of = assignment.trust.as_of;
-            sent == assignment
-        });
-        if same {
-            return;
-        }
-        session.sent = Some(assignment.clone());
-        match codec::encode(&ToAgent::Assign(Box::new(assignment))) {
-            Ok(frame) => {
-                session
-                    .outbox
-                    .assignment
-                    .send_replace(Some(Bytes::from(frame)));
-            }
-            Err(error) => tracing::error!(%node, %error, "cannot encode an assignment"),
+        let last = session.outbox.assignment.borrow().clone();
+        if !last.is_some_and(|last| last.has_same_content(&assignment)) {
+            let assignment = Some(Arc::new(assignment));
+            session.outbox.assignment.send_replace(assignment);
         }
     }
 
@@ -113,10 +94,10 @@ impl Sessions {
     /// least that new, or has not needed one since.
     pub(super) fn has_applied(&self, node: NodeId, at: Stamp) -> bool {
         self.sessions.get(&node).is_some_and(|session| {
-            session
-                .sent
+            let newest = session.outbox.assignment.borrow();
+            newest
                 .as_ref()
-                .is_some_and(|sent| sent.stamp < at || session.applied >= at)
+                .is_some_and(|it| it.stamp() < at || session.applied >= at)
         })
     }
 }

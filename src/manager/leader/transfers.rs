@@ -10,8 +10,10 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::LocalProposeError;
+use super::failures::Failures;
 use crate::store::Store;
 
+const ACTIVITY: &str = "recording the progress of volume moves";
 /// Maximum length in bytes of a transfer's error text in the replicated state.
 const ERROR_BYTES_MAX: usize = 1 << 10;
 
@@ -25,9 +27,15 @@ pub(super) struct TransferReporter {
 }
 
 impl TransferReporter {
-    pub(super) fn start(store: Store, tracker: &TaskTracker, over: CancellationToken) -> Self {
+    pub(super) fn start(
+        store: Store,
+        failures: Failures,
+        tracker: &TaskTracker,
+        over: CancellationToken,
+    ) -> Self {
         let pending = watch::Sender::new(Pending::new());
-        tracker.spawn(over.run_until_cancelled_owned(run(store, pending.clone())));
+        let work = run(store, pending.clone(), failures.clone());
+        tracker.spawn(over.run_until_cancelled_owned(failures.watch(ACTIVITY, work)));
         Self { pending }
     }
 
@@ -47,7 +55,7 @@ impl TransferReporter {
     }
 }
 
-async fn run(store: Store, pending: watch::Sender<Pending>) {
+async fn run(store: Store, pending: watch::Sender<Pending>, failures: Failures) {
     let mut changes = pending.subscribe();
     while changes
         .wait_for(|pending| !pending.is_empty())
@@ -64,9 +72,9 @@ async fn run(store: Store, pending: watch::Sender<Pending>) {
                     .propose_here(Op::ReportTransfer { node, report })
                     .await
                 {
-                    Ok(_) => break,
+                    Ok(_) => break failures.clear(ACTIVITY),
                     Err(LocalProposeError::NotLeader) => return,
-                    Err(error) => tracing::debug!(?error, "cannot record a volume transfer"),
+                    Err(error) => failures.failed(ACTIVITY, error),
                 }
                 tokio::time::sleep(super::RETRY_AFTER).await;
             }

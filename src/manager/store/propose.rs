@@ -20,14 +20,19 @@ pub(crate) struct Proposal {
 }
 
 /// An error proposing on the local Raft member.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum LocalProposeError {
-    /// Not applied: this manager is not the leader.
+    /// Not applied.
+    #[error("this manager is not the leader")]
     NotLeader,
-    /// Not applied: this leader has no contact with a majority.
+    /// Not applied.
+    #[error("the leader has no contact with a majority of managers")]
     NoQuorum,
+    #[error("{0}")]
     Refused(String),
+    #[error("{0}")]
     TooLarge(String),
+    #[error("{0}")]
     Unknown(String),
 }
 

@@ -176,11 +176,10 @@ impl State {
             let id = attachment.network;
             self.change_network(id, |network| network.release(attachment.address));
             let Some(node) = task.node else { continue };
-            let on_network = |other: &Task| other.attachments.iter().any(|it| it.network == id);
-            let others = self
-                .tasks_on(node)
-                .any(|other| other.id != task.id && !other.has_ended() && on_network(other));
-            if !others && !self.is_attached(node, id) && !self.is_meshed(id) {
+            let is_needed = self.tasks.uses_network(node, id)
+                || self.is_attached(node, id)
+                || self.service_index.is_meshed(id);
+            if !is_needed {
                 let gateway = self
                     .networks
                     .get(&id)
@@ -192,14 +191,6 @@ impl State {
         }
     }
 
-    /// Returns whether the routing mesh reaches some service's tasks through this network. If so,
-    /// every node needs a gateway address on it.
-    fn is_meshed(&self, id: NetworkId) -> bool {
-        self.services
-            .values()
-            .any(|service| self.mesh_network(service) == Some(id))
-    }
-
     /// Reconciles the gateway addresses of these networks: allocates one for each node that needs
     /// it and releases the others. A node needs one if it has a task or a standalone container on
     /// the network. Every node needs one if the routing mesh uses the network.
@@ -208,7 +199,7 @@ impl State {
             let Some(network) = self.networks.get(id) else {
                 continue;
             };
-            let wanted = self.participants(*id);
+            let wanted = self.participants(network);
             let have: BTreeSet<NodeId> = network.gateways().map(|(node, _)| node).collect();
             if have == wanted {
                 continue;
@@ -230,21 +221,14 @@ impl State {
         }
     }
 
-    fn participants(&self, id: NetworkId) -> BTreeSet<NodeId> {
-        if self.is_meshed(id) {
-            return self.nodes.keys().copied().collect();
-        }
-        self.networks
-            .get(&id)
-            .into_iter()
-            .flat_map(|network| network.held.values())
-            .filter_map(|holder| match holder {
-                Holder::Task(task) => self.tasks.get(*task)?.node,
-                Holder::Container(node) => Some(*node),
-                _ => None,
-            })
-            .filter(|node| self.nodes.contains_key(node))
-            .collect()
+    fn participants(&self, network: &Network) -> BTreeSet<NodeId> {
+        let is_meshed = self.service_index.is_meshed(network.id);
+        let participates = |node: &NodeId| {
+            is_meshed
+                || self.tasks.uses_network(*node, network.id)
+                || network.held.has_container_on(*node)
+        };
+        self.nodes.keys().copied().filter(participates).collect()
     }
 
     /// Returns the network through which the routing mesh reaches a service's tasks, which is the

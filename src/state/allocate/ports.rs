@@ -1,6 +1,6 @@
 //! Allocation of published ports.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_spec::service::{PortConfig, Protocol, PublishMode};
 use swarmr_spec::{ServiceId, ServiceSpec};
@@ -18,60 +18,76 @@ impl State {
         spec: &ServiceSpec,
         former: &[PortConfig],
     ) -> Result<Vec<PortConfig>, Rejected> {
-        let mut taken: BTreeSet<(Protocol, u16)> = BTreeSet::new();
-        for other in self.services.values().filter(|other| other.id != service) {
-            for port in &other.endpoint.ports {
-                let clash = spec.ports().iter().find_map(|wanted| {
-                    let meshed = wanted.publish_mode == PublishMode::Ingress
-                        || port.publish_mode == PublishMode::Ingress;
-                    let theirs = || other.spec.bindings(port);
-                    let same = wanted.published_port == port.published_port
-                        && wanted.published_port != 0
-                        && wanted.protocol == port.protocol;
-                    (meshed && same).then_some(())?;
-                    let mut ours = spec.bindings(wanted).into_iter();
-                    ours.find(|ours| theirs().iter().any(|theirs| theirs.overlaps(ours)))
-                });
-                if let Some(port) = clash {
-                    return Err(Rejected::PortTaken {
-                        port: port.to_string(),
-                        by: other.name().to_owned(),
-                    });
-                }
-                taken.insert((port.protocol, port.published_port));
-            }
-        }
-        taken.extend(
-            spec.ports()
-                .iter()
-                .filter(|port| port.published_port != 0)
-                .map(|port| (port.protocol, port.published_port)),
-        );
+        self.check_port_conflicts(service, spec)?;
+        // The ports of this spec that are fixed or have been allocated.
+        let mut own: BTreeSet<(Protocol, u16)> = fixed_ports(spec)
+            .map(|port| (port.protocol, port.published_port))
+            .collect();
         let mut ports = Vec::with_capacity(spec.ports().len());
         for port in spec.ports() {
             let mut port = port.clone();
             if port.published_port == 0 && port.publish_mode == PublishMode::Ingress {
+                let is_free = |number: u16| {
+                    let mut publishers = self.service_index.publishers(port.protocol, number);
+                    !own.contains(&(port.protocol, number)) && publishers.all(|id| id == service)
+                };
                 port.published_port = former
                     .iter()
                     .find(|had| {
                         had.target_port == port.target_port
                             && had.protocol == port.protocol
                             && had.publish_mode == port.publish_mode
-                            && !taken.contains(&(had.protocol, had.published_port))
+                            && is_free(had.published_port)
                     })
                     .map(|had| had.published_port)
-                    .or_else(|| {
-                        DYNAMIC_PORTS
-                            .into_iter()
-                            .find(|free| !taken.contains(&(port.protocol, *free)))
-                    })
+                    .or_else(|| DYNAMIC_PORTS.into_iter().find(|number| is_free(*number)))
                     .ok_or_else(|| Rejected::PortsExhausted {
                         protocol: port.protocol.to_string(),
                     })?;
-                taken.insert((port.protocol, port.published_port));
+                own.insert((port.protocol, port.published_port));
             }
             ports.push(port);
         }
         Ok(ports)
     }
+
+    /// Rejects a spec that publishes another service's port at the same address, unless both are in
+    /// host mode. The conflict with the lowest service ID is reported, as in earlier releases,
+    /// because the rejection is hashed into the audit log.
+    fn check_port_conflicts(&self, service: ServiceId, spec: &ServiceSpec) -> Result<(), Rejected> {
+        let mut wanted: BTreeMap<(Protocol, u16), Vec<&PortConfig>> = BTreeMap::new();
+        for port in fixed_ports(spec) {
+            let key = (port.protocol, port.published_port);
+            wanted.entry(key).or_default().push(port);
+        }
+        let others: BTreeSet<ServiceId> = wanted
+            .keys()
+            .flat_map(|(protocol, number)| self.service_index.publishers(*protocol, *number))
+            .filter(|id| *id != service)
+            .collect();
+        for other in others.iter().filter_map(|id| self.services.get(id)) {
+            for port in &other.endpoint.ports {
+                let same = wanted.get(&(port.protocol, port.published_port));
+                let conflict = same.into_iter().flatten().find_map(|wanted| {
+                    let meshed = wanted.publish_mode == PublishMode::Ingress
+                        || port.publish_mode == PublishMode::Ingress;
+                    let theirs = meshed.then(|| other.spec.bindings(port))?;
+                    let mut ours = spec.bindings(wanted).into_iter();
+                    ours.find(|ours| theirs.iter().any(|theirs| theirs.overlaps(ours)))
+                });
+                if let Some(port) = conflict {
+                    return Err(Rejected::PortTaken {
+                        port: port.to_string(),
+                        by: other.name().to_owned(),
+                    });
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the ports for which a spec names the published number.
+fn fixed_ports(spec: &ServiceSpec) -> impl Iterator<Item = &PortConfig> {
+    spec.ports().iter().filter(|port| port.published_port != 0)
 }

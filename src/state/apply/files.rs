@@ -34,6 +34,7 @@ impl<S: FileSpec> Files<S> {
 
     fn put(&mut self, index: u64, at: Timestamp, id: S::Id, spec: S, number: u64) {
         self.names.insert(spec.name().into(), id);
+        self.bytes += spec.size();
         let file = File {
             id,
             meta: Meta::new(index, at),
@@ -57,6 +58,7 @@ impl<S: FileSpec> Files<S> {
         let relabelled = relabelled.ok_or_else(|| immutable(file))?;
         if let Some(file) = self.all.get_mut(&id) {
             let file = Arc::make_mut(file);
+            self.bytes = self.bytes + relabelled.size() - file.spec.size();
             file.spec = relabelled;
             file.meta.write(index, at);
         }
@@ -81,8 +83,14 @@ impl<S: FileSpec> Files<S> {
             .copied()
             .collect();
         for id in unused {
-            self.superseded.remove(&id);
-            self.all.remove(&id);
+            self.remove_version(id);
+        }
+    }
+
+    fn remove_version(&mut self, id: S::Id) {
+        self.superseded.remove(&id);
+        if let Some(file) = self.all.remove(&id) {
+            self.bytes -= file.spec.size();
         }
     }
 }
@@ -192,8 +200,7 @@ impl State {
         let files = table(self);
         files.names.remove(name.as_str());
         for id in versions {
-            files.superseded.remove(&id);
-            files.all.remove(&id);
+            files.remove_version(id);
         }
         Ok(Reply::Done)
     }

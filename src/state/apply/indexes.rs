@@ -35,6 +35,7 @@ impl State {
             .values()
             .map(|service| (service.spec.name.clone(), service.id))
             .collect();
+        self.rebuild_service_index();
         self.dependents = OrdSet::new();
         self.balanced = OrdSet::new();
         let all: Vec<ServiceId> = self.services.keys().copied().collect();

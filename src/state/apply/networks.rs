@@ -38,7 +38,12 @@ impl State {
         }
         let network = self.new_network(id, spec, Meta::new(index, at))?;
         self.network_names.insert(network.spec.name.clone(), id);
+        let is_ingress = network.spec.ingress;
         self.networks.insert(id, Arc::new(network));
+        if is_ingress {
+            // It is the mesh network of every service that lists no overlay.
+            self.rebuild_service_index();
+        }
         self.networks_changed(index);
         Ok(Reply::Written { version: index })
     }

@@ -55,6 +55,7 @@ impl State {
             }
         }
         self.index_node(me);
+        self.rebuild_volume_index();
         self.set_member(index, at, me, Some(raft_id))
     }
 

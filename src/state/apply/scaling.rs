@@ -41,6 +41,8 @@ impl State {
             service.scale(index, at, replicas, why);
             service.meta.write(index, at);
             self.touched.service(found.service, index);
+            // Scaling leaves the ports unchanged, so none need to be removed from the index.
+            self.index_service(found.service, None);
         }
         true
     }

@@ -185,6 +185,7 @@ impl State {
             .remove(&id)
             .ok_or_else(|| not_found(Kind::Service, &id))?;
         self.service_names.remove(&service.spec.name);
+        self.index_service(id, Some(&service));
         self.keeping_apart.remove(&id);
         self.index_dependencies(id, Some(&service.spec));
         self.index_balance(id);
@@ -299,7 +300,9 @@ impl State {
         } else {
             self.keeping_near.remove(&id);
         }
-        let former = self.services.insert(id, Arc::new(service));
+        let service = Arc::new(service);
+        let former = self.services.insert(id, service.clone());
+        self.index_service(id, former.as_deref());
         self.index_balance(id);
         self.index_dependencies(id, former.as_ref().map(|former| former.spec.as_ref()));
         self.settle_gateways(&networks);
@@ -309,10 +312,32 @@ impl State {
             id,
             former.as_ref().map(|it| it.spec.as_ref()),
         );
-        // The service may have acquired or released addresses or ports that other services' tasks
-        // are waiting for.
-        self.touch_waiting(index);
+        if self.affects_waiting_tasks(former.as_deref(), &service) {
+            self.touch_waiting(index);
+        }
         self.touched.service(id, index);
+    }
+
+    /// Returns whether writing `service` can unblock other services' tasks, or change the reason why
+    /// they wait. Otherwise each write would reconcile every service with pending tasks.
+    fn affects_waiting_tasks(&self, former: Option<&Service>, service: &Service) -> bool {
+        let networks = self.networks_of(&service.spec);
+        let changes_endpoint = match former {
+            Some(former) => {
+                former.endpoint != service.endpoint || self.networks_of(&former.spec) != networks
+            }
+            None => !service.endpoint.ports.is_empty(),
+        };
+        // A task needs up to two addresses: its own, and a gateway for its node.
+        let is_exhausted = |id: &NetworkId| self.network(*id).is_some_and(|it| it.free() < 2);
+        let has_affinity_rules = !self.keeping_apart.is_empty()
+            || !self.keeping_near.is_empty()
+            || former.is_some_and(Service::keeps_apart);
+        changes_endpoint
+            || networks.iter().any(is_exhausted)
+            || has_affinity_rules
+            || service.spec.has_named_volumes()
+            || former.is_some_and(|it| it.spec.has_named_volumes())
     }
 
     /// Updates the index of services whose tasks are rebalanced, either on request or

@@ -1,13 +1,16 @@
 //! The complete desired state of one node: its tasks, its networks and the backends of services.
 //!
 //! An assignment is a pure view of the state, stamped with (term, revision). An agent ignores
-//! assignments that are older than its current one. A lost assignment needs no recovery, because
-//! the next one is complete again.
+//! assignments that are older than its current one. Each session starts with a complete assignment
+//! and continues with differences (`delta`), so a lost connection needs no recovery.
 
+mod delta;
 mod files;
 mod logins;
 mod networks;
+mod parts;
 mod published;
+mod splice;
 mod tasks;
 
 use std::collections::BTreeSet;
@@ -30,9 +33,11 @@ use crate::objects::tunnel::{AssignedTunnel, TunnelPeer};
 use crate::objects::volume::AssignedTransfer;
 use tasks::{assigned_task, is_over};
 
+pub use delta::{AssignmentDelta, DeltaMismatch};
 pub use files::AssignedFile;
 pub use logins::AssignedLogin;
 pub use networks::{AssignedNetwork, NetworkEndpoint, NetworkService, Peer, SHORT_ID, ServicePort};
+pub use parts::{AssignmentParts, SharedParts};
 pub use published::PublishedPort;
 pub use tasks::{AssignedDevice, AssignedSpec, AssignedTask, DesiredPhase};
 
@@ -137,11 +142,28 @@ impl State {
         stamp: Stamp,
         drained: &BTreeSet<TaskId>,
     ) -> Option<Assignment> {
+        let networks = self.networks().filter(|it| it.gateway(node).is_some());
+        let shared = SharedParts::default().with_networks(self, networks);
+        let parts = self.assignment_parts(node, stamp, drained, &shared)?;
+        // The tables need not be copied once the parts hold the only references to them.
+        drop(shared);
+        Some(parts.into_assignment())
+    }
+
+    /// Like [`Self::assignment`], but reuses what all nodes have in common. `shared` must have been
+    /// computed from this state.
+    pub fn assignment_parts(
+        &self,
+        node: NodeId,
+        stamp: Stamp,
+        drained: &BTreeSet<TaskId>,
+        shared: &SharedParts,
+    ) -> Option<AssignmentParts> {
         let cluster = self.cluster()?;
         let this = self.node(node)?;
         let tasks: Vec<&Arc<Task>> = self.tasks_on(node).filter(|task| !is_over(task)).collect();
         let is_recent = cluster.level >= ClusterVersion::THIRD;
-        Some(Assignment {
+        let own = Assignment {
             // Host access stays disabled below the third level, where managers can still be
             // downgraded, because the cluster setting that disables it also requires that level.
             host_access: is_recent && !cluster.spec.denies_task_host_access(),
@@ -168,7 +190,7 @@ impl State {
                 .networks()
                 .filter_map(|network| self.assigned_network(network, node))
                 .collect(),
-            published: self.published_ports(),
+            published: Vec::new(),
             data_path_port: cluster.data_path_port,
             data_path_addr: this.data_path_addr,
             hostname: this.description.hostname.clone(),
@@ -176,7 +198,8 @@ impl State {
             members: ClusterMembers::of(self.nodes().map(Arc::as_ref)),
             trust: cluster.trust(self),
             level: cluster.level,
-        })
+        };
+        Some(AssignmentParts::new(own, shared))
     }
 
     /// Returns the addresses of the managers.

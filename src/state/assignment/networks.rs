@@ -166,6 +166,7 @@ pub struct NetworkEndpoint {
 }
 
 impl State {
+    /// Returns a network as `node` sees it, without the tables that are the same for all nodes.
     pub(super) fn assigned_network(
         &self,
         network: &Network,
@@ -214,20 +215,17 @@ impl State {
             definition: (self.level() >= ClusterVersion::THIRD)
                 .then(|| (network.meta, network.spec.clone())),
             peers,
-            services: self.services_on(network),
-            held: self.held_on(network),
+            services: Vec::new(),
+            held: Vec::new(),
         })
     }
 
     /// Returns whether a node has a network installed. If the network conflicts with the host's
     /// addresses, the node keeps it only while containers that were already attached still use it.
     fn installs(&self, node: &Node, network: NetworkId) -> bool {
-        let is_on_it = |task: &Task| task.attachments.iter().any(|it| it.network == network);
         !node.blocked_networks.contains_key(&network)
             || self.is_attached(node.id, network)
-            || self
-                .tasks_on(node.id)
-                .any(|task| !task.has_ended() && is_on_it(task))
+            || self.tasks.uses_network(node.id, network)
     }
 
     fn private_addresses(&self, peers: &[Peer]) -> Vec<Ipv4Addr> {
@@ -252,6 +250,9 @@ impl State {
         let spec = self.spec_of(task)?;
         let template = &spec.task_template.container_spec.hostname;
         let node = self.node(node).filter(|_| !template.is_empty())?;
+        if !template.contains("{{") {
+            return (template.len() <= NAME_BYTES_MAX).then(|| template.clone());
+        }
         let fields = TemplateFields {
             service_id: task.service.to_string(),
             service_name: spec.name.clone(),
@@ -268,7 +269,7 @@ impl State {
         hostname.filter(|hostname| hostname.len() <= NAME_BYTES_MAX)
     }
 
-    fn held_on(&self, network: &Network) -> Vec<Ipv4Addr> {
+    pub(super) fn held_on(&self, network: &Network) -> Vec<Ipv4Addr> {
         let lives = |task: &Task| !task.has_ended() && self.is_on_live_node(task);
         let held = network.held.iter().filter(|(_, holder)| match holder {
             Holder::Task(id) => self.task(*id).is_some_and(|task| lives(task)),
@@ -280,6 +281,20 @@ impl State {
 
     /// Returns the services of a network as they are sent to its nodes, with their names and endpoints.
     pub fn services_on(&self, network: &Network) -> Vec<NetworkService> {
+        let is_attached =
+            |service: &&Service| self.networks_of(&service.spec).contains(&network.id);
+        self.network_services(
+            network,
+            self.services().map(AsRef::as_ref).filter(is_attached),
+        )
+    }
+
+    /// Like [`Self::services_on`], for a caller that knows which services are on the network.
+    pub(super) fn network_services<'a>(
+        &self,
+        network: &Network,
+        services: impl Iterator<Item = &'a Service>,
+    ) -> Vec<NetworkService> {
         let mut endpoints: BTreeMap<ServiceId, Vec<NetworkEndpoint>> = BTreeMap::new();
         let mut partly_open = BTreeSet::new();
         // The DNS names that the third level adds depend on the cluster's level. Otherwise they
@@ -325,8 +340,7 @@ impl State {
                 }
             }
         }
-        self.services()
-            .filter(|service| self.networks_of(&service.spec).contains(&network.id))
+        services
             .map(|service| (service, service.spec.connections()))
             .map(|(service, connections)| NetworkService {
                 service: service.id,

@@ -68,17 +68,15 @@ impl State {
                     let serving = serving.iter().filter(|(task, _)| {
                         task.is_serving() || task.open_ports().contains(&target)
                     });
+                    let extension = service.spec.port_extension(port);
                     published.push(PublishedPort {
                         service: service.id,
                         service_name: service.name().to_owned(),
                         protocol: port.protocol,
                         published: port.published_port,
                         target: port.target_port,
-                        host_ips: service.spec.host_ips(port).to_vec(),
-                        proxy_protocol: service
-                            .spec
-                            .port_extension(port)
-                            .and_then(|options| options.proxy_protocol),
+                        host_ips: extension.map(|it| it.host_ips.clone()).unwrap_or_default(),
+                        proxy_protocol: extension.and_then(|it| it.proxy_protocol),
                         network,
                         // A UDP socket replies from the address of the interface that has the route
                         // to the client, which may differ from the address that received the

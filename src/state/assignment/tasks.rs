@@ -14,13 +14,22 @@ use crate::objects::level::ClusterVersion;
 use crate::objects::node::Node;
 use crate::objects::task::{Attachment, DesiredState, PreparationDelay, Slot, Task};
 
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct AssignedSpec {
     pub service: ServiceId,
     pub spec_version: u64,
     pub spec: Arc<ServiceSpec>,
     /// Ports published on the task's own node only.
     pub host_ports: Vec<PortConfig>,
+}
+
+/// Compares specs by pointer first, because they can be large and are compared on every change.
+impl PartialEq for AssignedSpec {
+    fn eq(&self, other: &Self) -> bool {
+        (self.service, self.spec_version) == (other.service, other.spec_version)
+            && (Arc::ptr_eq(&self.spec, &other.spec)
+                || (self.spec == other.spec && self.host_ports == other.host_ports))
+    }
 }
 
 /// One task of this node.

@@ -26,6 +26,14 @@ pub trait FileSpec: Clone + Eq + fmt::Debug {
     fn labels(&self) -> &Labels;
     /// Returns a copy with the labels of `by`, or `None` if `by` also changes anything else.
     fn relabelled(&self, by: Self) -> Option<Self>;
+    fn payload(&self) -> &[u8];
+
+    /// Returns the size of the payload and the labels, in bytes.
+    fn size(&self) -> usize {
+        let labels = self.labels().iter();
+        let labels: usize = labels.map(|(name, value)| name.len() + value.len()).sum();
+        self.payload().len() + labels
+    }
 }
 
 /// One version of a secret or config.
@@ -62,6 +70,8 @@ pub struct Files<S: FileSpec> {
     /// the map clones some of them.
     pub names: OrdMap<Arc<str>, S::Id>,
     pub(crate) superseded: OrdSet<S::Id>,
+    /// The total size of `all`.
+    pub(crate) bytes: usize,
 }
 
 impl<S: FileSpec> Default for Files<S> {
@@ -70,6 +80,7 @@ impl<S: FileSpec> Default for Files<S> {
             all: Table::new(),
             names: OrdMap::new(),
             superseded: OrdSet::new(),
+            bytes: 0,
         }
     }
 }
@@ -83,6 +94,7 @@ impl<S: FileSpec> FromIterator<Arc<File<S>>> for Files<S> {
             } else {
                 made.names.insert(file.spec.name().into(), file.id);
             }
+            made.bytes += file.spec.size();
             made.all.insert(file.id, file);
         }
         made
@@ -107,13 +119,18 @@ impl<S: FileSpec> Files<S> {
     /// Returns whether the indexes match the table.
     pub(crate) fn is_indexed(&self) -> bool {
         let fresh: Self = self.all.values().cloned().collect();
-        fresh.names == self.names && fresh.superseded == self.superseded
+        fresh.names == self.names
+            && fresh.superseded == self.superseded
+            && fresh.bytes == self.bytes
     }
 }
 
 impl FileSpec for ConfigSpec {
     type Id = ConfigId;
     const KIND: Kind = Kind::Config;
+    fn payload(&self) -> &[u8] {
+        &self.data.0
+    }
     fn name(&self) -> &str {
         &self.name
     }
@@ -134,6 +151,9 @@ impl FileSpec for ConfigSpec {
 impl FileSpec for SecretSpec {
     type Id = SecretId;
     const KIND: Kind = Kind::Secret;
+    fn payload(&self) -> &[u8] {
+        self.data.expose()
+    }
     fn name(&self) -> &str {
         &self.name
     }

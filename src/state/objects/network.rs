@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::ops::{Deref, Range};
 
-use imbl::OrdMap;
+use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 use swarmr_spec::network::Subnet;
 use swarmr_spec::subnet6::Subnet6;
@@ -84,21 +84,33 @@ pub struct Held {
     holders: OrdMap<u32, Holder>,
     /// An index of `holders`: the offset of each node's gateway address.
     gateways: OrdMap<NodeId, u32>,
+    /// An index of `holders`: the addresses of each node's standalone containers.
+    containers: OrdSet<(NodeId, u32)>,
 }
 
 impl Held {
     pub fn insert(&mut self, offset: u32, holder: Holder) {
         self.remove(offset);
-        if let Holder::Gateway(node) = holder {
-            self.gateways.insert(node, offset);
+        match holder {
+            Holder::Gateway(node) => drop(self.gateways.insert(node, offset)),
+            Holder::Container(node) => drop(self.containers.insert((node, offset))),
+            Holder::Service(_) | Holder::Task(_) | Holder::Reserved => {}
         }
         self.holders.insert(offset, holder);
     }
 
     pub fn remove(&mut self, offset: u32) {
-        if let Some(Holder::Gateway(node)) = self.holders.remove(&offset) {
-            self.gateways.remove(&node);
+        match self.holders.remove(&offset) {
+            Some(Holder::Gateway(node)) => drop(self.gateways.remove(&node)),
+            Some(Holder::Container(node)) => drop(self.containers.remove(&(node, offset))),
+            _ => {}
         }
+    }
+
+    /// Returns whether a standalone container on `node` holds an address.
+    pub(crate) fn has_container_on(&self, node: NodeId) -> bool {
+        let first = self.containers.get_next(&(node, 0));
+        first.is_some_and(|it| it.0 == node)
     }
 }
 
@@ -194,10 +206,12 @@ impl Network {
 
     /// Returns the number of unallocated addresses.
     pub fn free(&self) -> u64 {
-        let held = match self.range() {
-            Some(_) => self.held.range(self.pool()).count(),
-            None => self.held.len(),
-        };
+        // Counting the addresses outside the range is cheap, because there are few of them.
+        let outside = self.range().map_or(0, |_| {
+            let pool = self.pool();
+            self.held.range(..pool.start).count() + self.held.range(pool.end..).count()
+        });
+        let held = self.held.len().saturating_sub(outside);
         self.usable().saturating_sub(held as u64)
     }
 

@@ -136,6 +136,7 @@ fn indexes(state: &State, found: &mut Violations) {
     same(fresh.keeping_near == state.keeping_near, "keeping_near");
     same(fresh.keeping_apart == state.keeping_apart, "keeping_apart");
     same(fresh.service_names == state.service_names, "service_names");
+    same(fresh.service_index == state.service_index, "service_index");
     same(fresh.balanced == state.balanced, "balanced");
     same(fresh.dependents == state.dependents, "dependents");
     same(fresh.network_names == state.network_names, "network_names");

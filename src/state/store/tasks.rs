@@ -1,11 +1,12 @@
 //! The task table, indexed so that reading one service's or one node's tasks touches no others.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use swarmr_spec::id::Family;
-use swarmr_spec::{NodeId, ServiceId, TaskId};
+use swarmr_spec::{NetworkId, NodeId, ServiceId, TaskId};
 
 use super::difference::{Difference, between};
 use crate::objects::task::Task;
@@ -35,9 +36,32 @@ struct OnNode {
     tasks: Vec<TaskId>,
     /// The resources that these tasks occupy.
     usage: Usage,
+    /// The number of unfinished tasks on each overlay. Overlays with none have no entry.
+    networks: BTreeMap<NetworkId, usize>,
 }
 
 impl OnNode {
+    /// Counts an unfinished task.
+    fn add(&mut self, task: &Task, share: Share) {
+        let claims = task.claims.as_deref();
+        self.usage.add(&task.reserved, claims, share.active);
+        for attachment in &task.attachments {
+            *self.networks.entry(attachment.network).or_default() += 1;
+        }
+    }
+
+    /// Reverses [`Self::add`].
+    fn subtract(&mut self, task: &Task, share: Share) {
+        let claims = task.claims.as_deref();
+        self.usage.remove(&task.reserved, claims, share.active);
+        for attachment in &task.attachments {
+            match self.networks.get_mut(&attachment.network) {
+                Some(count) if *count > 1 => *count -= 1,
+                _ => drop(self.networks.remove(&attachment.network)),
+            }
+        }
+    }
+
     fn sorted(&self) -> Vec<TaskId> {
         let mut tasks = self.tasks.clone();
         tasks.sort_unstable();
@@ -47,7 +71,9 @@ impl OnNode {
 
 impl PartialEq for OnNode {
     fn eq(&self, other: &Self) -> bool {
-        self.usage == other.usage && self.sorted() == other.sorted()
+        self.usage == other.usage
+            && self.networks == other.networks
+            && self.sorted() == other.sorted()
     }
 }
 
@@ -123,6 +149,12 @@ impl Tasks {
         self.by_service.values().filter_map(first)
     }
 
+    /// Returns whether an unfinished task on `node` has an address on `network`.
+    pub(crate) fn uses_network(&self, node: NodeId, network: NetworkId) -> bool {
+        let on = self.by_node.get(&node);
+        on.is_some_and(|on| on.networks.contains_key(&network))
+    }
+
     /// Services that have tasks without a node.
     pub(crate) fn services_waiting(&self) -> impl Iterator<Item = ServiceId> {
         self.unplaced.keys().copied()
@@ -173,17 +205,13 @@ impl Tasks {
         if had != has || task.node.is_some() != had_node {
             let task = task.clone();
             if let Some(share) = had {
-                self.change_usage(share.node, |usage| {
-                    usage.remove(&task.reserved, task.claims.as_deref(), share.active);
-                });
+                self.change_node(share.node, |on| on.subtract(&task, share));
             }
             match task.node.filter(|_| !had_node) {
                 Some(node) => self.put_on(node, &task),
                 None => {
                     if let Some(share) = has {
-                        self.change_usage(share.node, |usage| {
-                            usage.add(&task.reserved, task.claims.as_deref(), share.active);
-                        });
+                        self.change_node(share.node, |on| on.add(&task, share));
                     }
                 }
             }
@@ -219,8 +247,7 @@ impl Tasks {
         let on = Arc::make_mut(on);
         on.tasks.push(task.id);
         if let Some(share) = Share::of(task) {
-            let claims = task.claims.as_deref();
-            on.usage.add(&task.reserved, claims, share.active);
+            on.add(task, share);
         }
     }
 
@@ -232,17 +259,16 @@ impl Tasks {
             on.tasks.swap_remove(place);
         }
         if let Some(share) = Share::of(task) {
-            let claims = task.claims.as_deref();
-            on.usage.remove(&task.reserved, claims, share.active);
+            on.subtract(task, share);
         }
         if on.tasks.is_empty() {
             self.by_node.remove(&node);
         }
     }
 
-    fn change_usage(&mut self, node: NodeId, change: impl FnOnce(&mut Usage)) {
+    fn change_node(&mut self, node: NodeId, change: impl FnOnce(&mut OnNode)) {
         if let Some(on) = self.by_node.get_mut(&node) {
-            change(&mut Arc::make_mut(on).usage);
+            change(Arc::make_mut(on));
         }
     }
 

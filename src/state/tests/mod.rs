@@ -2,6 +2,7 @@
 
 mod addresses;
 mod any;
+mod assignment_deltas;
 mod certificates;
 mod clients;
 mod clock;

@@ -80,11 +80,12 @@ pub(crate) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToke
         count = count.wrapping_add(1);
         let state = control.local_state();
         let now = control.cluster_time(&state);
-        let report = compute::in_place(|| super::examine(&state, &consensus, &standing, now));
+        let mut report = compute::in_place(|| super::examine(&state, &consensus, &standing, now));
         if !report.has_quorum {
             // A proposal would only be committed after the outage has ended.
             continue;
         }
+        super::loops::describe(&state, &control.failing_loops(), &mut report);
         let mut found = report.alerts;
         full_disks.retain(|alert| subject::existed(&state, &alert.id, &alert.about, now));
         // The findings are up to a minute old, and the clock may have jumped since.

@@ -130,6 +130,7 @@ pub(crate) async fn plan(api: &Api, req: &BufferedRequest, name: Option<&str>) -
             (service.id, service.name().to_owned(), missing, op)
         }
     };
+    admission::limits::check(&op, &state, &admission::limits::CLUSTER)?;
     let may_mount = api.authorize(&op).is_ok();
     let written = match &op {
         Op::CreateService { spec, .. } => Some(&**spec),

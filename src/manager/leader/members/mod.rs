@@ -16,16 +16,18 @@ use swarmr_state::command::Op;
 use tokio_util::sync::CancellationToken;
 
 use self::next::{Next, decide};
+use super::failures::Failures;
 use crate::peers::ask;
 use crate::store::Store;
 
+pub(super) const ACTIVITY: &str = "changing the set of managers";
 /// Delay before retrying a failed change.
 const RETRY_AFTER: Duration = Duration::from_millis(300);
 /// Deadline for a new member to catch up with the log.
 const CATCH_UP_DEADLINE: Duration = Duration::from_secs(60);
 const PREPARE_DEADLINE: Duration = Duration::from_secs(3);
 
-pub(super) async fn run(store: Store, me: NodeId, over: CancellationToken) {
+pub(super) async fn run(store: Store, me: NodeId, failures: Failures, over: CancellationToken) {
     let mut states = store.watch();
     loop {
         let state = states.borrow_and_update().clone();
@@ -34,6 +36,10 @@ pub(super) async fn run(store: Store, me: NodeId, over: CancellationToken) {
             () = over.cancelled() => return,
             outcome = execute(&store, &state, &next) => outcome,
         };
+        match &outcome {
+            Ok(()) => failures.clear(ACTIVITY),
+            Err(error) => failures.failed(ACTIVITY, error),
+        }
         if next != Next::Nothing {
             match outcome {
                 Ok(()) => tracing::info!(?next, "Raft membership changed"),
@@ -146,5 +152,5 @@ async fn record(store: &Store, node: NodeId, raft_id: Option<u64>) -> Result<(),
         .propose_here(Op::SetMember { node, raft_id })
         .await
         .map(|_| ())
-        .map_err(|error| format!("{error:?}"))
+        .map_err(|error| error.to_string())
 }

@@ -95,6 +95,7 @@ proptest! {
         let first = state.clone();
         let mut restored = None;
         let mut log = Vec::new();
+        let mut sessions = assignment_deltas::Sessions::default();
         for (place, (dice, time)) in dice.into_iter().zip(times).enumerate() {
             let command = Command {
                 at: Timestamp(time),
@@ -126,6 +127,9 @@ proptest! {
             prop_assert_eq!(check(&state), []);
             for id in 1..=5 {
                 prop_assert!(tells_only_what_is_needed(&state, node(id)));
+            }
+            if place % 4 == 0 {
+                sessions.sync(&state);
             }
             log.push(command);
             if place == cut {

@@ -1,23 +1,28 @@
 //! The manager's side of an agent session. One async task per session relays messages between the
 //! agent's stream and the leader's loop.
 
+mod assignments;
+mod limits;
+
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use swarmr_net::quic::{Connection, FramedReceiver, FramedSender};
-use swarmr_protocol::FRAME_BYTES_MAX;
+use swarmr_net::quic::{Connection, FrameError, FramedReceiver, FramedSender};
 use swarmr_protocol::session::{ToAgent, ToManager};
+use swarmr_protocol::{AGENT_FRAME_BYTES_MAX, FRAME_BYTES_MAX};
 use swarmr_spec::{NodeId, Timestamp};
-use swarmr_state::State;
 use swarmr_state::assignment::ManagerAddr;
 use swarmr_state::encoding::codec;
-use tokio::sync::watch;
+use swarmr_state::{ClusterVersion, State};
+use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout};
 
 use crate::clone_detection::{self, Caller};
 use crate::leader::{Event, LeaderHandle, Outbox, SessionId};
 use crate::store::Store;
+
+pub(crate) use self::limits::SessionLimits;
 
 /// Deadline for a node to send its first message.
 const HELLO_DEADLINE: Duration = Duration::from_secs(3);
@@ -27,12 +32,6 @@ const HEARTBEAT: Duration = Duration::from_millis(400);
 const HEARTBEAT_OWN: Duration = Duration::from_millis(700);
 /// A session is closed after this long without a message. Agents send a heartbeat every 250 ms.
 const SILENCE_MAX: Duration = Duration::from_secs(6);
-
-/// Rate limit for an agent's messages: each one uses `MESSAGE_COST` of a time budget of
-/// `BURST_ALLOWANCE`. That allows 1,000 at once, then 200 per second. Agents batch their messages,
-/// and an agent that sent more would delay the other agents.
-const MESSAGE_COST: Duration = Duration::from_millis(5);
-const BURST_ALLOWANCE: Duration = Duration::from_secs(5);
 
 /// How long to wait for the agent to read a final message.
 const FINAL_MESSAGE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -55,6 +54,7 @@ pub(crate) async fn serve(
         return;
     };
     let (mut sender, mut receiver) = stream.split();
+    receiver.set_max_frame(AGENT_FRAME_BYTES_MAX);
     let handle = leading.borrow().clone();
     let Some(handle) = handle else {
         let leader = leader_of(&store);
@@ -71,8 +71,12 @@ pub(crate) async fn serve(
         send_final(&connection, &mut sender, ToAgent::Removed).await;
         return;
     }
-    let Some(hello) = first_message(&mut receiver).await else {
+    let Some(hello) = first_message(&mut receiver, node, &handle).await else {
         return;
+    };
+    let level = match &hello {
+        ToManager::Hello { description, .. } => description.level(),
+        _ => ClusterVersion::FIRST,
     };
     if let Some(known) = store.state().node(node) {
         let caller = Caller {
@@ -86,7 +90,7 @@ pub(crate) async fn serve(
     }
     let session = NEXT_SESSION.fetch_add(1, Ordering::Relaxed);
     let outbox = Outbox::default();
-    let inbox = (outbox.assignment.subscribe(), outbox.may_run.subscribe());
+    let (assigned, may_run) = (outbox.assignment.subscribe(), outbox.may_run.subscribe());
     let opened = Event::Opened {
         node,
         session,
@@ -106,12 +110,15 @@ pub(crate) async fn serve(
     let own = leader_of(&store).is_some_and(|leader| leader.node == node);
     let beat = if own { HEARTBEAT_OWN } else { HEARTBEAT };
     let asked = watch::Sender::new(None);
+    let (frames, queued) = mpsc::channel(1);
     let ended = tokio::select! {
+        () = assignments::stream((node, level), assigned, frames, &handle) => "closed by the leader",
         ended = receive_loop(receiver, &handle, node, session, &asked) => ended,
-        ended = send_loop(&mut sender, inbox, (asked.subscribe(), &store), beat) => ended,
+        ended = send_loop(&mut sender, (queued, may_run), (asked.subscribe(), &store), beat) => ended,
         () = handle.inbox.closed() => "leadership changed",
     };
     tracing::debug!(%node, session, ended, "agent session closed");
+    handle.failures.clear(&assignments::activity(node));
     if handle.inbox.is_closed() {
         let leader = leader_of(&store);
         send_final(&connection, &mut sender, ToAgent::Redirect { leader }).await;
@@ -128,12 +135,16 @@ fn leader_of(store: &Store) -> Option<ManagerAddr> {
     })
 }
 
-async fn first_message(receiver: &mut FramedReceiver) -> Option<ToManager> {
+async fn first_message(
+    receiver: &mut FramedReceiver,
+    node: NodeId,
+    leader: &LeaderHandle,
+) -> Option<ToManager> {
     let frame = timeout(HELLO_DEADLINE, receiver.recv())
         .await
         .ok()?
         .ok()??;
-    codec::decode(&frame).ok()
+    leader.limits.decode(node, frame).await
 }
 
 /// Sends the last message of a session, and waits briefly for the agent to close the connection.
@@ -153,18 +164,17 @@ async fn receive_loop(
     session: SessionId,
     asked: &watch::Sender<Option<Timestamp>>,
 ) -> &'static str {
-    let mut heard_until = Instant::now();
     loop {
-        let wait = wait(&mut heard_until, Instant::now());
-        if !wait.is_zero() {
-            tokio::time::sleep(wait).await;
-        }
         let frame = match timeout(SILENCE_MAX, receiver.recv()).await {
             Err(_) => return "agent heartbeat timed out",
+            Ok(Err(error @ FrameError::TooLarge { .. })) => {
+                tracing::warn!(%node, %error, "closing the session of a node that sent an oversized message");
+                return "oversized message";
+            }
             Ok(Ok(None) | Err(_)) => return "agent disconnected",
             Ok(Ok(Some(frame))) => frame,
         };
-        let Ok(message) = codec::decode::<ToManager>(&frame) else {
+        let Some(message) = handle.limits.decode(node, frame).await else {
             return "cannot decode a message";
         };
         if let ToManager::AskTime(at) = message {
@@ -181,17 +191,9 @@ async fn receive_loop(
     }
 }
 
-/// Returns how long the rate limit delays an agent's next message.
-fn wait(heard_until: &mut Instant, now: Instant) -> Duration {
-    *heard_until = now.max(*heard_until) + MESSAGE_COST;
-    heard_until
-        .duration_since(now)
-        .saturating_sub(BURST_ALLOWANCE)
-}
-
 async fn send_loop(
     sender: &mut FramedSender,
-    (mut assignment, mut may_run): (watch::Receiver<Option<Bytes>>, watch::Receiver<Option<u64>>),
+    (mut assignment, mut may_run): (mpsc::Receiver<Bytes>, watch::Receiver<Option<u64>>),
     (mut asked, store): (watch::Receiver<Option<Timestamp>>, &Store),
     every: Duration,
 ) -> &'static str {
@@ -202,12 +204,7 @@ async fn send_loop(
     beat.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         let frame = tokio::select! {
-            changed = assignment.changed() => {
-                if changed.is_err() {
-                    return "closed by the leader";
-                }
-                assignment.borrow_and_update().clone()
-            }
+            Some(frame) = assignment.recv() => Some(frame),
             Ok(()) = may_run.changed() => {
                 let sent = *may_run.borrow_and_update();
                 sent.and_then(|sent| codec::encode(&ToAgent::MayRun(sent)).ok())
@@ -226,24 +223,5 @@ async fn send_loop(
         {
             return "agent disconnected";
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn chatty_agent_is_throttled() {
-        let now = Instant::now();
-        let mut heard_until = now;
-        let mut waits = |now, count: usize| -> Vec<Duration> {
-            (0..count).map(|_| wait(&mut heard_until, now)).collect()
-        };
-        let at_once = waits(now, 1_000);
-        assert!(at_once.iter().all(Duration::is_zero));
-        assert_eq!(waits(now, 100).last(), Some(&(100 * MESSAGE_COST)));
-        let later = now + 2 * BURST_ALLOWANCE;
-        assert_eq!(waits(later, 1), [Duration::ZERO]);
     }
 }

@@ -3,6 +3,9 @@
 //!
 //! If no manager is reachable, the agent keeps retrying and its containers keep running.
 
+mod reassembly;
+
+use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +15,7 @@ use swarmr_io::clock::Clock;
 use swarmr_net::fence::Moment;
 use swarmr_net::in_words;
 use swarmr_net::quic::{Connection, DialError, FramedReceiver, FramedSender, Pool, RefusalCode};
-use swarmr_protocol::session::{ToAgent, ToManager};
+use swarmr_protocol::session::{ToAgent, ToManager, shortened};
 use swarmr_protocol::{FRAME_BYTES_MAX, SESSION};
 use swarmr_spec::NodeId;
 use swarmr_state::ClusterVersion;
@@ -23,6 +26,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
+use self::reassembly::Reassembly;
 use crate::handle::Agent;
 use crate::node::clock_check::{ClockCheck, SAMPLES_MIN};
 
@@ -32,9 +36,13 @@ const HEARTBEAT: Duration = Duration::from_millis(250);
 const HEARTBEAT_OWN: Duration = Duration::from_millis(700);
 /// Interval between lease requests from a node that runs tasks of strict services.
 const LEASE_INTERVAL: Duration = Duration::from_secs(1);
-/// Time without a message after which another manager is tried. A leader sends one every 400 ms.
+/// Time without a message after which another manager is tried, plus four round trips. A leader
+/// sends one every 400 ms.
 const IDLE_TIMEOUT: Duration = Duration::from_millis(1_000);
+/// Deadline for connecting to a manager. It grows by this much, up to `DIAL_STEPS_MAX` times, after
+/// every round in which no manager answered, because distant managers need longer.
 const DIAL_DEADLINE: Duration = Duration::from_millis(700);
+const DIAL_STEPS_MAX: usize = 4;
 const RETRY_MIN: Duration = Duration::from_millis(30);
 const RETRY_MAX: Duration = Duration::from_secs(1);
 /// How long an unresponsive manager is skipped, if there are other managers. This gives the others
@@ -52,8 +60,8 @@ const CLOCK_INTERVAL: Duration = Duration::from_secs(10);
 const REMIND_EVERY: Duration = Duration::from_secs(1);
 /// Minimum interval between warnings about untrusted managers.
 const WARN_EVERY: Duration = Duration::from_secs(60);
-/// Maximum number of task reports in one message.
-const BATCH: usize = 500;
+/// Maximum number of task reports in one message. With the longest texts, they fill half a frame.
+const BATCH: usize = 250;
 /// Minimum interval between report messages. Reports that arrive in between are batched, because
 /// managers throttle a node that sends too many messages.
 const GATHER: Duration = Duration::from_millis(10);
@@ -77,6 +85,8 @@ pub struct SessionConfig {
 /// Why a session ended.
 enum End {
     Redirected(Option<ManagerAddr>),
+    /// The manager could not be dialled.
+    Unreachable,
     Lost,
     Removed,
     /// This node does not trust the manager's certificate.
@@ -92,7 +102,10 @@ pub async fn run(config: SessionConfig, stop: CancellationToken) {
     let mut next: Option<ManagerAddr> = None;
     let mut silent: Option<(NodeId, Instant)> = None;
     let mut warned: Option<Instant> = None;
+    let mut failed_dials = 0;
     while !stop.is_cancelled() {
+        let rounds = failed_dials / config.managers.borrow().len().max(1);
+        let deadline = DIAL_DEADLINE * (1 + rounds.min(DIAL_STEPS_MAX) as u32);
         let skipped = silent
             .filter(|(_, since)| since.elapsed() < SKIP_DURATION)
             .map(|(node, _)| node);
@@ -104,9 +117,15 @@ pub async fn run(config: SessionConfig, stop: CancellationToken) {
             None => End::Lost,
             Some(manager) => tokio::select! {
                 () = stop.cancelled() => return,
-                end = run_session(&config, manager) => end,
+                end = run_session(&config, manager, deadline) => end,
             },
         };
+        match end {
+            End::Unreachable => failed_dials += 1,
+            // The leader may be further away than the manager that named it.
+            End::Redirected(_) => {}
+            _ => failed_dials = 0,
+        }
         if began.elapsed() > RETRY_MAX {
             pause = RETRY_MIN;
         }
@@ -144,7 +163,7 @@ pub async fn run(config: SessionConfig, stop: CancellationToken) {
                 turn += 1;
                 pause
             }
-            End::Lost | End::Distrusted(_) => {
+            End::Unreachable | End::Lost | End::Distrusted(_) => {
                 silent = manager.map(|manager| (manager.node, Instant::now()));
                 turn += 1;
                 pause
@@ -166,13 +185,12 @@ fn choose(managers: &[ManagerAddr], turn: usize, skipped: Option<NodeId>) -> Opt
     others.next().or(managers.first())
 }
 
-async fn run_session(config: &SessionConfig, manager: &ManagerAddr) -> End {
-    let connection = match dial(&config.pool, manager.node, &manager.addr).await {
+async fn run_session(config: &SessionConfig, manager: &ManagerAddr, deadline: Duration) -> End {
+    let connection = match dial(&config.pool, manager, deadline).await {
         Ok(connection) => connection,
         Err(end) => return end,
     };
-    let Ok(Ok(stream)) = timeout(DIAL_DEADLINE, connection.open_framed(FRAME_BYTES_MAX)).await
-    else {
+    let Ok(Ok(stream)) = timeout(deadline, connection.open_framed(FRAME_BYTES_MAX)).await else {
         return End::Lost;
     };
     let (mut sender, receiver) = stream.split();
@@ -184,22 +202,14 @@ async fn run_session(config: &SessionConfig, manager: &ManagerAddr) -> End {
         is_twin: false,
     };
     // Send every task's status, because an earlier leader may not have committed what it received.
-    let known = config.agent.full_report();
+    let unsent = config.agent.full_report().into();
     if send_message(&mut sender, &hello).await.is_none() {
         return End::Lost;
-    }
-    for reports in known.chunks(BATCH) {
-        if send_message(&mut sender, &ToManager::Reports(reports.to_vec()))
-            .await
-            .is_none()
-        {
-            return End::Lost;
-        }
     }
     tracing::debug!(manager = %manager.node, "session opened");
     tokio::select! {
         end = receive_loop(config, receiver) => end,
-        () = send_loop(config, manager.node, &mut sender) => End::Lost,
+        () = send_loop(config, manager.node, &mut sender, unsent) => End::Lost,
         // Only a session's first message carries this node's address, so a new address needs a new
         // session.
         Ok(()) = advertised.changed() => {
@@ -209,10 +219,10 @@ async fn run_session(config: &SessionConfig, manager: &ManagerAddr) -> End {
     }
 }
 
-async fn dial(pool: &Pool, node: NodeId, addr: &str) -> Result<Connection, End> {
-    let id = node.to_string();
-    pool.set_address(&id, addr);
-    match pool.get(&id, SESSION, DIAL_DEADLINE).await {
+async fn dial(pool: &Pool, manager: &ManagerAddr, deadline: Duration) -> Result<Connection, End> {
+    let (node, id) = (manager.node, manager.node.to_string());
+    pool.set_address(&id, manager.addr.as_str());
+    match pool.get(&id, SESSION, deadline).await {
         Ok(connection) => Ok(connection),
         // Any member may open a session, so a refusal means that this node was removed.
         Err(DialError::Refused {
@@ -222,7 +232,7 @@ async fn dial(pool: &Pool, node: NodeId, addr: &str) -> Result<Connection, End> 
         Err(error @ DialError::NotTrusted { .. }) => Err(End::Distrusted(in_words(&error))),
         Err(error) => {
             tracing::debug!(manager = %node, %error, "cannot connect to a manager");
-            Err(End::Lost)
+            Err(End::Unreachable)
         }
     }
 }
@@ -234,8 +244,10 @@ async fn send_message(sender: &mut FramedSender, message: &ToManager) -> Option<
 
 async fn receive_loop(config: &SessionConfig, mut receiver: FramedReceiver) -> End {
     let mut clocks = ClockCheck::default();
+    let mut reassembly = Reassembly::default();
     loop {
-        let Ok(Ok(Some(frame))) = timeout(IDLE_TIMEOUT, receiver.recv()).await else {
+        let idle = IDLE_TIMEOUT + 4 * receiver.connection().rtt();
+        let Ok(Ok(Some(frame))) = timeout(idle, receiver.recv()).await else {
             return End::Lost;
         };
         match codec::decode::<ToAgent>(&frame) {
@@ -250,22 +262,24 @@ async fn receive_loop(config: &SessionConfig, mut receiver: FramedReceiver) -> E
                     condition.clock_ahead = clocks.verdict(condition.clock_ahead);
                 });
             }
-            Ok(ToAgent::Assign(assignment)) if has_stale_term(&config.agent, &assignment) => {
-                tracing::warn!("ignoring an assignment from a manager with a stale term");
-                return End::Lost;
-            }
             Ok(ToAgent::Assign(assignment)) => {
-                config.managers.send_if_modified(|managers| {
-                    let news = !assignment.managers.is_empty() && *managers != assignment.managers;
-                    if news {
-                        managers.clone_from(&assignment.managers);
+                if !deliver(config, *assignment) {
+                    return End::Lost;
+                }
+            }
+            Ok(ToAgent::AssignChunk { bytes, is_last }) => {
+                match reassembly.add(&bytes, is_last).await {
+                    Ok(None) => {}
+                    Ok(Some(assignment)) => {
+                        if !deliver(config, assignment) {
+                            return End::Lost;
+                        }
                     }
-                    news
-                });
-                config
-                    .assigned
-                    .send_replace(Some(Arc::new((*assignment).clone())));
-                config.agent.assign(*assignment);
+                    Err(error) => {
+                        tracing::warn!(error, "cannot read an assignment; reconnecting");
+                        return End::Lost;
+                    }
+                }
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot decode a message from the leader: upgrade this node");
@@ -273,6 +287,25 @@ async fn receive_loop(config: &SessionConfig, mut receiver: FramedReceiver) -> E
             }
         }
     }
+}
+
+/// Passes an assignment to the agent. Returns `false` if it comes from a deposed leader.
+fn deliver(config: &SessionConfig, assignment: Assignment) -> bool {
+    if has_stale_term(&config.agent, &assignment) {
+        tracing::warn!("ignoring an assignment from a manager with a stale term");
+        return false;
+    }
+    config.managers.send_if_modified(|managers| {
+        let news = !assignment.managers.is_empty() && *managers != assignment.managers;
+        if news {
+            managers.clone_from(&assignment.managers);
+        }
+        news
+    });
+    let shared = Arc::new(assignment.clone());
+    config.assigned.send_replace(Some(shared));
+    config.agent.assign(assignment);
+    true
 }
 
 /// Returns whether the cluster version supports requests for the leader's time.
@@ -288,7 +321,12 @@ fn has_stale_term(agent: &Agent, assignment: &Assignment) -> bool {
 }
 
 /// Sends task reports, confirmations of applied assignments and heartbeats to the leader.
-async fn send_loop(config: &SessionConfig, leader: NodeId, sender: &mut FramedSender) {
+async fn send_loop(
+    config: &SessionConfig,
+    leader: NodeId,
+    sender: &mut FramedSender,
+    mut unsent: VecDeque<TaskReport>,
+) {
     let mut applied = config.agent.applied();
     let mut descriptions = config.agent.descriptions();
     let mut beat = tokio::time::interval(match leader == config.agent.node() {
@@ -309,9 +347,14 @@ async fn send_loop(config: &SessionConfig, leader: NodeId, sender: &mut FramedSe
     let mut gathered = Instant::now();
     loop {
         let message = tokio::select! {
-            reports = reports_after(&config.agent, gathered) => {
+            reports = reports_after(&config.agent, gathered), if unsent.is_empty() => {
                 gathered = Instant::now() + GATHER;
-                ToManager::Reports(reports)
+                unsent = reports.into();
+                continue;
+            }
+            () = std::future::ready(()), if !unsent.is_empty() => {
+                let batch = unsent.drain(..unsent.len().min(BATCH));
+                ToManager::Reports(batch.map(shortened).collect())
             }
             changed = applied.changed() => {
                 if changed.is_err() {

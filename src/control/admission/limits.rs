@@ -1,0 +1,351 @@
+//! Limits on the size of specs and on the number of objects, which keep every accepted state small
+//! enough to be scheduled, listed and backed up. `docs/limits.md` lists them for users.
+//!
+//! A write is refused only if it ends above a limit and makes that excess worse, so objects that an
+//! earlier release stored can still be updated, shrunk and removed. Totals are checked against the
+//! local state, so concurrent writes can overshoot them slightly.
+
+use serde::Serialize;
+use swarmr_spec::json_size::JsonSize;
+use swarmr_spec::service::PublishMode;
+use swarmr_spec::validate::Problem;
+use swarmr_spec::{ServiceId, ServiceSpec};
+use swarmr_state::command::ServiceChange;
+use swarmr_state::encoding::codec;
+use swarmr_state::store::service_index::Footprint;
+use swarmr_state::{FileSpec, Op, State};
+
+use super::{AdmissionError, require_none};
+
+pub const SERVICE_SPEC_BYTES: u64 = 2 << 20;
+/// Applies to all other specs, and to the labels of secrets and configs.
+pub const OTHER_SPEC_BYTES: u64 = 256 << 10;
+/// Levels of nested objects and lists. Docker's own fields need 8.
+pub const SPEC_DEPTH: u64 = 32;
+/// Entries in any one list or map, such as a service's ports, variables or labels.
+pub const SPEC_ENTRIES: u64 = 16_384;
+pub const NETWORKS_PER_SERVICE: u64 = 256;
+/// A service's routing mesh ports times its tasks. Every node keeps an entry for each pair.
+pub const MESH_BACKENDS_PER_SERVICE: u64 = 1_000_000;
+
+/// The limits on the cluster as a whole.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ClusterLimits {
+    pub services: u64,
+    /// Requested tasks, not counting those that have finished.
+    pub tasks: u64,
+    pub ports: u64,
+    pub service_spec_bytes: u64,
+    pub networks: u64,
+    /// Secrets and configs together.
+    pub files: u64,
+    pub file_bytes: u64,
+    pub clients: u64,
+    pub registries: u64,
+}
+
+pub const CLUSTER: ClusterLimits = ClusterLimits {
+    services: 20_000,
+    tasks: 500_000,
+    ports: 100_000,
+    service_spec_bytes: 256 << 20,
+    networks: 5_000,
+    files: 500_000,
+    file_bytes: 1 << 30,
+    clients: 10_000,
+    registries: 1_000,
+};
+
+/// How much one update may add to a size that was already above its limit. This lets an oversized
+/// service be scaled or get a new image.
+const OVERSIZE_GROWTH_BYTES: u64 = 4 << 10;
+
+/// Checks a service spec by itself. `stored` is the spec that it replaces. Front ends call this
+/// before validation, whose cost these limits bound.
+pub fn check_service_spec(
+    spec: &ServiceSpec,
+    stored: Option<&ServiceSpec>,
+) -> Result<(), AdmissionError> {
+    let mut excess = Excess::default();
+    excess.document("Spec", spec, stored, SERVICE_SPEC_BYTES);
+    let networks = |spec: &ServiceSpec| spec.networks().len() as u64;
+    excess.count(
+        "TaskTemplate.Networks",
+        (stored.map_or(0, networks), networks(spec)),
+        (NETWORKS_PER_SERVICE, "networks per service"),
+        "attach the service to fewer networks",
+    );
+    require_none("service", excess.0)
+}
+
+/// Checks the spec of another kind of object. `stored` is the spec that it replaces.
+pub fn check_spec<T: Serialize>(
+    kind: &'static str,
+    spec: &T,
+    stored: Option<&T>,
+) -> Result<(), AdmissionError> {
+    let mut excess = Excess::default();
+    excess.document("Spec", spec, stored, OTHER_SPEC_BYTES);
+    require_none(kind, excess.0)
+}
+
+/// Checks an operation against all limits.
+pub fn check(op: &Op, state: &State, limits: &ClusterLimits) -> Result<(), AdmissionError> {
+    let networks = || state.networks().len() + state.local_networks().len();
+    match op {
+        Op::CreateService { id, spec, .. } => check_service(*id, spec, state, limits),
+        Op::UpdateService { id, change, .. } => match &**change {
+            ServiceChange::Spec(spec) => check_service(*id, spec, state, limits),
+            ServiceChange::RollBack => Ok(()),
+        },
+        Op::CreateNetwork { spec, .. } => {
+            check_spec("network", &**spec, None)?;
+            check_one_more(
+                "network",
+                networks(),
+                (limits.networks, "networks per cluster"),
+            )
+        }
+        Op::CreateLocalNetwork { spec, .. } => {
+            check_spec("network", &**spec, None)?;
+            check_one_more(
+                "network",
+                networks(),
+                (limits.networks, "networks per cluster"),
+            )
+        }
+        Op::CreateConfig { spec, .. } => check_new_file(&**spec, None, state, limits),
+        Op::CreateSecret { spec, .. } => check_new_file(&**spec, None, state, limits),
+        Op::RenewConfig { former, spec, .. } => check_new_file(
+            &**spec,
+            state.config(*former).map(|it| &it.spec),
+            state,
+            limits,
+        ),
+        Op::RenewSecret { former, spec, .. } => check_new_file(
+            &**spec,
+            state.secret(*former).map(|it| &it.spec),
+            state,
+            limits,
+        ),
+        Op::UpdateConfig { id, spec, .. } => {
+            check_labels(&**spec, state.config(*id).map(|it| &it.spec))
+        }
+        Op::UpdateSecret { id, spec, .. } => {
+            check_labels(&**spec, state.secret(*id).map(|it| &it.spec))
+        }
+        Op::UpdateNode { id, spec, .. } => {
+            check_spec("node", spec, state.node(*id).map(|it| &it.spec))
+        }
+        Op::UpdateCluster { spec, .. } | Op::ChangeRoot { spec, .. } => {
+            check_spec("cluster", &**spec, state.cluster().map(|it| &it.spec))
+        }
+        Op::CreateWebhook { .. } => check_request_size("webhook", op),
+        Op::ChangeVolume { .. } => check_request_size("volume", op),
+        Op::CreateClient { .. } => {
+            check_request_size("client", op)?;
+            let clients = state.clients().len();
+            check_one_more("client", clients, (limits.clients, "clients per cluster"))
+        }
+        Op::SetRegistry { name, .. } => {
+            check_request_size("registry", op)?;
+            let others = state.registries().filter(|it| it.name != *name).count();
+            check_one_more(
+                "registry",
+                others,
+                (limits.registries, "registries per cluster"),
+            )
+        }
+        _ => Ok(()),
+    }
+}
+
+fn check_service(
+    id: ServiceId,
+    spec: &ServiceSpec,
+    state: &State,
+    limits: &ClusterLimits,
+) -> Result<(), AdmissionError> {
+    let stored = state.service(id).map(|it| &*it.spec);
+    check_service_spec(spec, stored)?;
+    if stored.is_none() {
+        let services = state.services().len();
+        check_one_more(
+            "service",
+            services,
+            (limits.services, "services per cluster"),
+        )?;
+    }
+    let (old, new) = (state.footprint(id), Footprint::of(spec));
+    let before = state.total_footprint();
+    let (after, nodes) = (before.replacing(old, new), state.nodes().len());
+    let backends = |spec: &ServiceSpec, footprint: Footprint| {
+        let ports = spec.ports().iter();
+        let meshed = ports.filter(|it| it.publish_mode == PublishMode::Ingress);
+        meshed.count() as u64 * footprint.tasks(nodes)
+    };
+    let mut excess = Excess::default();
+    excess.count(
+        "EndpointSpec.Ports",
+        (
+            stored.map_or(0, |it| backends(it, old)),
+            backends(spec, new),
+        ),
+        (
+            MESH_BACKENDS_PER_SERVICE,
+            "routing mesh ports times tasks per service",
+        ),
+        "publish fewer ports, or use mode=host",
+    );
+    excess.count(
+        "Mode",
+        (before.tasks(nodes), after.tasks(nodes)),
+        (limits.tasks, "tasks per cluster"),
+        "use fewer replicas, or scale down or remove another service",
+    );
+    excess.count(
+        "EndpointSpec.Ports",
+        (before.ports, after.ports),
+        (limits.ports, "published ports per cluster"),
+        "publish fewer ports, or remove another service",
+    );
+    excess.bytes(
+        "Spec",
+        (before.spec_bytes, after.spec_bytes),
+        (limits.service_spec_bytes, "for all service specs together"),
+        "move large values into configs, or remove another service",
+    );
+    require_none("service", excess.0)
+}
+
+/// Checks a new secret or config, or a new version of `former`.
+fn check_new_file<S: FileSpec>(
+    spec: &S,
+    former: Option<&S>,
+    state: &State,
+    limits: &ClusterLimits,
+) -> Result<(), AdmissionError> {
+    check_labels(spec, former)?;
+    let limit = (limits.files, "secrets and configs per cluster");
+    check_one_more(S::KIND.word(), state.file_count(), limit)?;
+    let mut excess = Excess::default();
+    let before = state.file_bytes() as u64;
+    excess.bytes(
+        "Data",
+        (before.min(limits.file_bytes), before + spec.size() as u64),
+        (limits.file_bytes, "for all secrets and configs together"),
+        "remove secrets or configs that are no longer used",
+    );
+    require_none(S::KIND.word(), excess.0)
+}
+
+fn check_labels<S: FileSpec>(spec: &S, stored: Option<&S>) -> Result<(), AdmissionError> {
+    let mut excess = Excess::default();
+    excess.document(
+        "Labels",
+        spec.labels(),
+        stored.map(S::labels),
+        OTHER_SPEC_BYTES,
+    );
+    require_none(S::KIND.word(), excess.0)
+}
+
+/// Limits an operation that has no JSON spec, by its size in the log.
+fn check_request_size(kind: &'static str, op: &Op) -> Result<(), AdmissionError> {
+    let bytes = codec::encode(op).map_or(0, |it| it.len() as u64);
+    let mut excess = Excess::default();
+    let limit = (OTHER_SPEC_BYTES, "for this kind of request");
+    excess.bytes("Request", (0, bytes), limit, "use shorter values");
+    require_none(kind, excess.0)
+}
+
+fn check_one_more(
+    kind: &'static str,
+    count: usize,
+    (limit, unit): (u64, &str),
+) -> Result<(), AdmissionError> {
+    match (count as u64) < limit {
+        true => Ok(()),
+        false => Err(AdmissionError::Refused(format!(
+            "cannot create the {kind}: the limit is {limit} {unit}; remove some that are no longer used"
+        ))),
+    }
+}
+
+/// The limits that a write exceeds. Each method takes the value before and after the write, and the
+/// limit with a description of what it applies to.
+#[derive(Default)]
+struct Excess(Vec<Problem>);
+
+impl Excess {
+    fn document<T: Serialize>(&mut self, field: &str, new: &T, stored: Option<&T>, bytes_max: u64) {
+        let (old, new) = (
+            stored.map(JsonSize::of).unwrap_or_default(),
+            JsonSize::of(new),
+        );
+        let pair = |of: fn(JsonSize) -> usize| (of(old) as u64, of(new) as u64);
+        self.bytes(
+            field,
+            pair(|it| it.bytes),
+            (bytes_max, "as JSON"),
+            "move large values into a config",
+        );
+        self.count(
+            field,
+            pair(|it| it.depth),
+            (SPEC_DEPTH, "levels of nesting"),
+            "remove the deeply nested field",
+        );
+        self.count(
+            field,
+            pair(|it| it.entries),
+            (SPEC_ENTRIES, "entries in one list or map"),
+            "use fewer ports, labels, variables or other entries",
+        );
+    }
+
+    fn count(
+        &mut self,
+        field: &str,
+        (old, new): (u64, u64),
+        (limit, unit): (u64, &str),
+        fix: &str,
+    ) {
+        if new > limit.max(old) {
+            self.add(
+                field,
+                new.to_string(),
+                format!("the limit is {limit} {unit}"),
+                fix,
+            );
+        }
+    }
+
+    fn bytes(&mut self, field: &str, (old, new): (u64, u64), (limit, of): (u64, &str), fix: &str) {
+        let allowed = match old > limit {
+            true => old + OVERSIZE_GROWTH_BYTES,
+            false => limit,
+        };
+        if new > allowed {
+            let limit = match limit >> 20 {
+                0 => format!("{} KiB", limit >> 10),
+                mib => format!("{mib} MiB"),
+            };
+            self.add(
+                field,
+                format!("{new} bytes"),
+                format!("the limit is {limit} {of}"),
+                fix,
+            );
+        }
+    }
+
+    fn add(&mut self, field: &str, got: String, allowed: String, fix: &str) {
+        self.0.push(Problem {
+            field: field.to_owned(),
+            got,
+            allowed,
+            fix: fix.to_owned(),
+        });
+    }
+}

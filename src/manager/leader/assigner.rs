@@ -1,0 +1,103 @@
+//! Computes the nodes' assignments when the state changes, and queues those that differ.
+
+use std::time::Duration;
+
+use swarmr_io::rate_limit::RateLimit;
+use swarmr_state::State;
+use swarmr_state::assignment::{SharedParts, Stamp};
+use tokio::time::Instant;
+
+use super::draining::Draining;
+use super::sessions::Sessions;
+
+/// What a pass is charged for each task and service. The cost of a pass, here and on the agents,
+/// grows with the cluster. Spacing passes in proportion keeps the total cost of a stream of writes
+/// linear: under constant change, 1,000 tasks allow a pass every 5 ms and 100,000 every 500 ms.
+const COST_PER_OBJECT: Duration = Duration::from_micros(5);
+/// The cost that is admitted without delay after a quiet period.
+const BURST: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(super) struct Assigner {
+    /// The stamp of the last pass.
+    stamp: Stamp,
+    /// The log index of the state in the last pass.
+    index: u64,
+    /// Whether a pass is needed for a reason other than a state change.
+    is_requested: bool,
+    /// Whether a node has applied an assignment since the draining tasks were last checked.
+    has_confirmations: bool,
+    shared: SharedParts,
+    draining: Draining,
+    rate: RateLimit,
+    not_before: Instant,
+}
+
+impl Assigner {
+    pub(super) fn new(term: u64) -> Self {
+        let now = Instant::now();
+        Self {
+            stamp: Stamp { term, revision: 0 },
+            index: 0,
+            is_requested: true,
+            has_confirmations: false,
+            shared: SharedParts::default(),
+            draining: Draining::default(),
+            rate: RateLimit::new(BURST, now),
+            not_before: now,
+        }
+    }
+
+    /// Requests a pass although the state has not changed, because a node has connected.
+    pub(super) const fn request(&mut self) {
+        self.is_requested = true;
+    }
+
+    /// Records that a node has applied an assignment.
+    pub(super) const fn confirmed(&mut self) {
+        self.has_confirmations = true;
+    }
+
+    /// Runs a pass if one is needed and allowed. Returns when to call again if nothing changes.
+    pub(super) fn run(&mut self, state: &State, sessions: &mut Sessions) -> Option<Instant> {
+        if std::mem::take(&mut self.has_confirmations) || self.draining.is_due() {
+            self.is_requested |= self.draining.confirm(state, sessions);
+        }
+        if self.is_requested || state.touched().assignments() > self.index {
+            let now = Instant::now();
+            if now < self.not_before {
+                return Some(self.not_before);
+            }
+            self.pass(state, sessions);
+            let objects = state.task_count() + state.services().len();
+            let cost = COST_PER_OBJECT * u32::try_from(objects).unwrap_or(u32::MAX);
+            self.not_before = now + self.rate.charge(cost, now);
+        }
+        self.draining.next_deadline()
+    }
+
+    fn pass(&mut self, state: &State, sessions: &mut Sessions) {
+        self.is_requested = false;
+        if std::mem::replace(&mut self.index, state.index()) != state.index() {
+            self.shared = self.shared.updated(state);
+        }
+        self.stamp.revision += 1;
+        self.draining.note(state, self.stamp);
+        loop {
+            let drained = self.draining.drained();
+            for node in sessions.nodes() {
+                match state.assignment_parts(node, self.stamp, &drained, &self.shared) {
+                    Some(assignment) => sessions.assign(node, assignment),
+                    // The node was removed from the cluster, and is notified when it reconnects.
+                    None => sessions.drop_node(node),
+                }
+            }
+            // A task can finish draining at once, because nodes that never had it as a backend have
+            // nothing to confirm. Assignments are then computed again.
+            if !self.draining.confirm(state, sessions) {
+                break;
+            }
+            self.stamp.revision += 1;
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! Tracks the leader's loops whose attempts keep failing, for `swarmr status` and alerts.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::panic::AssertUnwindSafe;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use swarmr_protocol::status::FailingLoop;
+use tokio::time::Instant;
+
+/// Failures are not reported before this time, because retries end most of them.
+const REPORT_AFTER: Duration = Duration::from_secs(5);
+
+/// The activities whose last attempt failed. Clones share the list.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Failures(Arc<Mutex<BTreeMap<String, Failure>>>);
+
+#[derive(Debug)]
+struct Failure {
+    since: Instant,
+    error: String,
+}
+
+impl Failures {
+    /// Records a failed attempt. `activity` completes the phrase "the leader keeps failing at".
+    pub(crate) fn failed(&self, activity: &str, error: impl Display) {
+        let error = error.to_string();
+        tracing::debug!(activity, error, "attempt failed");
+        let mut failures = self.lock();
+        let since = failures
+            .get(activity)
+            .map_or_else(Instant::now, |it| it.since);
+        failures.insert(activity.to_owned(), Failure { since, error });
+    }
+
+    /// Records that an activity has succeeded, or is no longer needed.
+    pub(crate) fn clear(&self, activity: &str) {
+        self.lock().remove(activity);
+    }
+
+    /// Returns the activities that have been failing for a while at `now`.
+    pub(crate) fn lasting(&self, now: Instant) -> Vec<FailingLoop> {
+        let failures = self.lock();
+        let all = failures.iter().map(|(activity, failure)| FailingLoop {
+            activity: activity.clone(),
+            error: failure.error.clone(),
+            failing_for: now.duration_since(failure.since),
+        });
+        all.filter(|it| it.failing_for >= REPORT_AFTER).collect()
+    }
+
+    /// Runs a loop, and records a panic as a failure that lasts for the rest of the term.
+    pub(super) async fn watch(self, activity: &'static str, work: impl Future<Output = ()>) {
+        if AssertUnwindSafe(work).catch_unwind().await.is_err() {
+            tracing::error!(activity, "a loop of the leader panicked");
+            self.failed(
+                activity,
+                "it stopped after an internal error; restart this manager's daemon",
+            );
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Failure>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_is_reported_with_its_latest_error_from_when_it_lasts_until_it_ends() {
+        let failures = Failures::default();
+        let start = Instant::now();
+        failures.failed("scheduling", "first");
+        failures.failed("scheduling", "second");
+        assert_eq!(failures.lasting(start), []);
+        let later = Instant::now() + REPORT_AFTER;
+        let errors: Vec<_> = failures
+            .lasting(later)
+            .into_iter()
+            .map(|it| it.error)
+            .collect();
+        assert_eq!(errors, ["second"]);
+        failures.clear("scheduling");
+        assert_eq!(failures.lasting(later), []);
+    }
+
+    #[tokio::test]
+    async fn a_loop_that_panics_is_reported() {
+        let failures = Failures::default();
+        let work = async { panic!("a bug") };
+        failures.clone().watch("autoscaling", work).await;
+        let lasting = failures.lasting(Instant::now() + REPORT_AFTER);
+        assert_eq!(lasting[0].activity, "autoscaling");
+    }
+}

@@ -1,0 +1,103 @@
+//! Turns a node's assignments into the frames of its session.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use swarmr_protocol::session::ToAgent;
+use swarmr_protocol::{ASSIGNMENT_BYTES_MAX, FRAME_BYTES_MAX};
+use swarmr_spec::NodeId;
+use swarmr_state::ClusterVersion;
+use swarmr_state::assignment::{AssignmentDelta, AssignmentParts};
+use swarmr_state::encoding::codec;
+use tokio::sync::{mpsc, watch};
+
+use crate::leader::LeaderHandle;
+
+/// Small enough that a slow link delivers a frame well within the agent's idle timeout, and that
+/// lease grants can be sent in between.
+const CHUNK_BYTES: usize = 32 << 10;
+
+/// Returns the name under which failures to send a node its assignment are reported.
+pub(super) fn activity(node: NodeId) -> String {
+    format!("sending tasks to node {node}")
+}
+
+/// Sends `frames` the node's newest assignment whenever the previous one has been taken. `level` is
+/// the newest that the agent supports. Returns when the leader closes the session.
+pub(super) async fn stream(
+    (node, level): (NodeId, ClusterVersion),
+    mut assignments: watch::Receiver<Option<Arc<AssignmentParts>>>,
+    frames: mpsc::Sender<Bytes>,
+    leader: &LeaderHandle,
+) {
+    let mut sent: Option<Arc<AssignmentParts>> = None;
+    while assignments.changed().await.is_ok() {
+        let Some(newest) = assignments.borrow_and_update().clone() else {
+            continue;
+        };
+        let (old, new) = (sent.clone(), newest.clone());
+        let encoded = leader
+            .limits
+            .offload(move || match level >= ClusterVersion::THIRD {
+                true => chunks(old.as_deref(), &new),
+                false => whole(&new).map(|frame| vec![frame]),
+            });
+        let encoded = encoded.await;
+        match encoded.unwrap_or_else(|| Err("internal error".to_owned())) {
+            Ok(encoded) => {
+                leader.failures.clear(&activity(node));
+                sent = Some(newest);
+                for frame in encoded {
+                    if frames.send(frame).await.is_err() {
+                        return;
+                    }
+                }
+            }
+            Err(error) => leader.failures.failed(&activity(node), error),
+        }
+    }
+}
+
+fn chunks(old: Option<&AssignmentParts>, new: &AssignmentParts) -> Result<Vec<Bytes>, String> {
+    let delta = codec::encode(&AssignmentDelta::between(old, new));
+    let mut rest = Bytes::from(delta.map_err(|error| error.to_string())?);
+    if rest.len() > ASSIGNMENT_BYTES_MAX {
+        return Err(too_large(
+            rest.len(),
+            ASSIGNMENT_BYTES_MAX,
+            "move services off that node",
+        ));
+    }
+    let mut frames = Vec::new();
+    while !rest.is_empty() {
+        let bytes = rest.split_to(rest.len().min(CHUNK_BYTES));
+        let is_last = rest.is_empty();
+        frames.push(frame(&ToAgent::AssignChunk { bytes, is_last })?);
+    }
+    Ok(frames)
+}
+
+/// Encodes an assignment for an agent that does not support differences.
+fn whole(assignment: &AssignmentParts) -> Result<Bytes, String> {
+    let frame = frame(&ToAgent::Assign(Box::new(
+        assignment.clone().into_assignment(),
+    )))?;
+    match frame.len() > FRAME_BYTES_MAX {
+        true => Err(too_large(
+            frame.len(),
+            FRAME_BYTES_MAX,
+            "upgrade swarmr on that node",
+        )),
+        false => Ok(frame),
+    }
+}
+
+fn frame(message: &ToAgent) -> Result<Bytes, String> {
+    let encoded = codec::encode(message).map_err(|error| error.to_string());
+    encoded.map(Bytes::from)
+}
+
+fn too_large(bytes: usize, limit: usize, fix: &str) -> String {
+    let (mib, limit) = (bytes >> 20, limit >> 20);
+    format!("its assignment of {mib} MiB exceeds the limit of {limit} MiB: {fix}")
+}

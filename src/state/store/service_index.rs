@@ -1,0 +1,145 @@
+//! Indexes and totals over all services, so that writing one service does not scan the others.
+
+use imbl::{OrdMap, OrdSet};
+use swarmr_spec::json_size::JsonSize;
+use swarmr_spec::service::Protocol;
+use swarmr_spec::{Mode, NetworkId, ServiceId, ServiceSpec};
+
+use crate::State;
+use crate::objects::service::Service;
+
+/// How much one service, or all services together, count against the cluster's limits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Footprint {
+    /// The size of the current spec as JSON.
+    pub spec_bytes: u64,
+    /// The requested replicas. For an autoscaled service, the maximum.
+    pub replicas: u64,
+    /// The number of tasks on every node: 1 for a global service.
+    pub tasks_per_node: u64,
+    pub ports: u64,
+}
+
+impl Footprint {
+    pub fn of(spec: &ServiceSpec) -> Self {
+        let autoscaled = spec.autoscale().map(|it| it.widest().max);
+        let (replicas, tasks_per_node) = match &spec.mode {
+            Mode::Replicated(_) => (autoscaled.or(spec.replicas()).unwrap_or(1), 0),
+            Mode::ReplicatedJob(job) => (job.max_concurrent(), 0),
+            Mode::Global(_) | Mode::GlobalJob(_) => (0, 1),
+        };
+        Self {
+            spec_bytes: JsonSize::of(spec).bytes as u64,
+            // Clamped so that the totals cannot overflow, whatever is stored.
+            replicas: replicas.min(u32::MAX.into()),
+            tasks_per_node,
+            ports: spec.ports().len() as u64,
+        }
+    }
+
+    /// Returns the number of concurrent tasks in a cluster of `nodes` nodes.
+    pub const fn tasks(&self, nodes: usize) -> u64 {
+        self.replicas + self.tasks_per_node * nodes as u64
+    }
+
+    /// Returns this total with one service's footprint changed from `old` to `new`.
+    #[must_use]
+    pub const fn replacing(self, old: Self, new: Self) -> Self {
+        Self {
+            spec_bytes: self.spec_bytes + new.spec_bytes - old.spec_bytes,
+            replicas: self.replicas + new.replicas - old.replicas,
+            tasks_per_node: self.tasks_per_node + new.tasks_per_node - old.tasks_per_node,
+            ports: self.ports + new.ports - old.ports,
+        }
+    }
+}
+
+/// Derived from the table of services, and never stored.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct ServiceIndex {
+    /// Each published port with the services that publish it.
+    ports: OrdSet<(Protocol, u16, ServiceId)>,
+    /// Each network of the routing mesh with the services that are reached through it.
+    meshed: OrdSet<(NetworkId, ServiceId)>,
+    entries: OrdMap<ServiceId, Entry>,
+    total: Footprint,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+struct Entry {
+    footprint: Footprint,
+    mesh_network: Option<NetworkId>,
+}
+
+impl ServiceIndex {
+    /// Returns the services that publish a port, ordered by ID.
+    pub(crate) fn publishers(
+        &self,
+        protocol: Protocol,
+        port: u16,
+    ) -> impl Iterator<Item = ServiceId> {
+        let from = (protocol, port, ServiceId::from_bits(0));
+        self.ports
+            .range(from..)
+            .take_while(move |it| (it.0, it.1) == (protocol, port))
+            .map(|it| it.2)
+    }
+
+    /// Returns whether the routing mesh reaches some service's tasks through this network. If so,
+    /// every node needs a gateway address on it.
+    pub(crate) fn is_meshed(&self, network: NetworkId) -> bool {
+        let first = self.meshed.get_next(&(network, ServiceId::from_bits(0)));
+        first.is_some_and(|it| it.0 == network)
+    }
+}
+
+impl State {
+    /// Returns the footprint of all services together.
+    pub const fn total_footprint(&self) -> Footprint {
+        self.service_index.total
+    }
+
+    /// Returns a service's footprint, which is zero if the service does not exist.
+    pub fn footprint(&self, id: ServiceId) -> Footprint {
+        let entry = self.service_index.entries.get(&id);
+        entry.map(|it| it.footprint).unwrap_or_default()
+    }
+
+    /// Updates the index after a service was created, changed or removed. `former` is the service
+    /// before that write.
+    pub(crate) fn index_service(&mut self, id: ServiceId, former: Option<&Service>) {
+        let service = self.services.get(&id).cloned();
+        let new = service.as_deref().map(|service| Entry {
+            footprint: Footprint::of(&service.spec),
+            mesh_network: self.mesh_network(service),
+        });
+        let index = &mut self.service_index;
+        let old = match new {
+            Some(new) => index.entries.insert(id, new),
+            None => index.entries.remove(&id),
+        };
+        let (old, new) = (old.unwrap_or_default(), new.unwrap_or_default());
+        index.total = index.total.replacing(old.footprint, new.footprint);
+        if let Some(network) = old.mesh_network {
+            index.meshed.remove(&(network, id));
+        }
+        if let Some(network) = new.mesh_network {
+            index.meshed.insert((network, id));
+        }
+        for port in former.iter().flat_map(|it| &it.endpoint.ports) {
+            index
+                .ports
+                .remove(&(port.protocol, port.published_port, id));
+        }
+        for port in service.iter().flat_map(|it| &it.endpoint.ports) {
+            index.ports.insert((port.protocol, port.published_port, id));
+        }
+    }
+
+    pub(crate) fn rebuild_service_index(&mut self) {
+        self.service_index = ServiceIndex::default();
+        for id in self.services.clone().keys() {
+            self.index_service(*id, None);
+        }
+    }
+}

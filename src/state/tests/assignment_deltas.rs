@@ -1,0 +1,90 @@
+//! Assignments that are sent as differences.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::rules::create_network;
+use super::*;
+use crate::assignment::{AssignmentDelta, AssignmentParts, DeltaMismatch, SharedParts, Stamp};
+use crate::encoding::codec;
+use crate::objects::task::TaskState;
+
+/// Both ends of the nodes' sessions.
+#[derive(Default)]
+pub(super) struct Sessions {
+    shared: SharedParts,
+    /// For each node, the assignment that was sent last and the one that the node has built.
+    nodes: BTreeMap<NodeId, (AssignmentParts, AssignmentParts)>,
+}
+
+impl Sessions {
+    /// Sends every node its changes, and checks that it arrives at its complete assignment. Returns
+    /// the number of bytes sent.
+    pub(super) fn sync(&mut self, state: &State) -> usize {
+        self.shared = self.shared.updated(state);
+        let (stamp, drained) = (stamp(state), BTreeSet::new());
+        let mut sent_bytes = 0;
+        for node in state.nodes().map(|node| node.id) {
+            let Some(parts) = state.assignment_parts(node, stamp, &drained, &self.shared) else {
+                continue;
+            };
+            let (sent, built) = self.nodes.remove(&node).unzip();
+            let bytes = codec::encode(&AssignmentDelta::between(sent.as_ref(), &parts)).unwrap();
+            let delta: AssignmentDelta = codec::decode(&bytes).unwrap();
+            let built = delta.apply(built.as_ref()).unwrap();
+            let complete = built.clone().into_assignment();
+            for network in &complete.networks {
+                let expected = state.services_on(state.network(network.id).unwrap());
+                assert_eq!(network.services, expected);
+            }
+            assert_eq!(Some(complete), state.assignment(node, stamp, &drained));
+            self.nodes.insert(node, (parts, built));
+            sent_bytes += bytes.len();
+        }
+        sent_bytes
+    }
+}
+
+fn stamp(state: &State) -> Stamp {
+    Stamp {
+        term: 1,
+        revision: state.index(),
+    }
+}
+
+#[test]
+fn one_changed_task_costs_the_same_in_a_small_and_a_large_service() {
+    let cost = |replicas: u64| {
+        let mut log = Log::started();
+        create_network(&mut log, 2, "back", "10.9.0.0/16");
+        let mut spec = on_network(named("web"), 2);
+        spec.labels.insert("notes".to_owned(), "x".repeat(100_000));
+        log.create(1, spec);
+        for slot in 1..=replicas {
+            log.running(slot.into(), 1, slot);
+        }
+        let mut sessions = Sessions::default();
+        assert!(sessions.sync(&log.state) > 100_000);
+        log.report(task(2), TaskState::Failed);
+        sessions.sync(&log.state)
+    };
+    let (small, large) = (cost(3), cost(500));
+    assert!(small < 1_500, "{small} bytes");
+    // Only the numbers in the message are longer.
+    assert!(large < small + 30, "{small} and {large} bytes");
+}
+
+#[test]
+fn a_delta_applies_only_to_its_base() {
+    let mut log = Log::started();
+    let mut next = |id: u128| {
+        log.create(id, named(&format!("web{id}")));
+        let (state, shared) = (&log.state, SharedParts::default().updated(&log.state));
+        let parts = state.assignment_parts(node(1), stamp(state), &BTreeSet::new(), &shared);
+        parts.unwrap()
+    };
+    let (first, second, third) = (next(1), next(2), next(3));
+    let delta = AssignmentDelta::between(Some(&second), &third);
+    assert_eq!(delta.clone().apply(Some(&first)), Err(DeltaMismatch));
+    assert_eq!(delta.clone().apply(None), Err(DeltaMismatch));
+    assert_eq!(delta.apply(Some(&second)), Ok(third));
+}

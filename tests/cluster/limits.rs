@@ -1,0 +1,261 @@
+//! Tests of the limits on single objects and on workers, with real daemons. `tests/limits.rs` tests
+//! the limits on the cluster as a whole.
+
+use std::collections::BTreeSet;
+use std::fs;
+
+use anyhow::ensure;
+use serde_json::{Map, Value, json};
+use swarmr::message::AGENT_FRAME_BYTES_MAX;
+use swarmr::message::session::ToManager;
+use swarmr::state::assignment::Stamp;
+use swarmr::state::node::NodeDescription;
+use testhosts::http::{Api, Reply};
+use testhosts::{LocalNode, Output, eventually};
+
+use super::look::{SOON, cluster, converged, daemons, list, run, settled, text};
+use super::random::Random;
+use super::visitor::Visitor;
+
+/// A limit on one object.
+struct Limit {
+    /// The API path of its kind, such as `services`.
+    kind: &'static str,
+    /// The largest amount that is accepted.
+    most: usize,
+    /// The text with which a refusal names it.
+    named: &'static str,
+    /// Builds an object without a name, with this amount.
+    build: fn(usize) -> Value,
+}
+
+fn service(mut fields: Value) -> Value {
+    fields["TaskTemplate"]["ContainerSpec"]["Image"] = "web:1".into();
+    fields
+}
+
+fn padded(bytes: usize) -> Value {
+    json!({"notes": "x".repeat(bytes)})
+}
+
+fn ports(count: usize, first: usize, protocol: &str) -> Value {
+    let port = |it| json!({"TargetPort": it, "PublishedPort": it, "Protocol": protocol});
+    json!({"Ports": (first..first + count).map(port).collect::<Vec<_>>()})
+}
+
+/// Limits on sizes, whose amount is that of the padding. It is calibrated at run time.
+const SIZES: [Limit; 4] = [
+    Limit {
+        kind: "services",
+        most: 2 << 20,
+        named: "the limit is 2 MiB as JSON",
+        build: |bytes| service(json!({"Labels": padded(bytes)})),
+    },
+    Limit {
+        kind: "networks",
+        most: 256 << 10,
+        named: "the limit is 256 KiB as JSON",
+        build: |bytes| json!({"Driver": "overlay", "Labels": padded(bytes)}),
+    },
+    Limit {
+        kind: "configs",
+        most: 256 << 10,
+        named: "the limit is 256 KiB as JSON",
+        build: |bytes| json!({"Data": "eA==", "Labels": padded(bytes)}),
+    },
+    Limit {
+        kind: "secrets",
+        most: 256 << 10,
+        named: "the limit is 256 KiB as JSON",
+        build: |bytes| json!({"Data": "eA==", "Labels": padded(bytes)}),
+    },
+];
+
+const COUNTS: [Limit; 5] = [
+    Limit {
+        kind: "services",
+        most: 32,
+        named: "the limit is 32 levels of nesting",
+        build: |depth| {
+            // The spec, its task template and its container spec are the first three levels.
+            let deep = (3..depth).fold(json!(1), |inner, _| json!({"a": inner}));
+            service(json!({"TaskTemplate": {"ContainerSpec": {"Later": deep}}}))
+        },
+    },
+    Limit {
+        kind: "services",
+        most: 16_384,
+        named: "the limit is 16384 entries in one list or map",
+        build: |count| {
+            let labels: Map<_, _> = (0..count).map(|it| (format!("l{it}"), "".into())).collect();
+            service(json!({"Labels": labels}))
+        },
+    },
+    Limit {
+        kind: "services",
+        most: 16_384,
+        named: "the limit is 16384 entries in one list or map",
+        build: |count| service(json!({"EndpointSpec": ports(count, 10_000, "tcp")})),
+    },
+    Limit {
+        kind: "services",
+        most: 256,
+        named: "the limit is 256 networks per service",
+        build: |count| {
+            let networks: Vec<_> = (0..count)
+                .map(|it| json!({"Target": format!("n{it}")}))
+                .collect();
+            service(json!({"TaskTemplate": {"Networks": networks}}))
+        },
+    },
+    Limit {
+        kind: "services",
+        most: 100,
+        named: "the limit is 1000000 routing mesh ports times tasks per service",
+        build: |replicas| {
+            let mode = json!({"Replicated": {"Replicas": replicas}});
+            service(json!({"Mode": mode, "EndpointSpec": ports(10_000, 10_000, "udp")}))
+        },
+    },
+];
+
+fn create(api: &Api, limit: &Limit, name: &str, amount: usize) -> Reply {
+    let mut object = (limit.build)(amount);
+    object["Name"] = name.into();
+    let (path, body) = (format!("/{}/create", limit.kind), object.to_string());
+    api.send("POST", &path, "application/json", body.as_bytes())
+        .unwrap()
+}
+
+/// Creates an object that exceeds a limit, and returns the error.
+fn refusal(api: &Api, limit: &Limit, name: &str, amount: usize) -> String {
+    let reply = create(api, limit, name, amount);
+    let error = reply.text();
+    assert_eq!(reply.status, 400, "{name} with {amount}: {error}");
+    assert!(error.contains(limit.named), "{name} with {amount}: {error}");
+    error
+}
+
+/// Returns the padding with which an object has exactly the maximum size.
+fn largest_padding(api: &Api, limit: &Limit, name: &str) -> usize {
+    let error = refusal(api, limit, name, limit.most);
+    let (_, size) = error.split_once("got ").unwrap();
+    let size: usize = size.split_once(" bytes").unwrap().0.parse().unwrap();
+    limit.most - (size - limit.most)
+}
+
+fn names(api: &Api, kind: &str) -> BTreeSet<String> {
+    let name = |it: &Value| text(it, "/Spec/Name") + &text(it, "/Name");
+    list(api, &format!("/{kind}"))
+        .unwrap()
+        .iter()
+        .map(name)
+        .collect()
+}
+
+fn restore(from: &LocalNode, to: &LocalNode) {
+    let folder = tempfile::tempdir().unwrap();
+    let [key, file] = ["key", "backup"].map(|it| folder.path().join(it).display().to_string());
+    fs::write(&key, run(from, "backup key")).unwrap();
+    run(from, &format!("backup create --key-file {key} {file}"));
+    from.kill().unwrap();
+    let address = to.address();
+    let words = ["--advertise-addr", &address, "--listen-addr", &address];
+    let words = [&["restore", "--key-file", &key, &file][..], &words].concat();
+    to.swarmr(&words).and_then(Output::ok).unwrap();
+}
+
+#[test]
+fn objects_at_each_limit_are_processed_and_those_beyond_it_are_refused() {
+    let (mut random, seed) = Random::seeded().unwrap();
+    println!("SWARMR_TEST_SEED={seed}");
+    let local = daemons(2).unwrap();
+    let (first, second) = (&local[0], &local[1]);
+    first.init().unwrap();
+    settled(&[first], 1).unwrap();
+    let api = first.api().within(SOON);
+    for number in 0..256 {
+        let network = json!({"Name": format!("n{number}"), "Driver": "overlay"});
+        api.post("/networks/create", &network).unwrap();
+    }
+    let sizes = SIZES.iter().map(|limit| (limit, true));
+    let limits = sizes.chain(COUNTS.iter().map(|limit| (limit, false)));
+    let mut created = Vec::new();
+    for (number, (limit, is_size)) in limits.enumerate() {
+        let name = format!("object{number}");
+        let most = match is_size {
+            true => largest_padding(&api, limit, &name),
+            false => limit.most,
+        };
+        for beyond in [1, 2 + random.below(50)] {
+            refusal(&api, limit, &name, most + beyond);
+        }
+        let reply = create(&api, limit, &name, most);
+        assert_eq!(reply.status, 201, "{name}: {}", reply.text());
+        let replicas = (limit.build)(most)["Mode"]["Replicated"]["Replicas"].as_u64();
+        created.push((limit.kind, name, replicas.unwrap_or(1)));
+    }
+    for (_, name, replicas) in created.iter().filter(|it| it.0 == "services") {
+        converged(first, name, usize::try_from(*replicas).unwrap()).unwrap();
+        assert!(run(first, &format!("service ls -f name={name}")).contains(name));
+    }
+
+    restore(first, second);
+    let api = second.api().within(SOON);
+    while !created.is_empty() {
+        let (kind, name, _) = created.swap_remove(random.below(created.len()));
+        assert!(names(&api, kind).contains(&name), "{name} was not restored");
+        api.delete(&format!("/{kind}/{name}")).unwrap();
+        assert!(!names(&api, kind).contains(&name), "{name} was not removed");
+    }
+    run(second, "service create -d --name last web:1");
+    converged(second, "last", 1).unwrap();
+}
+
+fn hello(node: &LocalNode, hostname_bytes: usize) -> ToManager {
+    ToManager::Hello {
+        addr: node.address(),
+        description: NodeDescription {
+            hostname: "x".repeat(hostname_bytes),
+            ..NodeDescription::default()
+        },
+        applied: Stamp::default(),
+        is_twin: false,
+    }
+}
+
+#[test]
+fn an_oversized_message_ends_the_session_and_an_unusable_one_raises_an_alert() {
+    let local = cluster(1, 2).unwrap();
+    let (manager, worker) = (&local[0], &local[1]);
+    worker.kill().unwrap();
+    let visitor = Visitor::disguised_as(worker).unwrap();
+
+    let oversized = ToManager::Described(NodeDescription {
+        hostname: "x".repeat(AGENT_FRAME_BYTES_MAX),
+        ..NodeDescription::default()
+    });
+    let session = visitor
+        .hold_session(manager, vec![hello(worker, 1), oversized])
+        .unwrap();
+    eventually("the leader ends the session", SOON, || {
+        ensure!(session.is_finished(), "it is still open");
+        let log = manager.log(200);
+        ensure!(log.contains("exceeds the limit of 4194304"), "{log}");
+        Ok(())
+    })
+    .unwrap();
+
+    let _session = visitor
+        .hold_session(manager, vec![hello(worker, 100 << 10)])
+        .unwrap();
+    let alert = eventually("the failure raises an alert", SOON, || {
+        let status = manager.api().get("/swarmr/v1/status")?;
+        let mut alerts = status["Alerts"].as_array().into_iter().flatten();
+        let alert = alerts.find(|it| it["id"] == "loop-failing").cloned();
+        alert.ok_or_else(|| anyhow::anyhow!("{status}"))
+    });
+    let what = text(&alert.unwrap(), "/what");
+    assert!(what.contains("recording the description of node"), "{what}");
+    assert!(what.contains("the limit of 64 KiB"), "{what}");
+}
