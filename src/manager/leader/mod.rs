@@ -257,7 +257,9 @@ impl Leader {
     /// which leases are granted and nodes are watched.
     async fn commit_next_batch(&mut self, state: &State) -> bool {
         let begun = Instant::now();
-        let changes = self.planner.next_batch(state, self.store.cluster_time(state));
+        let changes = self
+            .planner
+            .next_batch(state, self.store.cluster_time(state));
         if changes.is_empty() {
             self.failures.clear(SCHEDULING);
             return false;
