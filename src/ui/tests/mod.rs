@@ -278,3 +278,12 @@ fn missing_object_is_reported_by_name() {
     let missing = missing.unwrap_err().to_string();
     assert_eq!(missing, "service nobody not found");
 }
+
+#[test]
+fn the_last_streams_are_reserved_for_admins() {
+    let places = Arc::new(tokio::sync::Semaphore::new(crate::RESERVED + 2));
+    let take_all = |role| Vec::from_iter(std::iter::from_fn(|| crate::acquire(&places, role)));
+    let of_operators = take_all(ClientRole::Operator);
+    assert_eq!(of_operators.len(), 2);
+    assert_eq!(take_all(ClientRole::Admin).len(), crate::RESERVED);
+}
