@@ -151,7 +151,9 @@ pub(crate) struct SettingFlags {
     /// and replaces the existing list [default: none]
     #[arg(long, value_name = "PATH")]
     operator_mount: Vec<String>,
-    /// Log driver address that clients with the role operator may use; may be repeated; "" allows none
+    /// Address to which remote clients with the operator role may send container logs, such as
+    /// tcp://logs.example.com:514; may be repeated, and replaces the existing list; "" empties it
+    /// [default: none]
     #[arg(long, value_name = "ADDRESS")]
     operator_log_destination: Vec<String>,
 }
