@@ -200,9 +200,17 @@ pub fn rules() -> impl Iterator<Item = &'static Rule> {
 /// that the admin role is required.
 pub fn rule(method: &str, path: &[&str]) -> Option<&'static Rule> {
     // Require the admin role for ambiguous segments, because a later parser could interpret them as
-    // a different path.
-    let is_plain =
-        |part: &&str| !matches!(*part, "" | "." | "..") && !part.contains(['/', '\\', '\0']);
+    // a different path. swarmr's own routes for images are not forwarded, and its client encodes
+    // the slashes in an image's name.
+    let is_image = matches!(
+        (method, path),
+        ("GET", ["distribution", _, "json"]) | ("DELETE", ["swarmr", "v1", "images", _])
+    );
+    let is_plain = |part: &&str| {
+        !matches!(*part, "" | "." | "..")
+            && !part.contains(['\\', '\0'])
+            && (is_image || !part.contains('/'))
+    };
     if !path.iter().all(is_plain) {
         return None;
     }

@@ -236,6 +236,20 @@ async fn denied_requests_never_reach_the_engine() {
 }
 
 #[tokio::test]
+async fn operators_name_images_with_encoded_slashes() {
+    let cluster = start().await;
+    let operator = cluster.client("operator").await;
+    for (method, path, expected) in [
+        ("GET", "/distribution/reg.example%2Fa%3A1/json", OK),
+        ("GET", "/distribution/..%2Finfo/json", 400),
+        ("DELETE", "/swarmr/v1/images/reg.example%2Fa%3A1", 404),
+    ] {
+        let (status, message) = ask(&operator, method, path, &Value::Null).await;
+        assert_eq!(status, expected, "{path}: {message}");
+    }
+}
+
+#[tokio::test]
 async fn only_admins_change_what_selects_managers_or_remove_node_local_networks() {
     let cluster = start().await;
     let network = json!({"Name": "lan", "Driver": "macvlan", "Scope": "swarm"});
