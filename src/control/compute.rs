@@ -6,11 +6,19 @@ use tokio::task::block_in_place;
 
 /// Bounds the threads that compete with heartbeats for the CPU, and the memory that they use.
 static SLOTS: Semaphore = Semaphore::const_new(4);
+/// Dry runs can take seconds each, so they have their own slots and do not delay the others.
+static DRY_RUN_SLOTS: Semaphore = Semaphore::const_new(2);
 
 /// Waits for a free slot, and then runs `work` as [`in_place`] does.
 pub async fn run<T>(work: impl FnOnce() -> T) -> T {
     // The semaphore is never closed.
     let _slot = SLOTS.acquire().await;
+    in_place(work)
+}
+
+/// Like [`run`], for a dry run.
+pub async fn dry_run<T>(work: impl FnOnce() -> T) -> T {
+    let _slot = DRY_RUN_SLOTS.acquire().await;
     in_place(work)
 }
 

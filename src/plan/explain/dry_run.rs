@@ -20,6 +20,9 @@ const STEPS_MAX: usize = 5_000;
 /// Maximum number of iterations, each of which runs the planner and advances the containers. It
 /// ends the simulation of a service that does not converge.
 const ROUNDS_MAX: usize = 20_000;
+/// Number of task visits after which the result is truncated. Each run of the planner visits all of
+/// the service's tasks, so the steps alone would allow minutes of work for a large service.
+const VISITS_MAX: usize = 10_000_000;
 
 /// The steps of a dry run, in order.
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -68,12 +71,23 @@ pub fn dry_run(
     service: ServiceId,
     now: Timestamp,
 ) -> Result<DryRun, Rejected> {
+    simulate(state, op, service, now, VISITS_MAX)
+}
+
+fn simulate(
+    state: &State,
+    op: Op,
+    service: ServiceId,
+    now: Timestamp,
+    visits_left: usize,
+) -> Result<DryRun, Rejected> {
     let begin = now.max(state.clock());
     let mut simulation = Simulation {
         state: state.clone(),
         service,
         begin,
         now: begin,
+        visits_left,
         outcome: DryRun::default(),
     };
     if let Reply::Rejected(why) = simulation.apply(op) {
@@ -82,7 +96,7 @@ pub fn dry_run(
     for _ in 0..ROUNDS_MAX {
         let wake = simulation.plan();
         let acted = simulation.act();
-        if simulation.outcome.steps.len() >= STEPS_MAX {
+        if simulation.is_exhausted() {
             simulation.outcome.cut_short = true;
             break;
         }
@@ -102,10 +116,15 @@ struct Simulation {
     service: ServiceId,
     begin: Timestamp,
     now: Timestamp,
+    visits_left: usize,
     outcome: DryRun,
 }
 
 impl Simulation {
+    fn is_exhausted(&self) -> bool {
+        self.outcome.steps.len() >= STEPS_MAX || self.visits_left == 0
+    }
+
     fn is_scheduled(&self) -> bool {
         let service = self.state.service(self.service);
         service.is_some_and(|service| service.spec.schedule().is_some())
@@ -120,6 +139,8 @@ impl Simulation {
     /// Runs the planner until it has no more changes, and returns its next wake time.
     fn plan(&mut self) -> Option<Timestamp> {
         loop {
+            let visits = self.state.tasks_of(self.service).count();
+            self.visits_left = self.visits_left.saturating_sub(visits);
             let at = self.now.max(self.state.clock());
             let result = reconcile(
                 &self.state,
@@ -127,7 +148,7 @@ impl Simulation {
                 at,
                 &mut CapacityTracker::new(&self.state),
             );
-            if result.changes.is_empty() || self.outcome.steps.len() >= STEPS_MAX {
+            if result.changes.is_empty() || self.is_exhausted() {
                 return result.wake_at;
             }
             // Apply the changes one by one, so that each is described against the state that it
@@ -306,5 +327,36 @@ impl Simulation {
         waiting.sort_by_key(|(slot, _)| *slot);
         self.outcome.waiting = waiting;
         self.outcome
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmr_spec::Role;
+    use swarmr_state::testing::{add_node, begun_by};
+
+    use super::*;
+
+    #[test]
+    fn a_dry_run_is_cut_short_when_it_has_visited_too_many_tasks() {
+        let mut state = State::default();
+        let init = Op::InitCluster(Box::new(begun_by(add_node(1, Role::Manager))));
+        state.apply(1, Command::new(Timestamp(1), init));
+        let spec = serde_json::json!({
+            "Name": "web",
+            "TaskTemplate": {"ContainerSpec": {"Image": "web:1"}},
+            "Mode": {"Replicated": {"Replicas": 3}},
+        });
+        let id = ServiceId::from_bits(7);
+        for (visits, is_cut_short) in [(3, true), (VISITS_MAX, false)] {
+            let spec = serde_json::from_value(spec.clone()).unwrap();
+            let op = Op::CreateService {
+                id,
+                spec,
+                login: None,
+            };
+            let outcome = simulate(&state, op, id, Timestamp(2), visits).unwrap();
+            assert_eq!(outcome.cut_short, is_cut_short, "{visits} visits");
+        }
     }
 }

@@ -145,7 +145,7 @@ pub(crate) async fn plan(api: &Api, req: &BufferedRequest, name: Option<&str>) -
         of_spec = mistakes(api, req, spec)?;
         of_spec.extend(volumes::warnings(&state, id, spec));
     }
-    let mut rehearsal = compute::run(|| api.control.rehearse(&state, op, (id, &name))).await?;
+    let mut rehearsal = compute::dry_run(|| api.control.rehearse(&state, op, (id, &name))).await?;
     if may_mount {
         rehearsal.warnings = missing.await;
     }
