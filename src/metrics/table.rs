@@ -71,7 +71,7 @@ metrics! {
             "1 if this manager is the Raft leader, 0 otherwise."
         RAFT_TERM Gauge "swarmr_raft_term" []
             "Current Raft term of this manager. Increases with each election."
-        RAFT_ELECTION_TIMEOUT Gauge "swarmr_raft_election_timeout_seconds" []
+        RAFT_ELECTION_TIMEOUT Gauge "swarmr_raft_election_timeout_milliseconds" []
             "How long this manager waits for the leader before it starts an election. Follows the measured round trips and disk flush times."
         RAFT_VOTERS Gauge "swarmr_raft_voters" [state]
             "Number of Raft voters as seen by this manager, by state: answering (reachable) or silent (unreachable)."

@@ -220,7 +220,7 @@ fn election_timeout(text: &str) -> Result<Nanos, String> {
     let [least, most] = ELECTION_TIMEOUTS;
     match (least..=most).contains(&timeout) {
         true => Ok(timeout),
-        false => Err(format!("expected a duration from {least} to {most}")),
+        false => Err("expected a duration from 150ms to 10s".to_owned()),
     }
 }
 
