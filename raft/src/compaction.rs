@@ -254,7 +254,8 @@ impl Compactor {
     }
 
     /// Fails if a snapshot would fill the disk, because a failed write to the log stops the member.
-    /// The state is measured only if the free space is close to `estimate`.
+    /// `estimate` is the snapshot's expected size in bytes. Finding the exact size means encoding
+    /// the whole state, so that is done only if four times `estimate` would not fit.
     async fn check_room(&mut self, estimate: u64) -> io::Result<()> {
         if self.has_room(estimate.saturating_mul(4)).await? {
             return Ok(());
@@ -316,7 +317,7 @@ fn is_due<Dir>(config: &Config<Dir>, growth: LogGrowth, snapshot_bytes: u64) -> 
 }
 
 fn stopped() -> io::Error {
-    io::Error::other("the member has stopped")
+    io::Error::other("Raft has stopped on this node")
 }
 
 struct ByteCounter(u64);

@@ -166,7 +166,8 @@ pub(crate) fn network(name: &str) -> Verdict {
     let is_id = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_hexdigit());
     match is_id {
         true => Err(format!(
-            "{name} could be a network ID; use the network's name"
+            "{name} could be a network ID, because it has only hexadecimal digits; use a network \
+             name that contains another character"
         )),
         false => Ok(()),
     }

@@ -33,8 +33,9 @@ pub(super) fn is_bound_by_any(sockets: &[PathBuf]) -> bool {
         .any(|it| it <= LAST_GENERATION)
 }
 
-/// Deletes the conntrack entries of earlier queries. NAT rules apply to new flows
-/// only, so a query that reuses a source port would go to the port that is closing.
+/// Deletes the conntrack entries of DNS queries that reached port 53 without being redirected. Used
+/// in an upgrade, before the old process closes that port. NAT rules apply only to new flows, so a
+/// query that reuses a source port would otherwise bypass the redirect and get no answer.
 pub(super) async fn flush_flows(table: &Table) {
     let gateways = table.networks.iter().map(|it| it.gateway.into());
     if let Err(error) = Flows::UnredirectedLookups(gateways.collect())
