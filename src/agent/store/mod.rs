@@ -109,8 +109,9 @@ impl Store {
         self.read(TUNNEL)
     }
 
-    pub(crate) fn write_keys(&self, keys: &TunnelKeys) {
-        self.write(TUNNEL, keys);
+    /// Returns whether the keys were saved. A failure is logged.
+    pub(crate) fn write_keys(&self, keys: &TunnelKeys) -> bool {
+        self.write(TUNNEL, keys)
     }
 
     fn check_version(&self) -> Result<(), StoreError> {
@@ -147,7 +148,7 @@ impl Store {
             .ok()
     }
 
-    fn write<T: Serialize>(&self, name: &str, value: &T) {
+    fn write<T: Serialize>(&self, name: &str, value: &T) -> bool {
         let path = self.dir.join(name);
         let written = codec::encode(value)
             .map_err(io::Error::other)
@@ -156,9 +157,10 @@ impl Store {
                 None => Ok(bytes),
             })
             .and_then(|bytes| write_whole(&path, &bytes));
-        if let Err(error) = written {
+        if let Err(error) = &written {
             tracing::error!(path = %path.display(), %error, "cannot write an agent state file");
         }
+        written.is_ok()
     }
 }
 

@@ -135,8 +135,9 @@ impl KeyRotator {
         // Persist the key before advertising it, so that a restart cannot lose a key that peers
         // use.
         let written = tokio::task::spawn_blocking(move || store.write_keys(&kept)).await;
-        if let Err(error) = written {
-            tracing::error!(%error, "cannot save the WireGuard keys");
+        if !written.unwrap_or(false) {
+            tracing::warn!("cannot save new WireGuard keys; keeping the current ones");
+            return;
         }
         tracing::info!("rotated the WireGuard keys");
         let end = keys.end(self.port);
