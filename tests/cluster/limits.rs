@@ -8,12 +8,16 @@ use anyhow::ensure;
 use serde_json::{Map, Value, json};
 use swarmr::message::AGENT_FRAME_BYTES_MAX;
 use swarmr::message::session::ToManager;
+use swarmr::spec::{TaskId, Timestamp};
 use swarmr::state::assignment::Stamp;
+use swarmr::state::codec;
+use swarmr::state::command::TaskReport;
+use swarmr::state::task::TaskState;
 use swarmr::state::node::NodeDescription;
 use testhosts::http::{Api, Reply};
 use testhosts::{LocalNode, Output, eventually};
 
-use super::look::{SOON, cluster, converged, daemons, list, run, settled, text};
+use super::look::{SOON, cluster, converged, daemons, id, leader, list, run, settled, text};
 use super::random::Random;
 use super::visitor::Visitor;
 
@@ -258,4 +262,35 @@ fn an_oversized_message_ends_the_session_and_an_unusable_one_raises_an_alert() {
     let what = text(&alert.unwrap(), "/what");
     assert!(what.contains("recording the description of node"), "{what}");
     assert!(what.contains("the limit of 64 KiB"), "{what}");
+}
+
+#[test]
+#[ignore = "any busy host has elections: scripts/nightly"]
+fn a_worker_that_sends_the_largest_messages_does_not_unseat_the_leader() {
+    let local = cluster(3, 4).unwrap();
+    let (leading, worker) = (&local[leader(&local).unwrap()], &local[3]);
+    let term = || {
+        let metrics = leading.api().send("GET", "/metrics", "", b"").unwrap().text();
+        let mut lines = metrics.lines();
+        lines.find(|it| it.starts_with("swarmr_raft_term ")).unwrap().to_owned()
+    };
+    let node = id(worker).unwrap().parse().unwrap();
+    worker.kill().unwrap();
+    // Many small values are the most expensive to decode.
+    let report = TaskReport {
+        node,
+        task: TaskId::from_bits(1),
+        state: TaskState::Failed,
+        at: Timestamp::default(),
+        message: String::new(),
+        err: String::new(),
+        container: None,
+    };
+    let count = AGENT_FRAME_BYTES_MAX / codec::encode(&report).unwrap().len();
+    let mut messages = vec![hello(worker, 1)];
+    messages.extend(vec![ToManager::Reports(vec![report; count]); 12]);
+    let before = term();
+    let visitor = Visitor::disguised_as(worker).unwrap();
+    visitor.report(leading, &messages).unwrap();
+    assert_eq!(term(), before);
 }
