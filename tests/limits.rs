@@ -26,6 +26,7 @@ const SMALL: ClusterLimits = ClusterLimits {
     services: 4,
     tasks: 9,
     ports: 4,
+    records: 8,
     service_spec_bytes: 3 << 10,
     networks: 3,
     files: 3,
@@ -117,7 +118,9 @@ fn some_write(state: &State, (kind, [a, b, c]): (u8, [usize; 3])) -> Op {
 fn exceeded(state: &State) -> Vec<&'static str> {
     let sum = |of: fn(&ServiceSpec) -> usize| state.services().map(|it| of(&it.spec)).sum();
     let config_bytes = state.configs().map(|it| it.spec.data.0.len()).sum();
-    let amounts: [(usize, u64, &str); 9] = [
+    let records = sum(|it| it.ports().len() * it.replicas().unwrap() as usize);
+    let amounts: [(usize, u64, &str); 10] = [
+        (records, SMALL.records, "8 network records"),
         (
             state.services().count(),
             SMALL.services,

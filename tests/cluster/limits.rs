@@ -12,8 +12,8 @@ use swarmr::spec::{TaskId, Timestamp};
 use swarmr::state::assignment::Stamp;
 use swarmr::state::codec;
 use swarmr::state::command::TaskReport;
-use swarmr::state::task::TaskState;
 use swarmr::state::node::NodeDescription;
+use swarmr::state::task::TaskState;
 use testhosts::http::{Api, Reply};
 use testhosts::{LocalNode, Output, eventually};
 
@@ -42,9 +42,9 @@ fn padded(bytes: usize) -> Value {
     json!({"notes": "x".repeat(bytes)})
 }
 
-fn ports(count: usize, first: usize, protocol: &str) -> Value {
-    let port = |it| json!({"TargetPort": it, "PublishedPort": it, "Protocol": protocol});
-    json!({"Ports": (first..first + count).map(port).collect::<Vec<_>>()})
+fn ports(count: usize) -> Value {
+    let port = |it| json!({"TargetPort": it, "PublishedPort": it});
+    json!({"Ports": (10_000..10_000 + count).map(port).collect::<Vec<_>>()})
 }
 
 /// Limits on sizes, whose amount is that of the padding. It is calibrated at run time.
@@ -75,7 +75,7 @@ const SIZES: [Limit; 4] = [
     },
 ];
 
-const COUNTS: [Limit; 5] = [
+const COUNTS: [Limit; 4] = [
     Limit {
         kind: "services",
         most: 32,
@@ -99,7 +99,7 @@ const COUNTS: [Limit; 5] = [
         kind: "services",
         most: 16_384,
         named: "the limit is 16384 entries in one list or map",
-        build: |count| service(json!({"EndpointSpec": ports(count, 10_000, "tcp")})),
+        build: |count| service(json!({"EndpointSpec": ports(count)})),
     },
     Limit {
         kind: "services",
@@ -110,15 +110,6 @@ const COUNTS: [Limit; 5] = [
                 .map(|it| json!({"Target": format!("n{it}")}))
                 .collect();
             service(json!({"TaskTemplate": {"Networks": networks}}))
-        },
-    },
-    Limit {
-        kind: "services",
-        most: 100,
-        named: "the limit is 1000000 routing mesh ports times tasks per service",
-        build: |replicas| {
-            let mode = json!({"Replicated": {"Replicas": replicas}});
-            service(json!({"Mode": mode, "EndpointSpec": ports(10_000, 10_000, "udp")}))
         },
     },
 ];
@@ -196,18 +187,17 @@ fn objects_at_each_limit_are_processed_and_those_beyond_it_are_refused() {
         }
         let reply = create(&api, limit, &name, most);
         assert_eq!(reply.status, 201, "{name}: {}", reply.text());
-        let replicas = (limit.build)(most)["Mode"]["Replicated"]["Replicas"].as_u64();
-        created.push((limit.kind, name, replicas.unwrap_or(1)));
+        created.push((limit.kind, name));
     }
-    for (_, name, replicas) in created.iter().filter(|it| it.0 == "services") {
-        converged(first, name, usize::try_from(*replicas).unwrap()).unwrap();
+    for (_, name) in created.iter().filter(|it| it.0 == "services") {
+        converged(first, name, 1).unwrap();
         assert!(run(first, &format!("service ls -f name={name}")).contains(name));
     }
 
     restore(first, second);
     let api = second.api().within(SOON);
     while !created.is_empty() {
-        let (kind, name, _) = created.swap_remove(random.below(created.len()));
+        let (kind, name) = created.swap_remove(random.below(created.len()));
         assert!(names(&api, kind).contains(&name), "{name} was not restored");
         api.delete(&format!("/{kind}/{name}")).unwrap();
         assert!(!names(&api, kind).contains(&name), "{name} was not removed");
@@ -255,7 +245,7 @@ fn an_oversized_message_ends_the_session_and_an_unusable_one_raises_an_alert() {
         .unwrap();
     let alert = eventually("the failure raises an alert", SOON, || {
         let status = manager.api().get("/swarmr/v1/status")?;
-        let mut alerts = status["Alerts"].as_array().into_iter().flatten();
+        let mut alerts = status["alerts"].as_array().into_iter().flatten();
         let alert = alerts.find(|it| it["id"] == "loop-failing").cloned();
         alert.ok_or_else(|| anyhow::anyhow!("{status}"))
     });
@@ -270,9 +260,16 @@ fn a_worker_that_sends_the_largest_messages_does_not_unseat_the_leader() {
     let local = cluster(3, 4).unwrap();
     let (leading, worker) = (&local[leader(&local).unwrap()], &local[3]);
     let term = || {
-        let metrics = leading.api().send("GET", "/metrics", "", b"").unwrap().text();
+        let metrics = leading
+            .api()
+            .send("GET", "/metrics", "", b"")
+            .unwrap()
+            .text();
         let mut lines = metrics.lines();
-        lines.find(|it| it.starts_with("swarmr_raft_term ")).unwrap().to_owned()
+        lines
+            .find(|it| it.starts_with("swarmr_raft_term "))
+            .unwrap()
+            .to_owned()
     };
     let node = id(worker).unwrap().parse().unwrap();
     worker.kill().unwrap();

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use swarmr_io::clock::{Clock, SystemClock};
+use swarmr_io::own_thread;
 use swarmr_net::quic::Pool;
 use swarmr_runtime::Runtime;
 use swarmr_runtime::deadlines::{Bounded, Deadlines};
@@ -350,7 +351,9 @@ impl Parts {
             machine: self.watcher.machine.clone(),
         };
         group.tasks.spawn(health.run(group.stop.clone()));
-        group.tasks.spawn(self.reconciler.run(group.stop.clone()));
+        // Its tables cover the tasks of the whole cluster.
+        let reconciler = self.reconciler.run(group.stop.clone());
+        group.tasks.spawn(own_thread::run(reconciler));
         group.tasks.spawn(self.key_rotator.run(group.stop.clone()));
         if let Some(images) = self.supervisor.shared.images.clone() {
             group.tasks.spawn(images.tidy(group.stop.clone()));

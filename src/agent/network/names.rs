@@ -237,12 +237,9 @@ impl Records {
 
     fn add(&mut self, name: &str, addresses: &[Ipv4Addr]) {
         let known = self.names.entry(name.to_ascii_lowercase()).or_default();
-        for address in addresses {
-            let address = IpAddr::from(*address);
-            if !known.contains(&address) {
-                known.push(address);
-            }
-        }
+        let mut seen: BTreeSet<IpAddr> = known.iter().copied().collect();
+        let addresses = addresses.iter().map(|address| IpAddr::from(*address));
+        known.extend(addresses.filter(|address| seen.insert(*address)));
     }
 }
 

@@ -7,7 +7,6 @@
 
 use serde::Serialize;
 use swarmr_spec::json_size::JsonSize;
-use swarmr_spec::service::PublishMode;
 use swarmr_spec::validate::Problem;
 use swarmr_spec::{ServiceId, ServiceSpec};
 use swarmr_state::command::ServiceChange;
@@ -25,8 +24,6 @@ pub const SPEC_DEPTH: u64 = 32;
 /// Entries in any one list or map, such as a service's ports, variables or labels.
 pub const SPEC_ENTRIES: u64 = 16_384;
 pub const NETWORKS_PER_SERVICE: u64 = 256;
-/// A service's routing mesh ports times its tasks. Every node keeps an entry for each pair.
-pub const MESH_BACKENDS_PER_SERVICE: u64 = 1_000_000;
 
 /// The limits on the cluster as a whole.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,6 +32,8 @@ pub struct ClusterLimits {
     /// Requested tasks, not counting those that have finished.
     pub tasks: u64,
     pub ports: u64,
+    /// DNS and load-balancing records, which every node on a network keeps in memory.
+    pub records: u64,
     pub service_spec_bytes: u64,
     pub networks: u64,
     /// Secrets and configs together.
@@ -48,6 +47,7 @@ pub const CLUSTER: ClusterLimits = ClusterLimits {
     services: 20_000,
     tasks: 500_000,
     ports: 100_000,
+    records: 2_000_000,
     service_spec_bytes: 256 << 20,
     networks: 5_000,
     files: 500_000,
@@ -179,24 +179,7 @@ fn check_service(
     let (old, new) = (state.footprint(id), Footprint::of(spec));
     let before = state.total_footprint();
     let (after, nodes) = (before.replacing(old, new), state.nodes().len());
-    let backends = |spec: &ServiceSpec, footprint: Footprint| {
-        let ports = spec.ports().iter();
-        let meshed = ports.filter(|it| it.publish_mode == PublishMode::Ingress);
-        meshed.count() as u64 * footprint.tasks(nodes)
-    };
     let mut excess = Excess::default();
-    excess.count(
-        "EndpointSpec.Ports",
-        (
-            stored.map_or(0, |it| backends(it, old)),
-            backends(spec, new),
-        ),
-        (
-            MESH_BACKENDS_PER_SERVICE,
-            "routing mesh ports times tasks per service",
-        ),
-        "publish fewer ports, or use mode=host",
-    );
     excess.count(
         "Mode",
         (before.tasks(nodes), after.tasks(nodes)),
@@ -208,6 +191,15 @@ fn check_service(
         (before.ports, after.ports),
         (limits.ports, "published ports per cluster"),
         "publish fewer ports, or remove another service",
+    );
+    excess.count(
+        "Spec",
+        (before.records(nodes), after.records(nodes)),
+        (
+            limits.records,
+            "network records (tasks times names times published ports) per cluster",
+        ),
+        "use fewer replicas, aliases or ports, or the host's network",
     );
     excess.bytes(
         "Spec",

@@ -30,12 +30,12 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use swarmr_io::own_thread;
 use swarmr_protocol::session::ToManager;
 use swarmr_spec::NodeId;
 use swarmr_state::command::{NodeObservation, Op};
 use swarmr_state::objects::node::NodeState;
 use swarmr_state::{ClusterVersion, Reply, State};
-use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -170,16 +170,13 @@ pub(crate) fn lead(
         asking: BTreeMap::new(),
         calls,
     };
-    // A pass over a large cluster computes for a long time, so the loop gets its own thread instead
-    // of one that also serves Raft, gossip and sessions.
-    let (runtime, work) = (
-        Handle::current(),
-        failures.clone().watch(SCHEDULING, leader.run(events)),
-    );
-    tracker.spawn_blocking(move || {
-        runtime.block_on(over.run_until_cancelled(work));
+    // A pass over a large cluster computes for a long time.
+    let work = own_thread::run(leader.run(events));
+    let work = async move {
+        over.run_until_cancelled(work).await;
         tracing::info!(term, "no longer the leader");
-    });
+    };
+    spawn(SCHEDULING, work.boxed());
     LeaderHandle {
         inbox,
         failures,

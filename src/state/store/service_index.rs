@@ -3,6 +3,7 @@
 use imbl::{OrdMap, OrdSet};
 use swarmr_spec::json_size::JsonSize;
 use swarmr_spec::service::Protocol;
+use swarmr_spec::validate::MAX_REPLICAS;
 use swarmr_spec::{Mode, NetworkId, ServiceId, ServiceSpec};
 
 use crate::State;
@@ -18,6 +19,10 @@ pub struct Footprint {
     /// The number of tasks on every node: 1 for a global service.
     pub tasks_per_node: u64,
     pub ports: u64,
+    /// The DNS and load-balancing records of the replicas, and of the tasks on one node. A task has
+    /// one for each combination of a name and a published port.
+    pub replica_records: u64,
+    pub records_per_node: u64,
 }
 
 impl Footprint {
@@ -28,10 +33,16 @@ impl Footprint {
             Mode::ReplicatedJob(job) => (job.max_concurrent(), 0),
             Mode::Global(_) | Mode::GlobalJob(_) => (0, 1),
         };
+        // Factors are clamped so that the totals cannot overflow, whatever is stored.
+        let replicas = replicas.min(MAX_REPLICAS);
+        let names = spec.networks().iter().map(|it| 1 + it.aliases.len());
+        let names = names.sum::<usize>().max(spec.publishes_in_mesh().into());
+        let records = (names as u64 * spec.ports().len().max(1) as u64).min(1 << 24);
         Self {
+            replica_records: records * replicas,
+            records_per_node: records * tasks_per_node,
             spec_bytes: JsonSize::of(spec).bytes as u64,
-            // Clamped so that the totals cannot overflow, whatever is stored.
-            replicas: replicas.min(u32::MAX.into()),
+            replicas,
             tasks_per_node,
             ports: spec.ports().len() as u64,
         }
@@ -42,6 +53,11 @@ impl Footprint {
         self.replicas + self.tasks_per_node * nodes as u64
     }
 
+    /// Returns the number of DNS and load-balancing records in a cluster of `nodes` nodes.
+    pub const fn records(&self, nodes: usize) -> u64 {
+        self.replica_records + self.records_per_node * nodes as u64
+    }
+
     /// Returns this total with one service's footprint changed from `old` to `new`.
     #[must_use]
     pub const fn replacing(self, old: Self, new: Self) -> Self {
@@ -50,6 +66,8 @@ impl Footprint {
             replicas: self.replicas + new.replicas - old.replicas,
             tasks_per_node: self.tasks_per_node + new.tasks_per_node - old.tasks_per_node,
             ports: self.ports + new.ports - old.ports,
+            replica_records: self.replica_records + new.replica_records - old.replica_records,
+            records_per_node: self.records_per_node + new.records_per_node - old.records_per_node,
         }
     }
 }

@@ -310,7 +310,8 @@ fn published(
         Some(service) => backend_selection::select_backends(best, service, here),
         None => best,
     };
-    let six = backends.iter().filter(|it| port.backends6.contains(it));
+    let takes_ipv6: BTreeSet<&Ipv4Addr> = port.backends6.iter().collect();
+    let six = backends.iter().filter(|it| takes_ipv6.contains(it));
     DesiredPort {
         name: port.service_name.clone(),
         protocol: match port.protocol {
