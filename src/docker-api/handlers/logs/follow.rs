@@ -226,7 +226,7 @@ impl Followed {
             text: format!(
                 "swarmr: the log of {} is missing: {}\n",
                 self.source.name,
-                escape_controls(&why.to_string())
+                escape_controls(why)
             )
             .into(),
         })
