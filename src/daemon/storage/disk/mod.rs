@@ -67,6 +67,9 @@ pub(crate) struct StateDirectory {
     /// key, or unencrypted.
     is_behind: Arc<AtomicBool>,
     lock: Arc<Mutex<Flock<File>>>,
+    /// Held while the identity is saved. A new node's first renewal can coincide with the saving of
+    /// its first certificate, and both use the same temporary files.
+    identity_lock: Arc<Mutex<()>>,
 }
 
 impl StateDirectory {
@@ -82,6 +85,7 @@ impl StateDirectory {
             level: Arc::new(Mutex::new(level)),
             is_behind: Arc::default(),
             lock: Arc::new(Mutex::new(lock)),
+            identity_lock: Arc::default(),
         };
         for part in PARTS {
             fs::DirBuilder::new()
@@ -141,9 +145,15 @@ impl StateDirectory {
 
     /// Saves the certificate, and its private key encrypted by the keyring.
     pub(crate) fn save_identity(&self, identity: &NodeIdentity) -> anyhow::Result<()> {
-        let key = self.keyring.seal_private_key(&identity.key().to_pem())?;
-        without_stalling_tasks(|| identity.save(&self.tls(), &key))
-            .context("cannot save the certificate")
+        without_stalling_tasks(|| {
+            let _saving = self
+                .identity_lock
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner);
+            let key = self.keyring.seal_private_key(&identity.key().to_pem())?;
+            let saved = identity.save(&self.tls(), &key);
+            saved.context("cannot save the certificate")
+        })
     }
 
     /// Loads the saved identity. The keyring must be unlocked.
