@@ -239,12 +239,19 @@ impl EngineNetworks {
         engine_networks.chain(tidy).min()
     }
 
-    /// Waits for an engine call to complete and records its result. Cancel safe.
+    /// Waits for an engine call to complete, and records the results of all that have. The caller
+    /// recomputes all network tables afterwards, which is too expensive to do per call. Cancel safe.
     pub(crate) async fn progress(&mut self, assignment: Option<&Assignment>) {
-        match self.jobs.join_next().await {
-            Some(Ok(done)) => self.note(assignment, done),
-            Some(Err(error)) => tracing::error!(%error, "an engine call panicked or was cancelled"),
-            None => std::future::pending().await,
+        let mut next = self.jobs.join_next().await;
+        if next.is_none() {
+            return std::future::pending().await;
+        }
+        while let Some(ended) = next {
+            match ended {
+                Ok(done) => self.note(assignment, done),
+                Err(error) => tracing::error!(%error, "an engine call panicked or was cancelled"),
+            }
+            next = self.jobs.try_join_next();
         }
     }
 
