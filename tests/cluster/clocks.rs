@@ -7,7 +7,7 @@ use swarmr::daemon::saved_identity;
 use swarmr::spec::{Nanos, Timestamp};
 use testhosts::{Local, LocalNode, eventually};
 
-use super::look::{SOON, create_config, leader, run, settled, tasks, text};
+use super::look::{SOON, create_config, id, leader, run, settled, tasks, text};
 use crate::api::receiver::Receiver;
 
 const HOUR: i64 = 3_600;
@@ -122,6 +122,9 @@ fn delays_survive_a_change_to_a_leader_whose_clock_is_ahead() {
     settled(&all, 3).unwrap();
     let mut others = all.clone();
     let first = others.remove(leader(&local).unwrap());
+    // A task on the node that is killed would be replaced, whatever the clocks do.
+    let drain = format!("node update --availability drain {}", id(first).unwrap());
+    run(first, &drain);
     create_waiting(first);
     for node in &others {
         node.set_clock_error(HOUR).unwrap();

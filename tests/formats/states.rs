@@ -67,7 +67,7 @@ fn snapshots_and_assignments_are_written_as_their_releases_understand_them() {
     let shared = SharedParts::default().updated(&state);
     let parts = state.assignment_parts(node(2), Stamp::default(), &BTreeSet::new(), &shared);
     let delta = AssignmentDelta::between(None, &parts.unwrap());
-    hold(&mut group, "assignment-delta", &delta);
+    hold(&mut group, "delta", &delta);
     group.finish();
 }
 

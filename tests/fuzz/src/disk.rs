@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use golden::known;
 use swarmr::backup::{Backup, BackupKey};
 use swarmr::fuzzing::{self, again};
-use swarmr::state::assignment::Assignment;
+use swarmr::state::assignment::{Assignment, AssignmentDelta};
 use swarmr::state::{State, audit};
 
 use crate::{Target, target};
@@ -21,6 +21,9 @@ pub(crate) const TARGETS: &[Target] = &[
     target("state", state, || known("states", "snapshot")),
     target("assignment", again::<Assignment>, || {
         known("states", "assignment-")
+    }),
+    target("assignment-delta", again::<AssignmentDelta>, || {
+        known("states", "delta")
     }),
     target("kept-tasks", fuzzing::kept_tasks, || {
         known("agent", "tasks")
