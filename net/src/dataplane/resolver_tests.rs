@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use super::client::send_one;
 use super::message::{GENERATION, PlaneRequest};
 use super::server::socket_in;
-use super::tests::{PATIENCE, listens, names, remote, resolve_at, start};
+use super::tests::{PATIENCE, listens, names, remote, resolve_at, start, until};
 use crate::dns::{DNS_PORT, LISTEN_PORT, Table};
 
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 1);
@@ -29,6 +29,12 @@ fn isolate() {
         .args(["link", "set", "lo", "up"])
         .status();
     assert!(up.unwrap().success());
+}
+
+/// Counts the IPv4 UDP sockets in the test's namespace.
+fn udp_sockets() -> usize {
+    let table = std::fs::read_to_string("/proc/thread-self/net/udp").unwrap();
+    table.lines().skip(1).count()
 }
 
 async fn send_names(folder: &Path, generation: u32, table: &Table) {
@@ -59,6 +65,9 @@ async fn a_predecessor_is_not_retired_by_the_names_that_precede_the_rules() {
 
     daemon.name(&table).await.unwrap();
     timeout(PATIENCE, predecessor).await.unwrap().unwrap();
+    // A child that another test has just forked holds copies of all sockets until it executes its
+    // program. The kernel would deliver some queries to the predecessor's copy.
+    until("only the successor has a socket", || udp_sockets() == 1).await;
     assert_eq!(resolve_at(GATEWAY, LISTEN_PORT).await, WEB);
     UdpSocket::bind((Ipv4Addr::UNSPECIFIED, DNS_PORT)).unwrap();
 }

@@ -29,7 +29,7 @@ pub(super) fn start(generation: u32, folder: &Path) -> (JoinHandle<()>, Cancella
     (process, stop)
 }
 
-async fn until(what: &str, ready: impl Fn() -> bool) {
+pub(super) async fn until(what: &str, ready: impl Fn() -> bool) {
     let start = std::time::Instant::now();
     while !ready() {
         assert!(
