@@ -71,7 +71,7 @@ metrics! {
             "1 if this manager is the Raft leader, 0 otherwise."
         RAFT_TERM Gauge "swarmr_raft_term" []
             "Current Raft term of this manager. Increases with each election."
-        RAFT_ELECTION_TIMEOUT Gauge "swarmr_raft_election_timeout_milliseconds" []
+        RAFT_ELECTION_TIMEOUT Gauge "swarmr_raft_election_timeout_seconds" []
             "How long this manager waits for the leader before it starts an election. Follows the measured round trips and disk flush times."
         RAFT_VOTERS Gauge "swarmr_raft_voters" [state]
             "Number of Raft voters as seen by this manager, by state: answering (reachable) or silent (unreachable)."
@@ -154,9 +154,11 @@ mod tests {
             let Metric { name, kind, .. } = metric;
             assert!(name.starts_with("swarmr_"), "{name}");
             assert_eq!(name.ends_with("_total"), *kind == Kind::Counter, "{name}");
+            // Durations are in seconds, the base unit, whether they are histograms or gauges.
+            assert!(!name.contains("milliseconds"), "{name}");
             assert_eq!(
                 name.ends_with("_seconds") && !name.contains("timestamp"),
-                *kind == Kind::Histogram,
+                *kind == Kind::Histogram || *name == RAFT_ELECTION_TIMEOUT.name,
                 "{name}"
             );
             assert!(

@@ -163,14 +163,14 @@ fn distant_managers_lengthen_their_election_timeout_and_elect_after_a_restart() 
     run(first, &format!("init --advertise-addr {}", first.address())).unwrap();
     let token = run(first, "join-token -q manager").unwrap();
     run(second, &format!("join --token {token} {}", first.address())).unwrap();
-    for (host, range) in [(first, 900..=4_000), (second, 5_000..=5_000)] {
+    for (host, range) in [(first, 0.9..=4.0), (second, 5.0..=5.0)] {
         eventually("the election timeout fits", SOON, || {
             let metrics = host.swarmr_api()?.send("GET", "/metrics", "", b"")?.text();
             let mut lines = metrics.lines();
             let value =
-                lines.find_map(|it| it.strip_prefix("swarmr_raft_election_timeout_milliseconds "));
-            let millis: u64 = value.context("no such metric")?.parse()?;
-            ensure!(range.contains(&millis), "{millis} ms");
+                lines.find_map(|it| it.strip_prefix("swarmr_raft_election_timeout_seconds "));
+            let seconds: f64 = value.context("no such metric")?.parse()?;
+            ensure!(range.contains(&seconds), "{seconds}");
             host.swarmr_api()?.at_rest(2, 2)
         })
         .unwrap();

@@ -106,7 +106,7 @@ const fn reason(waiting: &Waiting) -> &'static str {
 
 /// Adds the election timeout that this manager uses now.
 pub fn collect_election_timeout(timeout: std::time::Duration, page: &mut Page) {
-    page.add(RAFT_ELECTION_TIMEOUT, &[], timeout.as_millis());
+    page.add(RAFT_ELECTION_TIMEOUT, &[], timeout.as_secs_f64());
 }
 
 /// Adds the metrics of this manager.
