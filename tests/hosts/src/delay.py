@@ -40,7 +40,7 @@ if os.fork():
 os.setsid()
 os.closerange(0, 3)
 os.nice(-10)
-queue = collections.deque()
+queue: collections.deque[tuple[float, bytes]] = collections.deque()
 while True:
     wait = max(0, queue[0][0] - time.monotonic()) if queue else None
     if select.select([tun], [], [], wait)[0]:
