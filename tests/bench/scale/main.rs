@@ -3,6 +3,8 @@
 mod agent;
 
 use std::fs;
+use std::io::{self, Read as _, Write as _};
+use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -138,7 +140,7 @@ fn measure(options: &Options, factor: u32) -> Result<Vec<Cost>> {
     })?;
     phase("list", &[manager], &|| {
         let mut paths = ["/services?status=true", "/tasks"].repeat(5).into_iter();
-        paths.try_for_each(|path| fetch(&api, path).map(drop))
+        paths.try_for_each(|path| download(&api, path))
     })?;
     phase("update", &[manager], &|| {
         for number in 0..services {
@@ -238,6 +240,23 @@ fn fetch(api: &Api, path: &str) -> Result<String> {
     let reply = api.send("GET", path, "application/json", b"")?;
     ensure!(reply.status == 200, "{path}: {}", reply.text());
     Ok(reply.text())
+}
+
+/// Reads a response without keeping it, because the list of all tasks exceeds `Api`'s size limit.
+fn download(api: &Api, path: &str) -> Result<()> {
+    let mut stream = UnixStream::connect(api.socket())?;
+    stream.set_read_timeout(Some(DEADLINE))?;
+    let request = format!("GET {path} HTTP/1.1\r\nHost: swarmr\r\nConnection: close\r\n\r\n");
+    stream.write_all(request.as_bytes())?;
+    let mut status = *b"HTTP/1.1 000";
+    stream.read_exact(&mut status)?;
+    ensure!(
+        status.ends_with(b"200"),
+        "{path}: {}",
+        status.escape_ascii()
+    );
+    io::copy(&mut stream, &mut io::sink())?;
+    Ok(())
 }
 
 fn has_tasks(api: &Api, state: &str, count: usize) -> Result<bool> {
