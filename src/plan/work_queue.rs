@@ -2,6 +2,7 @@
 //! or whose timer has expired, so its cost is proportional to the changes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Unbounded};
 
 use swarmr_spec::{ServiceId, Timestamp};
 use swarmr_state::{Change, State};
@@ -45,9 +46,9 @@ pub struct WorkQueue {
     unseen: BTreeSet<ServiceId>,
     /// Cached node rankings, which make the cost of placement proportional to the changes on nodes.
     rankings: CandidateCache,
-    /// The service with which the next pass starts, if the last one deferred some. A service that
-    /// fills every pass thus cannot starve those after it.
-    resume_at: Option<ServiceId>,
+    /// The service that filled the last pass. The next one reconciles it last, so that it cannot
+    /// starve the others.
+    filled_by: Option<ServiceId>,
     /// Services that passes skip.
     suspended: BTreeSet<ServiceId>,
     /// The service that is being reconciled. It remains set if that panics.
@@ -146,12 +147,8 @@ impl WorkQueue {
         capacity: &mut CapacityTracker<'_>,
     ) -> Vec<Change> {
         let mut changes = Vec::new();
-        let start = self.resume_at.take().unwrap_or(ServiceId::from_bits(0));
-        while let Some(&service) = due.range(start..).next().or(due.first()) {
-            if changes.len() >= CHANGES_PER_PASS {
-                self.resume_at = Some(service);
-                break;
-            }
+        let start = self.filled_by.take().map_or(Unbounded, Excluded);
+        while let Some(&service) = due.range((start, Unbounded)).next().or(due.first()) {
             due.remove(&service);
             if self.suspended.contains(&service) {
                 continue;
@@ -172,6 +169,10 @@ impl WorkQueue {
                 None => self.wakes.remove(&service),
             };
             changes.extend(result.changes);
+            if changes.len() >= CHANGES_PER_PASS {
+                self.filled_by = Some(service);
+                break;
+            }
         }
         self.in_progress = None;
         let affects_placement = |change: &Change| {

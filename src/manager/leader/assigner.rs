@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::draining::Draining;
 use super::sessions::Sessions;
 
-/// What a pass is charged for each task and service. The cost of a pass, here and on the agents,
+/// What a pass is charged for each placed task and each service. The cost of a pass, here and on the agents,
 /// grows with the cluster. Spacing passes in proportion keeps the total cost of a stream of writes
 /// linear: under constant change, 1,000 tasks allow a pass every 5 ms and 100,000 every 500 ms.
 const COST_PER_OBJECT: Duration = Duration::from_micros(5);
@@ -69,7 +69,8 @@ impl Assigner {
                 return Some(self.not_before);
             }
             self.pass(state, sessions);
-            let objects = state.task_count() + state.services().len();
+            let placed = state.nodes().map(|node| state.usage(node.id).present);
+            let objects = placed.sum::<u64>() + state.services().len() as u64;
             let cost = COST_PER_OBJECT * u32::try_from(objects).unwrap_or(u32::MAX);
             self.not_before = now + self.rate.charge(cost, now);
         }

@@ -13,6 +13,9 @@ use tokio::time::Instant;
 use super::batch;
 use super::failures::Failures;
 
+/// Number of changes that are committed before planning again. The rest of a larger plan is
+/// discarded and recomputed, so that other services and new requests do not wait for all of it.
+const CHANGES_PER_PLAN: usize = 20_000;
 /// How long a service stays suspended, unless a user changes it.
 const SUSPENSION: Duration = Duration::from_secs(30);
 /// Number of consecutive plans without any effect after which their services are suspended. A few
@@ -128,7 +131,7 @@ impl Planner {
             true => 0,
             false => self.futile_plans + 1,
         };
-        self.pending = plan.changes.into();
+        self.pending = plan.changes.into_iter().take(CHANGES_PER_PLAN).collect();
     }
 
     fn suspend(&mut self, state: &State, id: ServiceId, why: &str) {

@@ -60,21 +60,24 @@ impl Cluster {
         self.planner.next_batch(&self.state, self.state.clock())
     }
 
-    /// Commits batches until there are none.
-    fn converge(&mut self) {
-        for _ in 0..100 {
-            let batch = self.next_batch();
-            if batch.is_empty() {
-                return;
-            }
-            let op = Op::Plan(batch);
-            assert!(codec::encode(&op).unwrap().len() <= 1 << 20);
-            let Reply::Planned { taken, .. } = self.apply(op) else {
-                panic!("a plan was rejected");
-            };
-            self.planner.committed(&self.state, taken);
+    /// Commits the next batch. Returns `false` if there is none.
+    fn commit_batch(&mut self) -> bool {
+        let batch = self.next_batch();
+        if batch.is_empty() {
+            return false;
         }
-        panic!("the planner does not converge");
+        let op = Op::Plan(batch);
+        assert!(codec::encode(&op).unwrap().len() <= 1 << 20);
+        let Reply::Planned { taken, .. } = self.apply(op) else {
+            panic!("a plan was rejected");
+        };
+        self.planner.committed(&self.state, taken);
+        true
+    }
+
+    fn converge(&mut self) {
+        let converges = (0..100).any(|_| !self.commit_batch());
+        assert!(converges, "the planner does not converge");
     }
 
     fn tasks(&self, id: u128) -> usize {
@@ -109,6 +112,20 @@ fn a_service_that_fills_every_pass_does_not_starve_the_next() {
     cluster.planner.abandon_plan();
     cluster.next_batch();
     assert!(cluster.planner.in_flight.contains(&ServiceId::from_bits(2)));
+}
+
+#[test]
+fn a_new_service_does_not_wait_for_the_end_of_a_large_plan() {
+    let mut cluster = Cluster::new();
+    cluster.scale(1, 30_000);
+    assert!(cluster.commit_batch());
+    cluster.scale(2, 1);
+    while cluster.tasks(2) == 0 {
+        assert!(cluster.commit_batch());
+    }
+    assert!(cluster.tasks(1) < 30_000, "{}", cluster.tasks(1));
+    cluster.converge();
+    assert_eq!((cluster.tasks(1), cluster.tasks(2)), (30_000, 1));
 }
 
 #[test]
