@@ -25,8 +25,8 @@ pub async fn dry_run<T>(work: impl FnOnce() -> T) -> T {
 /// Runs `work` on this thread while another thread takes over the runtime's other tasks. Unlike
 /// with `spawn_blocking`, `work` may borrow.
 pub fn in_place<T>(work: impl FnOnce() -> T) -> T {
-    match Handle::current().runtime_flavor() {
-        RuntimeFlavor::MultiThread => block_in_place(work),
+    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(RuntimeFlavor::MultiThread) => block_in_place(work),
         _ => work(),
     }
 }

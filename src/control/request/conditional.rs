@@ -11,7 +11,7 @@ use super::idempotency::IdempotentWrite;
 use super::{RequestContext, WriteError};
 use crate::admission;
 
-/// How often an operation is authorized before the client is told about the concurrent changes.
+/// Maximum number of attempts before concurrent changes fail the request.
 const ATTEMPTS: u32 = 4;
 const RETRY_AFTER: Duration = Duration::from_millis(20);
 

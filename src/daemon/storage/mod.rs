@@ -1,6 +1,5 @@
 //! The state directory and its encryption keys.
 
 pub(crate) mod audit_log;
-mod blocking;
 pub(crate) mod disk;
 pub(crate) mod keyring;

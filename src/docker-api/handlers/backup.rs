@@ -4,13 +4,14 @@
 use std::io::{self, Read, Write};
 use std::time::Duration;
 
-use bytes::{Buf as _, Bytes};
+use bytes::Bytes;
 use http_body_util::BodyExt as _;
 use hyper::header::HeaderMap;
 use hyper::{Request, StatusCode};
 use swarmr_api_types::backup::{BACKUP_KEY_HEADER, Restored};
 use swarmr_control::compute;
 use swarmr_control::daemon::RestoreRequest;
+use swarmr_io::pipe::ChannelReader;
 use swarmr_protocol::status::LocalNodeState;
 use swarmr_state::backup::{Backup, BackupError, BackupKey, BackupWriter, InvalidKey};
 use tokio::runtime::Handle;
@@ -133,8 +134,8 @@ async fn read<T: Send + 'static>(
     let decoding = key(&head.headers).and_then(move |key| {
         let permit = begin_transfer()?;
         Ok(spawn_blocking(move || {
-            let (_permit, chunk) = (permit, Bytes::new());
-            decode(&mut BodyReader { chunks, chunk }, &key)
+            let _permit = permit;
+            decode(&mut ChannelReader::new(chunks), &key)
         }))
     });
     let stalled = |_| {
@@ -205,25 +206,5 @@ impl Write for BodyWriter {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
-    }
-}
-
-/// Reads a request's body from a blocking thread.
-struct BodyReader {
-    chunks: mpsc::Receiver<Bytes>,
-    chunk: Bytes,
-}
-
-impl Read for BodyReader {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.chunk.is_empty() {
-            match self.chunks.blocking_recv() {
-                Some(chunk) => self.chunk = chunk,
-                None => return Ok(0),
-            }
-        }
-        let length = buffer.len().min(self.chunk.len());
-        self.chunk.copy_to_slice(&mut buffer[..length]);
-        Ok(length)
     }
 }

@@ -17,12 +17,12 @@ use anyhow::Context as _;
 use nix::fcntl::{Flock, FlockArg};
 use serde::{Deserialize, Serialize};
 use swarmr_agent::Vault as _;
+use swarmr_control::compute;
 use swarmr_net::identity::{NodeIdentity, PeerIdentity};
 use swarmr_state::ClusterVersion;
 use swarmr_state::assignment::ManagerAddr;
 use swarmr_state::objects::host_network::HostAddress;
 
-use super::blocking::without_stalling_tasks;
 use super::keyring::Keyring;
 
 const LOCK: &str = "lock";
@@ -145,7 +145,7 @@ impl StateDirectory {
 
     /// Saves the certificate, and its private key encrypted by the keyring.
     pub(crate) fn save_identity(&self, identity: &NodeIdentity) -> anyhow::Result<()> {
-        without_stalling_tasks(|| {
+        compute::in_place(|| {
             let _saving = self
                 .identity_lock
                 .lock()
@@ -424,7 +424,7 @@ pub(crate) fn write_atomically(path: &Path, bytes: &[u8]) -> anyhow::Result<()> 
     let directory = path.parent().with_context(what)?;
     let mut file = tempfile::NamedTempFile::new_in(directory).with_context(what)?;
     file.write_all(bytes).with_context(what)?;
-    without_stalling_tasks(|| file.as_file().sync_all()).with_context(what)?;
+    compute::in_place(|| file.as_file().sync_all()).with_context(what)?;
     file.persist(path).with_context(what)?;
     sync(directory)
 }
@@ -432,7 +432,7 @@ pub(crate) fn write_atomically(path: &Path, bytes: &[u8]) -> anyhow::Result<()> 
 /// Makes a directory's entries durable.
 fn sync(directory: &Path) -> anyhow::Result<()> {
     File::open(directory)
-        .and_then(|directory| without_stalling_tasks(|| directory.sync_all()))
+        .and_then(|directory| compute::in_place(|| directory.sync_all()))
         .with_context(|| format!("cannot write {}", directory.display()))
 }
 

@@ -1,7 +1,7 @@
 //! Limits on a listener's connections and streams.
 //!
 //! A connection that waits for its client can be closed to make room for a new one, so idle and
-//! slow clients lock nobody out. Streams are never closed for that. Their limit is lower than that
+//! slow clients cannot lock others out. Streams are never evicted. Their limit is lower than that
 //! of connections, which leaves room for other requests.
 
 pub(crate) mod limits;

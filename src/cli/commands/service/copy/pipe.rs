@@ -2,9 +2,10 @@
 
 use std::io::{self, BufWriter, Read, Write};
 
-use bytes::{Buf as _, Bytes};
+use bytes::Bytes;
 use futures::{Stream, stream};
-use tokio::sync::mpsc::{Receiver, Sender, channel};
+use swarmr_io::pipe::ChannelReader;
+use tokio::sync::mpsc::{Sender, channel};
 
 /// Capacity of a channel, in chunks.
 const CHANNEL_CAPACITY: usize = 4;
@@ -13,27 +14,7 @@ const CHUNK_BYTES: usize = 1 << 18;
 /// Returns a sender and a blocking reader of what it sends. Dropping the sender signals EOF.
 pub(super) fn reader() -> (Sender<Bytes>, impl Read + Send + 'static) {
     let (sender, receiver) = channel(CHANNEL_CAPACITY);
-    let chunk = Bytes::new();
-    (sender, Reader { receiver, chunk })
-}
-
-struct Reader {
-    receiver: Receiver<Bytes>,
-    chunk: Bytes,
-}
-
-impl Read for Reader {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.chunk.is_empty() {
-            match self.receiver.blocking_recv() {
-                Some(chunk) => self.chunk = chunk,
-                None => return Ok(0),
-            }
-        }
-        let length = buffer.len().min(self.chunk.len());
-        self.chunk.copy_to_slice(&mut buffer[..length]);
-        Ok(length)
-    }
+    (sender, ChannelReader::new(receiver))
 }
 
 /// Returns a blocking writer and a stream that yields its output in large chunks.
