@@ -9,6 +9,16 @@ use crate::nullable::{is_default, nullable};
 use crate::service::Labels;
 use crate::time::Nanos;
 
+/// The label that holds a container's name within its task. Every container of a task with a sandbox
+/// has it.
+pub const LABEL_CONTAINER: &str = "io.swarmr.container";
+/// The label of the container that owns a task's network and IPC namespaces.
+pub const LABEL_SANDBOX: &str = "io.swarmr.sandbox";
+/// The label that lists, separated by commas, the variables whose values came from secrets.
+pub const LABEL_SECRET_ENV: &str = "io.swarmr.secret-env";
+/// The container labels that only the agent sets.
+pub const RESERVED_LABELS: [&str; 3] = [LABEL_CONTAINER, LABEL_SANDBOX, LABEL_SECRET_ENV];
+
 /// `ContainerSpec` of the Engine API.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]

@@ -5,13 +5,14 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::{ConfigId, ContainerSpec, SecretId};
 
 /// Docker's default file mode: world-readable.
-const MODE: u32 = 0o444;
+pub(crate) const MODE: u32 = 0o444;
 
 /// One version of a secret or config.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -42,8 +43,12 @@ impl fmt::Display for FileId {
 }
 
 /// The kind of object that a reference points to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "lowercase")]
 pub enum FileKind {
+    #[default]
     Secret,
     Config,
 }
@@ -176,6 +181,20 @@ impl ContainerSpec {
             for reference in references {
                 if reference[kind.id_key()] == "" {
                     reference[kind.id_key()] = SecretId::from_bits(1).to_string().into();
+                }
+            }
+        }
+    }
+
+    /// Renames the references that have no ID yet.
+    pub(crate) fn rename_unresolved_files(&mut self, rename: impl Fn(&str) -> String) {
+        for (kind, references) in [
+            (FileKind::Secret, &mut self.secrets),
+            (FileKind::Config, &mut self.configs),
+        ] {
+            for reference in references.iter_mut().filter(|it| kind.id(it).is_none()) {
+                if let Some(Value::String(name)) = reference.get_mut(kind.name_key()) {
+                    *name = rename(name);
                 }
             }
         }

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 
 use crate::config::Payload;
-use crate::extension::Step;
+use crate::extension::{Amount, Step};
 use crate::id::{
     ClientId, ClusterId, ConfigId, NetworkId, NodeId, OperationId, RequestId, SecretId, ServiceId,
     TaskId, TokenId,
@@ -45,6 +45,12 @@ written_as!({
      10%, 10%:5m.",
     "pattern": r"^[0-9]+%?(:[0-9a-zµ.]+)?$"
 }: Step);
+written_as!({
+    "type": ["integer", "string"],
+    "description": "A number of tasks, or a percentage of the desired number: 2, 25%.",
+    "minimum": 0,
+    "pattern": "^[0-9]+%?$"
+}: Amount);
 written_as!({
     "type": "string",
     "description": "The source of the certificate. auto, the default, is the cluster's CA for private names and ACME \

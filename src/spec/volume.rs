@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use crate::container::Mount;
-use crate::{ServiceSpec, TaskSpec};
+use crate::{ContainerSpec, ServiceSpec, TaskSpec};
 
 /// The volume label that holds a mount's `pin` option. Docker's clients drop unknown fields of a
 /// mount when they update a service, but they keep labels.
@@ -64,6 +64,12 @@ pub enum NameScope {
 impl Mount {
     pub fn is_named_volume(&self) -> bool {
         matches!(self.kind.as_deref(), None | Some("" | "volume")) && !self.source.is_empty()
+    }
+
+    /// Returns the path within the volume that is mounted instead of its root, if one is set.
+    pub fn sub_path(&self) -> Option<&str> {
+        let path = self.options.get("VolumeOptions")?.get("Subpath")?;
+        path.as_str().filter(|path| !path.is_empty())
     }
 
     pub fn name_scope(&self) -> NameScope {
@@ -176,12 +182,17 @@ impl Mount {
 
 impl ServiceSpec {
     pub fn named_volumes(&self) -> impl Iterator<Item = &Mount> + Clone {
-        let mounts = self.task_template.container_spec.mounts.iter();
-        mounts.filter(|mount| mount.is_named_volume())
+        self.mounts().filter(|mount| mount.is_named_volume())
     }
 
     pub fn has_named_volumes(&self) -> bool {
         self.named_volumes().next().is_some()
+    }
+}
+
+impl ContainerSpec {
+    pub(crate) fn clear_pins(&mut self) {
+        self.mounts.iter_mut().for_each(Mount::clear_pin);
     }
 }
 
@@ -190,8 +201,7 @@ impl TaskSpec {
     /// but not the container.
     pub fn without_pins(&self) -> Self {
         let mut template = self.clone();
-        let mounts = template.container_spec.mounts.iter_mut();
-        mounts.for_each(Mount::clear_pin);
+        template.container_spec.clear_pins();
         template
     }
 }

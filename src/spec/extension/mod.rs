@@ -1,11 +1,15 @@
 //! Service settings that swarmr adds to Docker's.
 
 mod affinity;
+mod amount;
 mod autoscale;
+mod budget;
 mod connections;
 pub mod dependency;
 mod host;
 pub mod init;
+mod ordered;
+mod pod;
 mod port;
 mod replace_after;
 mod restart;
@@ -25,10 +29,19 @@ use crate::routing::HttpRoute;
 use crate::schedule::Schedule;
 use crate::service::{PortConfig, PublishMode};
 
+pub use crate::taint::Toleration;
 pub use affinity::{AffinityRule, Strategy, Strength};
+pub use amount::Amount;
 pub use autoscale::{Autoscale, Bounds, Measure, MetricTarget, MetricsEndpoint, ScheduledBounds};
+pub use budget::DisruptionBudget;
 pub use connections::Connections;
 pub use host::{DeviceRate, DeviceWeight, HostConfig};
+pub use ordered::{Ordered, SlotVolume};
+pub use pod::{
+    ConfigDirectory, ContainerOptions, ContainerRef, ContainerRole, EnvSource, GrpcAction, Hook,
+    HttpAction, NamedPort, PortRef, Probe, ScratchMount, TaskContainer, TaskVolume,
+    TaskVolumeMount, ValueRef, VolumeFile,
+};
 pub use port::{PortBinding, PortExtension, ProxyProtocol, overlap};
 pub use replace_after::ReplaceAfter;
 pub use restart::{Backoff, RestartExtension};
@@ -103,6 +116,33 @@ pub struct Extension {
     /// mode, the number of replicas and the volumes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replace_after: Option<ReplaceAfter>,
+    /// Probes, hooks and other settings of the main container.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub container: Option<Box<ContainerOptions>>,
+    /// Further containers of each task, in start order.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub containers: Vec<TaskContainer>,
+    /// Volumes that each task's containers can share, and that are removed with the task.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub task_volumes: Vec<TaskVolume>,
+    /// The group that owns task volumes and named volumes. It is added to every container's groups.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fs_group: Option<u32>,
+    /// Gives slots stable host names, and starts, updates and removes them in order.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ordered: Option<Ordered>,
+    /// Limits how many tasks drains and preemption stop at once.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub disruption_budget: Option<DisruptionBudget>,
+    /// The node taints that do not apply to this service.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub tolerations: Vec<Toleration>,
+    /// Tasks of a higher priority are placed first, and may preempt those of a lower one.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub priority: i32,
+    /// Whether tasks may stop tasks of a lower priority to make room. Defaults to true.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub preempt: Option<bool>,
     /// Fields that are unknown to this version. They are rejected in requests but preserved in
     /// stored specs, because a newer manager may have written them.
     #[serde(flatten)]
@@ -138,6 +178,40 @@ impl Extension {
             && self.host_ports().eq(other.host_ports())
             // A node enforces `strict_single` only for tasks that were created with it set.
             && self.strict_single == other.strict_single
+            && self.container_options() == other.container_options()
+            && (self.containers == other.containers
+                || self.containers_without_pins().eq(other.containers_without_pins()))
+            && self.task_volumes == other.task_volumes
+            && self.fs_group == other.fs_group
+            && self.restarts_in_place() == other.restarts_in_place()
+            && self.ordered.is_some() == other.ordered.is_some()
+    }
+
+    /// Returns the main container's options.
+    pub fn container_options(&self) -> &ContainerOptions {
+        self.container
+            .as_deref()
+            .unwrap_or(ContainerOptions::none())
+    }
+
+    pub fn restarts_in_place(&self) -> bool {
+        self.restart.as_ref().is_some_and(|it| it.in_place)
+    }
+
+    fn containers_without_pins(&self) -> impl Iterator<Item = TaskContainer> {
+        self.containers.iter().cloned().map(|mut container| {
+            container.container_spec.clear_pins();
+            container
+        })
+    }
+
+    /// Removes the task volumes that no container mounts.
+    pub fn remove_unused_task_volumes(&mut self) {
+        let others = self.containers.iter().map(|it| &it.options);
+        let options = self.container.as_deref().into_iter().chain(others);
+        let mounts = options.flat_map(|it| &it.volume_mounts);
+        self.task_volumes
+            .retain(|volume| mounts.clone().any(|it| it.name == volume.name));
     }
 
     /// Removes the settings of ports that are not in `ports`.

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::nullable::{is_default, nullable};
 use crate::{Nanos, RestartPolicy};
 
-/// `Swarmr.Restart`: restart backoff. Changing these settings does not replace tasks.
+/// `Swarmr.Restart`: restart backoff. Of these settings, only a change of `InPlace` replaces tasks.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RestartExtension {
@@ -20,6 +21,9 @@ pub struct RestartExtension {
     /// How long a task must run for the backoff to be reset to the initial delay.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reset: Option<Nanos>,
+    /// Restarts a container within its task, which keeps its ID, address and task volumes.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub in_place: bool,
     /// Fields that are unknown to this version.
     #[serde(flatten)]
     pub other: BTreeMap<String, serde_json::Value>,

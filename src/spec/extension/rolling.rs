@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Step, StepUnit};
+use super::{Amount, Step, StepUnit};
 use crate::Nanos;
 use crate::nullable::{is_default, nullable};
 
@@ -30,6 +30,15 @@ pub struct RollingExtension {
     /// more fail, the update is rolled back.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_error_rate: Option<f64>,
+    /// How many tasks may run in addition to the desired number. A percentage is rounded up.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_surge: Option<Amount>,
+    /// How many of the desired tasks may be unavailable. A percentage is rounded down.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_unavailable: Option<Amount>,
+    /// Stops all old tasks before it starts any new one.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub recreate: bool,
     /// Fields that are unknown to this version.
     #[serde(flatten)]
     pub other: BTreeMap<String, serde_json::Value>,
@@ -42,4 +51,9 @@ impl RollingExtension {
     /// The minimum monitor time of an update with a maximum error rate. A request's outcome takes
     /// up to this long to reach the leader, through a node's sample and the leader's poll.
     pub const ERROR_RATE_MONITOR: Nanos = Nanos::from_secs(15);
+
+    /// Returns whether surge or unavailability sets the pace, instead of parallelism and order.
+    pub const fn has_bounds(&self) -> bool {
+        self.max_surge.is_some() || self.max_unavailable.is_some()
+    }
 }

@@ -8,6 +8,7 @@ mod device;
 mod generic;
 mod host;
 mod mount;
+mod options;
 mod pairs;
 mod port;
 mod quantity;
@@ -18,6 +19,8 @@ pub use device::{device, device_kind, gpus, is_permissions};
 pub use generic::{generic_resource, node_resource};
 pub use host::{microseconds, of_block_device, seccomp_file};
 pub use mount::mount;
+pub(crate) use options::{OptionList, option, port_number, quote_word, switch};
+pub use options::{exact_cpus, exact_size};
 pub use pairs::{
     FileReference, capability, driver_opt, file_reference, host, key_value, network,
     placement_preference, scale, sysctl, ulimit,

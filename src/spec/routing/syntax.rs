@@ -123,7 +123,7 @@ impl fmt::Display for HttpRoute {
             write!(f, ",idle-timeout={timeout}")?;
         }
         if let Some(bytes) = self.max_body_bytes {
-            write!(f, ",max-body={}", exact_size(bytes))?;
+            write!(f, ",max-body={}", parse::exact_size(bytes))?;
         }
         if self.tls != RouteTls::Auto {
             write!(f, ",tls={}", self.tls)?;
@@ -136,14 +136,6 @@ impl fmt::Display for HttpRoute {
         }
         Ok(())
     }
-}
-
-/// Formats a size in the largest unit that divides it.
-fn exact_size(bytes: u64) -> String {
-    let units = [(30, "g"), (20, "m"), (10, "k")];
-    let divides = |(bits, _): &(u32, &str)| bytes > 0 && bytes.trailing_zeros() >= *bits;
-    let (bits, unit) = units.into_iter().find(divides).unwrap_or((0, ""));
-    format!("{}{unit}", bytes >> bits)
 }
 
 impl FromStr for BackendProtocol {

@@ -1,11 +1,13 @@
 //! A service's endpoint spec: name resolution and published ports.
 
 use std::fmt;
+use std::str::FromStr;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::nullable::{is_default, nullable};
+use crate::parse::ParseError;
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
@@ -70,6 +72,38 @@ pub enum Protocol {
     Udp,
     #[serde(alias = "SCTP")]
     Sctp,
+}
+
+impl Protocol {
+    /// Splits `TEXT[/PROTOCOL]`.
+    pub(crate) fn split_suffix(text: &str) -> Result<(&str, Self), ParseError> {
+        match text.split_once('/') {
+            Some((rest, protocol)) => Ok((rest, protocol.parse()?)),
+            None => Ok((text, Self::Tcp)),
+        }
+    }
+
+    /// Returns `/PROTOCOL`, or nothing for the default.
+    pub(crate) const fn suffix(self) -> &'static str {
+        match self {
+            Self::Tcp => "",
+            Self::Udp => "/udp",
+            Self::Sctp => "/sctp",
+        }
+    }
+}
+
+impl FromStr for Protocol {
+    type Err = ParseError;
+
+    fn from_str(text: &str) -> Result<Self, ParseError> {
+        match text.to_ascii_lowercase().as_str() {
+            "tcp" => Ok(Self::Tcp),
+            "udp" => Ok(Self::Udp),
+            "sctp" => Ok(Self::Sctp),
+            _ => Err(ParseError::new("protocol", text, "tcp, udp or sctp")),
+        }
+    }
 }
 
 impl fmt::Display for Protocol {

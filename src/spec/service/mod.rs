@@ -1,7 +1,9 @@
 //! Service specs.
 
+mod containers;
 mod endpoint;
 mod mode;
+mod scheduling;
 mod task;
 
 use std::collections::BTreeMap;
@@ -20,6 +22,7 @@ use crate::policy::{RestartPolicy, UpdateConfig, UpdatePolicy};
 use crate::schedule::Schedule;
 use crate::time::Nanos;
 
+pub use containers::ContainerFields;
 pub use endpoint::{EndpointMode, EndpointSpec, PortConfig, Protocol, PublishMode};
 pub use mode::{GlobalMode, Mode, Replicated, ReplicatedJob};
 pub use task::{

@@ -84,7 +84,10 @@ pub(super) fn check_known(
 ) {
     for name in other.keys() {
         found.add(
-            format!("{field}.{name}"),
+            match field {
+                "" => name.clone(),
+                _ => format!("{field}.{name}"),
+            },
             name.clone(),
             "unknown setting in this version",
             "remove it, or upgrade swarmr on this manager",

@@ -13,10 +13,13 @@ mod inventory;
 mod job;
 mod launch;
 mod mounts;
+mod namespace;
+mod network_policy;
 mod objects;
 mod ports;
 mod quote;
 mod routes;
+mod selector;
 mod service;
 mod start;
 
@@ -26,12 +29,16 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Nanos;
+use crate::service::Labels;
 
 pub use files::{template_warnings, validate_config, validate_secret};
 pub use launch::allow_stored;
+pub use namespace::validate_namespace;
+pub use network_policy::validate_network_policy;
 pub use objects::{network_warnings, validate_local_network, validate_network, validate_node};
 pub(crate) use quote::quoted;
 pub use quote::quoted_with;
+pub use selector::validate_selector_service;
 pub use service::{validate, warnings};
 
 /// Minimum memory limit or reservation, as in Docker. A container with less memory does not start.
@@ -113,6 +120,37 @@ impl Findings {
         self.add(field, got, allowed, "choose another name");
     }
 
+    /// Reports a list that has more than `most` entries.
+    fn at_most(&mut self, field: &str, count: usize, most: usize) {
+        if count > most {
+            let allowed = format!("expected at most {most}");
+            self.add(field, format!("{count} entries"), &allowed, "remove some");
+        }
+    }
+
+    /// Reports the second use of a `what` that must be unique.
+    fn repeated(&mut self, field: String, got: String, what: &str) {
+        let allowed = format!("each {what} can be used only once");
+        self.add(
+            field,
+            format!("{got} again"),
+            &allowed,
+            "change or remove one of them",
+        );
+    }
+
+    fn labels(&mut self, labels: &Labels) {
+        if labels.contains_key("") {
+            let got = "an empty name".to_owned();
+            self.add(
+                "Labels",
+                got,
+                "expected name=value",
+                "give the label a name",
+            );
+        }
+    }
+
     fn length(&mut self, field: impl Into<String>, length: Nanos) {
         if length.0 < 0 {
             self.add(
@@ -123,6 +161,16 @@ impl Findings {
             );
         }
     }
+}
+
+/// Returns whether `text` is a DNS label in lower case.
+pub fn is_dns_label(text: &str) -> bool {
+    (1..=MAX_LABEL_LENGTH).contains(&text.len())
+        && text
+            .chars()
+            .all(|char| matches!(char, 'a'..='z' | '0'..='9' | '-'))
+        && !text.starts_with('-')
+        && !text.ends_with('-')
 }
 
 pub(crate) fn is_name_char(char: char) -> bool {

@@ -67,7 +67,7 @@ fn check(spec: &ServiceSpec) -> Findings {
     found
 }
 
-fn check_service_name(name: &str, found: &mut Findings) {
+pub(super) fn check_service_name(name: &str, found: &mut Findings) {
     let is_allowed = |char: char| char.is_ascii_alphanumeric() || matches!(char, '-' | '_');
     let fits = !name.is_empty()
         && name.len() <= MAX_LABEL_LENGTH
@@ -165,7 +165,7 @@ fn check_resources(resources: &ResourceRequirements, found: &mut Findings) {
         ("Reservations", &resources.reservations),
     ] {
         if let Some(amounts) = amounts {
-            check_amounts(kind, amounts, found);
+            check_amounts(&format!("TaskTemplate.Resources.{kind}"), amounts, found);
             check_generic(kind, &amounts.generic_resources, found);
         }
     }
@@ -217,10 +217,10 @@ fn check_swap(resources: &ResourceRequirements, found: &mut Findings) {
     }
 }
 
-fn check_amounts(kind: &str, amounts: &Resources, found: &mut Findings) {
+pub(super) fn check_amounts(at: &str, amounts: &Resources, found: &mut Findings) {
     if amounts.nano_cpus != 0 && amounts.nano_cpus < MIN_NANO_CPUS {
         found.add(
-            format!("TaskTemplate.Resources.{kind}.NanoCPUs"),
+            format!("{at}.NanoCPUs"),
             amounts.nano_cpus.to_string(),
             "invalid cpu value: Must be at least 1000000 (0.001 CPUs)",
             "use a number of CPUs such as 0.5",
@@ -228,7 +228,7 @@ fn check_amounts(kind: &str, amounts: &Resources, found: &mut Findings) {
     }
     if amounts.nano_cpus > MAX_NANO_CPUS {
         found.warn(
-            format!("TaskTemplate.Resources.{kind}.NanoCPUs"),
+            format!("{at}.NanoCPUs"),
             amounts.nano_cpus.to_string(),
             "invalid cpu value: Must be at most 8192000000000 (8192 CPUs)",
             "use a number of CPUs such as 0.5",
@@ -236,7 +236,7 @@ fn check_amounts(kind: &str, amounts: &Resources, found: &mut Findings) {
     }
     if amounts.memory_bytes != 0 && amounts.memory_bytes < MIN_MEMORY_BYTES {
         found.add(
-            format!("TaskTemplate.Resources.{kind}.MemoryBytes"),
+            format!("{at}.MemoryBytes"),
             amounts.memory_bytes.to_string(),
             "invalid memory value: Must be at least 4MiB (4194304 bytes)",
             "use a size such as 64m",

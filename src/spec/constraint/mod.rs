@@ -1,7 +1,10 @@
-//! Placement constraints: `node.labels.zone==a`, `node.role!=manager`.
+//! Placement constraints: `node.labels.zone==a`, `node.role!=manager`, `node.labels.zone in (a,b)`.
 //!
 //! The API parses them when a service is written, to reject invalid ones. The planner parses them
 //! again and evaluates them against each node.
+
+#[cfg(test)]
+mod tests;
 
 use std::fmt;
 use std::net::IpAddr;
@@ -16,7 +19,8 @@ use crate::service::{Labels, Platform};
 pub struct Constraint {
     key: Key,
     operator: Operator,
-    value: String,
+    /// One value for `==` and `!=`, one or more for `in` and `notin`, and otherwise none.
+    values: Vec<String>,
 }
 
 /// The node attribute to compare.
@@ -36,6 +40,12 @@ enum Key {
 enum Operator {
     Equal,
     Different,
+    In,
+    NotIn,
+    Exists,
+    NotExists,
+    Greater(i64),
+    Less(i64),
 }
 
 /// An error from parsing a constraint.
@@ -53,6 +63,8 @@ pub enum ParseConstraintError {
          and : - _ . * ( ) ? + [ ] \\ ^ $ | /"
     )]
     Value { got: String, value: String },
+    #[error("constraint {got:?}: expected {allowed}")]
+    Operand { got: String, allowed: &'static str },
 }
 
 /// The node attributes that constraints can refer to.
@@ -74,35 +86,48 @@ impl Constraint {
     /// Returns whether the node satisfies the constraint. A missing attribute compares as the empty
     /// string.
     pub fn holds(&self, node: &NodeFacts<'_>) -> bool {
-        let same = match &self.key {
-            Key::Id => self.is(&node.id.to_string()),
-            Key::Hostname => self.is(node.hostname),
-            Key::Ip => return self.holds_for_ip(node.ip),
-            Key::Role => self.is(&node.role.to_string()),
-            Key::Os => self.is(node.os),
-            Key::Architecture => {
-                self.is(node.architecture)
-                    || canonical_architecture(&self.value.to_lowercase())
+        let label = || match &self.key {
+            Key::NodeLabel(name) => node.labels.get(name),
+            Key::EngineLabel(name) => node.engine_labels.get(name),
+            _ => None,
+        };
+        let number = || label().and_then(|text| text.parse::<i64>().ok());
+        let mut values = self.values.iter();
+        match self.operator {
+            Operator::Equal | Operator::In => values.any(|it| self.key.has(it, node) == Some(true)),
+            Operator::Different | Operator::NotIn => {
+                values.all(|it| self.key.has(it, node) == Some(false))
+            }
+            Operator::Exists => label().is_some(),
+            Operator::NotExists => label().is_none(),
+            Operator::Greater(bound) => number().is_some_and(|number| number > bound),
+            Operator::Less(bound) => number().is_some_and(|number| number < bound),
+        }
+    }
+}
+
+impl Key {
+    /// Returns whether the node's attribute has `value`. For `node.ip`, a value that is neither an IP
+    /// address nor a CIDR range gives `None`, so that it matches no node with either operator.
+    fn has(&self, value: &str, node: &NodeFacts<'_>) -> Option<bool> {
+        let is = |text: &str| value.eq_ignore_ascii_case(text);
+        Some(match self {
+            Self::Id => is(&node.id.to_string()),
+            Self::Hostname => is(node.hostname),
+            Self::Ip => {
+                let range = parse_range(value)?;
+                node.ip.is_some_and(|ip| contains(range, ip))
+            }
+            Self::Role => is(&node.role.to_string()),
+            Self::Os => is(node.os),
+            Self::Architecture => {
+                is(node.architecture)
+                    || canonical_architecture(&value.to_lowercase())
                         == canonical_architecture(&node.architecture.to_lowercase())
             }
-            Key::NodeLabel(label) => self.is(text_of(node.labels, label)),
-            Key::EngineLabel(label) => self.is(text_of(node.engine_labels, label)),
-        };
-        same == (self.operator == Operator::Equal)
-    }
-
-    fn is(&self, text: &str) -> bool {
-        self.value.eq_ignore_ascii_case(text)
-    }
-
-    /// Evaluates a `node.ip` constraint. A value that is neither an IP address nor a CIDR range
-    /// matches no node, with either operator.
-    fn holds_for_ip(&self, ip: Option<IpAddr>) -> bool {
-        let within = match parse_range(&self.value) {
-            Some(range) => ip.is_some_and(|ip| contains(range, ip)),
-            None => return false,
-        };
-        within == (self.operator == Operator::Equal)
+            Self::NodeLabel(label) => is(text_of(node.labels, label)),
+            Self::EngineLabel(label) => is(text_of(node.engine_labels, label)),
+        })
     }
 }
 
@@ -160,6 +185,9 @@ impl FromStr for Constraint {
     type Err = ParseConstraintError;
 
     fn from_str(text: &str) -> Result<Self, ParseConstraintError> {
+        if is_set_based(text) {
+            return parse_set_based(text);
+        }
         let got = || text.to_owned();
         let at = |operator: &str| text.find(operator).unwrap_or(text.len());
         let (equal, different) = (at("=="), at("!="));
@@ -173,7 +201,7 @@ impl FromStr for Constraint {
             return Err(ParseConstraintError::NoOperator { got: got() });
         };
         let (key, value) = (text[..place].trim(), value.trim());
-        let Some(parsed) = parse_key(key) else {
+        let Some(parsed) = parse_key(key, is_label_character) else {
             return Err(ParseConstraintError::Key {
                 got: got(),
                 key: key.to_owned(),
@@ -188,12 +216,77 @@ impl FromStr for Constraint {
         Ok(Self {
             key: parsed,
             operator,
-            value: value.to_owned(),
+            values: vec![value.to_owned()],
         })
     }
 }
 
-fn parse_key(key: &str) -> Option<Key> {
+/// Returns whether `text` can only be one of the forms that Docker lacks: `in`, `notin`, `exists`,
+/// `notexists`, `>` and `<`.
+pub fn is_set_based(text: &str) -> bool {
+    !text.contains("==") && !text.contains("!=")
+}
+
+fn parse_set_based(text: &str) -> Result<Constraint, ParseConstraintError> {
+    let got = || text.to_owned();
+    let wrong = |allowed| ParseConstraintError::Operand {
+        got: got(),
+        allowed,
+    };
+    let trimmed = text.trim();
+    let key_end = trimmed.find(|char: char| char.is_whitespace() || matches!(char, '<' | '>'));
+    let (key, rest) = trimmed.split_at(key_end.unwrap_or(trimmed.len()));
+    let rest = rest.trim_start();
+    let number = |digits: &str| {
+        let number = digits.trim().parse();
+        number.map_err(|_| wrong("a whole number after > or <, such as node.labels.cores>8"))
+    };
+    let (word, list) = rest.split_at(rest.find('(').unwrap_or(rest.len()));
+    let operator = match word.trim_end() {
+        "in" => Operator::In,
+        "notin" => Operator::NotIn,
+        _ if rest == "exists" => Operator::Exists,
+        _ if rest == "notexists" => Operator::NotExists,
+        _ => match rest.split_at_checked(1) {
+            Some((">", digits)) => Operator::Greater(number(digits)?),
+            Some(("<", digits)) => Operator::Less(number(digits)?),
+            _ => return Err(ParseConstraintError::NoOperator { got: got() }),
+        },
+    };
+    // Label names from Kubernetes have a slash, which Docker's two operators do not allow.
+    let parsed = parse_key(key, |char| is_label_character(char) || char == '/');
+    let key = parsed.ok_or_else(|| ParseConstraintError::Key {
+        got: got(),
+        key: key.to_owned(),
+    })?;
+    let mut values = Vec::new();
+    if matches!(operator, Operator::In | Operator::NotIn) {
+        let list = list.strip_prefix('(').and_then(|it| it.strip_suffix(')'));
+        let list =
+            list.ok_or_else(|| wrong("values in parentheses, such as node.labels.zone in (a,b)"))?;
+        for value in list.split(',').map(str::trim) {
+            if value.is_empty() || !value.chars().all(is_value_character) {
+                let value = value.to_owned();
+                return Err(ParseConstraintError::Value { got: got(), value });
+            }
+            if key == Key::Ip && parse_range(value).is_none() {
+                return Err(wrong("IP addresses or CIDR ranges"));
+            }
+            values.push(value.to_owned());
+        }
+    } else if !matches!(key, Key::NodeLabel(_) | Key::EngineLabel(_)) {
+        return Err(wrong(
+            "node.labels.NAME or engine.labels.NAME before exists, notexists, > and <",
+        ));
+    }
+    Ok(Constraint {
+        key,
+        operator,
+        values,
+    })
+}
+
+fn parse_key(key: &str, is_in_name: fn(char) -> bool) -> Option<Key> {
     let simple = match key.to_ascii_lowercase().as_str() {
         "node.id" => Some(Key::Id),
         "node.hostname" => Some(Key::Hostname),
@@ -207,7 +300,7 @@ fn parse_key(key: &str) -> Option<Key> {
         key.get(..prefix.len())
             .filter(|start| start.eq_ignore_ascii_case(prefix))
             .map(|_| key[prefix.len()..].to_owned())
-            .filter(|name| !name.is_empty() && name.chars().all(is_label_character))
+            .filter(|name| !name.is_empty() && name.chars().all(is_in_name))
     };
     simple
         .or_else(|| label("node.labels.").map(Key::NodeLabel))
@@ -236,124 +329,16 @@ impl fmt::Display for Constraint {
             Key::NodeLabel(label) => write!(f, "node.labels.{label}"),
             Key::EngineLabel(label) => write!(f, "engine.labels.{label}"),
         }?;
-        let operator = match self.operator {
-            Operator::Equal => "==",
-            Operator::Different => "!=",
-        };
-        write!(f, "{operator}{}", self.value)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn holds(text: &str) -> bool {
-        let labels = Labels::from([
-            ("zone".to_owned(), "a".to_owned()),
-            ("Rack".to_owned(), "r 1".to_owned()),
-        ]);
-        let engine_labels = Labels::from([("storage".to_owned(), "ssd".to_owned())]);
-        let node = NodeFacts {
-            id: NodeId::from_bits(7),
-            hostname: "Alpha",
-            ip: Some("10.1.2.3".parse().unwrap()),
-            role: Role::Worker,
-            os: "linux",
-            architecture: "x86_64",
-            labels: &labels,
-            engine_labels: &engine_labels,
-        };
-        text.parse::<Constraint>().unwrap().holds(&node)
-    }
-
-    #[test]
-    fn every_key_is_compared_whole_and_without_regard_to_case() {
-        for met in [
-            "node.id==0000000000000000000000007",
-            "node.hostname == alpha",
-            "NODE.Hostname!=alph",
-            "node.role==WORKER",
-            "node.role!=manager",
-            "node.platform.os==Linux",
-            "node.platform.arch==x86_64",
-            "node.platform.arch==amd64",
-            "node.platform.arch!=arm64",
-            "node.labels.zone==A",
-            "node.labels.Rack==r 1",
-            "engine.labels.storage==ssd",
-        ] {
-            assert!(holds(met), "{met}");
+        let values = self.values.join(",");
+        match self.operator {
+            Operator::Equal => write!(f, "=={values}"),
+            Operator::Different => write!(f, "!={values}"),
+            Operator::In => write!(f, " in ({values})"),
+            Operator::NotIn => write!(f, " notin ({values})"),
+            Operator::Exists => f.write_str(" exists"),
+            Operator::NotExists => f.write_str(" notexists"),
+            Operator::Greater(bound) => write!(f, ">{bound}"),
+            Operator::Less(bound) => write!(f, "<{bound}"),
         }
-        for unmet in [
-            "node.hostname==alph*",
-            "node.labels.rack==r 1",
-            "node.labels.zone!=a",
-            "node.platform.arch!=amd64",
-            "engine.labels.zone==a",
-        ] {
-            assert!(!holds(unmet), "{unmet}");
-        }
-    }
-
-    #[test]
-    fn missing_attribute_differs_from_every_value() {
-        assert!(holds("node.labels.disk!=ssd"));
-        assert!(!holds("node.labels.disk==ssd"));
-    }
-
-    #[test]
-    fn an_address_is_compared_with_an_address_or_a_range() {
-        for met in [
-            "node.ip==10.1.2.3",
-            "node.ip==10.1.0.0/16",
-            "node.ip==0.0.0.0/0",
-            "node.ip!=10.1.2.4",
-            "node.ip!=10.2.0.0/16",
-            "node.ip!=fd00::/8",
-        ] {
-            assert!(holds(met), "{met}");
-        }
-        for unmet in [
-            "node.ip==10.1.2.0/30x",
-            "node.ip!=nonsense",
-            "node.ip==10.1.2.3/33",
-        ] {
-            assert!(!holds(unmet), "{unmet}");
-        }
-    }
-
-    #[test]
-    fn invalid_constraint_is_rejected_with_the_allowed_forms() {
-        let error = |text: &str| text.parse::<Constraint>().unwrap_err().to_string();
-        assert_eq!(
-            error("node.role=manager"),
-            "constraint \"node.role=manager\" has no operator: expected KEY==VALUE or KEY!=VALUE"
-        );
-        assert!(error("node.rôle==manager").contains("unknown key \"node.rôle\""));
-        assert!(error("node.labels.==a").contains("node.labels.NAME"));
-        assert!(error("node.role==").contains("invalid value \"\""));
-        assert!(error("node.role==a,b").contains("invalid value \"a,b\""));
-        assert!(error("").contains("no operator"));
-    }
-
-    #[test]
-    fn a_constraint_reads_back_as_it_is_written() {
-        for text in ["node.labels.zone==a", "node.ip!=10.0.0.0/8"] {
-            assert_eq!(text.parse::<Constraint>().unwrap().to_string(), text);
-        }
-    }
-
-    #[test]
-    fn a_platform_matches_the_kernels_names() {
-        let platform = |architecture: &str, os: &str| Platform {
-            architecture: architecture.to_owned(),
-            os: os.to_owned(),
-        };
-        assert!(platform("amd64", "linux").runs_on("x86_64", "linux"));
-        assert!(platform("aarch64", "").runs_on("arm64", "linux"));
-        assert!(platform("", "").runs_on("riscv64", "linux"));
-        assert!(!platform("arm64", "linux").runs_on("x86_64", "linux"));
-        assert!(!platform("amd64", "windows").runs_on("x86_64", "linux"));
     }
 }

@@ -1,0 +1,19 @@
+//! Tasks of several containers, and the settings that swarmr adds to each container.
+
+mod action;
+mod container;
+mod hook;
+mod port;
+mod probe;
+#[cfg(test)]
+mod tests;
+mod value;
+mod volume;
+
+pub use action::{GrpcAction, HttpAction};
+pub use container::{ContainerOptions, ContainerRef, ContainerRole, TaskContainer};
+pub use hook::Hook;
+pub use port::{NamedPort, PortRef};
+pub use probe::Probe;
+pub use value::{EnvSource, ValueRef};
+pub use volume::{ConfigDirectory, ScratchMount, TaskVolume, TaskVolumeMount, VolumeFile};

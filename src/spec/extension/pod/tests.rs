@@ -1,0 +1,1 @@
+//! Tests of the types and syntaxes of pods.

@@ -1,0 +1,1 @@
+//! Tests of namespace names, quotas and defaults.

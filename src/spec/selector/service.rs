@@ -1,0 +1,122 @@
+//! Selector services and their ports.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::str::FromStr;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::LabelSelector;
+use crate::extension::PortRef;
+use crate::nullable::{is_default, nullable};
+use crate::parse::{self, OptionList, ParseError};
+use crate::service::{Labels, Protocol};
+
+/// A stable name and address for the tasks of its namespace that have given labels.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct SelectorServiceSpec {
+    #[serde(deserialize_with = "nullable")]
+    pub name: String,
+    #[serde(deserialize_with = "nullable")]
+    pub labels: Labels,
+    /// Selects the members. It must not be empty.
+    #[serde(deserialize_with = "nullable")]
+    pub selector: LabelSelector,
+    /// The name or ID of the network on which members are reached. The stored spec holds the ID.
+    #[serde(deserialize_with = "nullable")]
+    pub network: String,
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub aliases: Vec<String>,
+    /// By default, every port is forwarded unchanged.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub ports: Vec<SelectorPort>,
+    /// The name resolves to the members' addresses instead of a virtual IP.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub headless: bool,
+    /// Includes members that are not ready.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub publish_not_ready: bool,
+    /// Keeps each client address on one member.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub sticky: bool,
+    /// Fields that are unknown to this version.
+    #[serde(flatten)]
+    pub other: BTreeMap<String, serde_json::Value>,
+}
+
+/// One port of a selector service: `PORT[:TARGET][/PROTOCOL][,name=NAME][,published=PORT]`.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct SelectorPort {
+    /// The name in SRV records.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub name: String,
+    #[serde(deserialize_with = "nullable")]
+    pub protocol: Protocol,
+    /// The port at the virtual IP.
+    #[serde(deserialize_with = "nullable")]
+    pub port: u16,
+    /// The members' port. Defaults to `Port`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub target: Option<PortRef>,
+    /// Also publishes it on this port of every node. 0 requests any free port.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub published: Option<u16>,
+    /// Fields that are unknown to this version.
+    #[serde(flatten)]
+    pub other: BTreeMap<String, serde_json::Value>,
+}
+
+impl SelectorPort {
+    pub fn target(&self) -> PortRef {
+        self.target.clone().unwrap_or(PortRef::Number(self.port))
+    }
+}
+
+impl FromStr for SelectorPort {
+    type Err = ParseError;
+
+    fn from_str(text: &str) -> Result<Self, ParseError> {
+        let wrong = || {
+            let allowed = "PORT[:TARGET][/PROTOCOL][,name=NAME][,published=PORT], such as 80:http";
+            ParseError::new("port", text, allowed)
+        };
+        let mut fields = parse::fields(text)?.into_iter();
+        let first = fields.next().unwrap_or_default();
+        let (numbers, protocol) = Protocol::split_suffix(&first)?;
+        let (port, target) = match numbers.split_once(':') {
+            Some((port, target)) => (port, Some(target.parse()?)),
+            None => (numbers, None),
+        };
+        let mut port = Self {
+            protocol,
+            port: parse::port_number(port).map_err(|_| wrong())?,
+            target,
+            ..Self::default()
+        };
+        for field in fields {
+            match parse::option(&field) {
+                ("name", Some(name)) if port.name.is_empty() => port.name = name.to_owned(),
+                ("published", Some(number)) if port.published.is_none() => {
+                    port.published = Some(number.parse().map_err(|_| wrong())?);
+                }
+                _ => return Err(wrong()),
+            }
+        }
+        Ok(port)
+    }
+}
+
+impl fmt::Display for SelectorPort {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let target = self.target.as_ref().map(|target| format!(":{target}"));
+        let (target, suffix) = (target.unwrap_or_default(), self.protocol.suffix());
+        let mut list = OptionList::default();
+        list.push(format_args!("{}{target}{suffix}", self.port));
+        list.text("name", &self.name);
+        list.value("published", self.published);
+        list.fmt(f)
+    }
+}

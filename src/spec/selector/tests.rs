@@ -1,0 +1,1 @@
+//! Tests of label selectors and selector ports.

@@ -1,0 +1,227 @@
+//! The containers of a service's tasks, taken together.
+
+use std::borrow::Cow;
+
+use super::{Protocol, ResourceRequirements, Resources, ServiceSpec};
+use crate::container::{ContainerSpec, Mount};
+use crate::extension::{
+    ContainerOptions, ContainerRef, ContainerRole, PortRef, TaskContainer, TaskVolume, ValueRef,
+};
+use crate::file::FileReference;
+
+/// The paths of a container's parts in a service spec, for messages.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ContainerFields {
+    pub spec: String,
+    pub resources: String,
+    pub host_config: String,
+    pub options: String,
+}
+
+impl ServiceSpec {
+    pub fn main_container(&self) -> ContainerRef<'_> {
+        let extension = self.swarmr.as_ref();
+        let options = extension.map_or(ContainerOptions::none(), |it| it.container_options());
+        ContainerRef {
+            name: match options.name.as_str() {
+                "" => ContainerOptions::MAIN,
+                name => name,
+            },
+            role: ContainerRole::Main,
+            spec: &self.task_template.container_spec,
+            resources: self.task_template.resources.as_ref(),
+            host_config: extension.and_then(|it| it.host_config.as_ref()),
+            options,
+        }
+    }
+
+    /// Returns `Swarmr.Containers`.
+    pub fn other_containers(&self) -> &[TaskContainer] {
+        self.swarmr.as_ref().map_or(&[], |it| &it.containers)
+    }
+
+    /// Returns the containers in start order: init containers and sidecars as listed, the main
+    /// container, then its peers. `Swarmr.InitContainers` are not included; they inherit from the
+    /// main container and run before all of these.
+    pub fn containers(&self) -> impl Iterator<Item = ContainerRef<'_>> + Clone {
+        let others = self.other_containers().iter().map(ContainerRef::from);
+        let earlier = others.clone().filter(|it| it.role != ContainerRole::Peer);
+        let peers = others.filter(|it| it.role == ContainerRole::Peer);
+        earlier.chain([self.main_container()]).chain(peers)
+    }
+
+    /// Returns the main container and then the others as listed, each with its field paths.
+    pub fn containers_with_fields(
+        &self,
+    ) -> impl Iterator<Item = (ContainerRef<'_>, ContainerFields)> {
+        let main = ContainerFields {
+            spec: "TaskTemplate.ContainerSpec".to_owned(),
+            resources: "TaskTemplate.Resources".to_owned(),
+            host_config: "Swarmr.HostConfig".to_owned(),
+            options: "Swarmr.Container".to_owned(),
+        };
+        let others = self.other_containers().iter().enumerate();
+        let others = others.map(|(index, container)| {
+            let field = |name| format!("Swarmr.Containers[{index}].{name}");
+            let fields = ContainerFields {
+                spec: field("ContainerSpec"),
+                resources: field("Resources"),
+                host_config: field("HostConfig"),
+                options: field("Options"),
+            };
+            (container.into(), fields)
+        });
+        [(self.main_container(), main)].into_iter().chain(others)
+    }
+
+    /// Returns the specs of the main container and then of the others.
+    pub fn container_specs_mut(&mut self) -> impl Iterator<Item = &mut ContainerSpec> {
+        let others = self.swarmr.iter_mut().flat_map(|it| &mut it.containers);
+        let main = [&mut self.task_template.container_spec].into_iter();
+        main.chain(others.map(|it| &mut it.container_spec))
+    }
+
+    /// Returns the specs of the main container and then of the others.
+    pub fn container_specs(&self) -> impl Iterator<Item = &ContainerSpec> + Clone {
+        let others = self.other_containers().iter().map(|it| &it.container_spec);
+        [&self.task_template.container_spec]
+            .into_iter()
+            .chain(others)
+    }
+
+    pub(crate) fn resources_mut(
+        &mut self,
+    ) -> impl Iterator<Item = &mut Option<ResourceRequirements>> {
+        let others = self.swarmr.iter_mut().flat_map(|it| &mut it.containers);
+        let main = [&mut self.task_template.resources].into_iter();
+        main.chain(others.map(|it| &mut it.resources))
+    }
+
+    /// Returns the mounts of all containers.
+    pub fn mounts(&self) -> impl Iterator<Item = &Mount> + Clone {
+        self.container_specs().flat_map(|it| &it.mounts)
+    }
+
+    /// Returns the secrets and configs that any container mounts by ID.
+    pub fn files(&self) -> impl Iterator<Item = FileReference> {
+        self.container_specs().flat_map(ContainerSpec::files)
+    }
+
+    /// Returns the images of all containers, including `Swarmr.InitContainers`, with repetitions.
+    pub fn images(&self) -> impl Iterator<Item = &str> + Clone {
+        let inits = self.swarmr.iter().flat_map(|it| &it.init_containers);
+        let images = self.container_specs().map(|it| it.image.as_str());
+        images.chain(inits.map(|it| it.image.as_str()))
+    }
+
+    pub fn task_volumes(&self) -> &[TaskVolume] {
+        self.swarmr.as_ref().map_or(&[], |it| &it.task_volumes)
+    }
+
+    /// Returns the references to secrets and configs by name, of variables and of task volumes.
+    pub fn value_refs(&self) -> impl Iterator<Item = &ValueRef> + Clone {
+        let variables = self.containers().flat_map(|it| &it.options.env_from);
+        let files = self.task_volumes().iter().flat_map(|it| &it.files);
+        variables.map(|it| &it.from).chain(files.map(|it| &it.from))
+    }
+
+    pub fn value_refs_mut(&mut self) -> impl Iterator<Item = &mut ValueRef> {
+        self.swarmr.iter_mut().flat_map(|extension| {
+            let others = extension.containers.iter_mut().map(|it| &mut it.options);
+            let options = extension.container.as_deref_mut().into_iter().chain(others);
+            let variables = options
+                .flat_map(|it| &mut it.env_from)
+                .map(|it| &mut it.from);
+            let files = extension
+                .task_volumes
+                .iter_mut()
+                .flat_map(|it| &mut it.files);
+            variables.chain(files.map(|it| &mut it.from))
+        })
+    }
+
+    /// Returns whether a separate container must own the task's network and IPC namespaces, because
+    /// they have to outlive the containers that use them.
+    pub fn needs_sandbox(&self) -> bool {
+        !self.other_containers().is_empty() || self.restarts_in_place()
+    }
+
+    pub fn restarts_in_place(&self) -> bool {
+        self.swarmr
+            .as_ref()
+            .is_some_and(|it| it.restarts_in_place())
+    }
+
+    /// Returns whether the spec has settings that an agent below format level 3 would ignore.
+    pub fn uses_pod_features(&self) -> bool {
+        self.swarmr.as_ref().is_some_and(|it| {
+            self.needs_sandbox()
+                || it
+                    .container
+                    .as_deref()
+                    .is_some_and(|it| it != ContainerOptions::none())
+                || !it.task_volumes.is_empty()
+                || it.fs_group.is_some()
+                || (it.ordered.is_some() && self.task_template.container_spec.hostname.is_empty())
+        })
+    }
+
+    /// Returns the resources that a task reserves on its node.
+    pub fn task_reservations(&self) -> Resources {
+        self.peak(|container| container.reservations())
+    }
+
+    /// Returns the limits of a task. A container without a limit adds nothing to them.
+    pub fn task_limits(&self) -> Resources {
+        self.peak(|container| container.limits())
+    }
+
+    /// Returns the most that the containers need at one time: either all long-running containers, or
+    /// one init container with the sidecars that start before it.
+    fn peak<'a>(&'a self, of: impl Fn(ContainerRef<'a>) -> Option<&'a Resources>) -> Resources {
+        // Only the main container has generic resources.
+        let mut total = of(self.main_container()).cloned().unwrap_or_default();
+        if self.other_containers().is_empty() {
+            return total;
+        }
+        let peak = |amount: fn(&Resources) -> i64| {
+            let (mut running, mut peak) = (0_i64, 0);
+            for container in self.containers() {
+                let with_it = running.saturating_add(of(container).map_or(0, amount).max(0));
+                peak = with_it.max(peak);
+                if container.role != ContainerRole::Init {
+                    running = with_it;
+                }
+            }
+            peak
+        };
+        total.nano_cpus = peak(|it| it.nano_cpus);
+        total.memory_bytes = peak(|it| it.memory_bytes);
+        total.pids = peak(|it| it.pids);
+        total
+    }
+
+    /// Returns the number of a port. A name is looked up in the named ports of all containers, and
+    /// then in the published ports.
+    pub fn resolve_port(&self, port: &PortRef, protocol: Protocol) -> Option<u16> {
+        let name = match port {
+            PortRef::Number(number) => return Some(*number),
+            PortRef::Name(name) => name,
+        };
+        let named = self.containers().flat_map(|it| &it.options.ports);
+        let named = named.map(|it| (&it.name, it.protocol, it.port));
+        let published = self.ports().iter();
+        let mut all = named.chain(published.map(|it| (&it.name, it.protocol, it.target_port)));
+        let found = all.find(|it| it.0 == name && it.1 == protocol);
+        found.map(|(_, _, number)| number)
+    }
+
+    /// Returns the template of the tasks' host name, which is empty for the engine's default.
+    pub fn hostname_template(&self) -> Cow<'_, str> {
+        let hostname = &self.task_template.container_spec.hostname;
+        match hostname.is_empty() && self.ordered().is_some() {
+            true => format!("{}-{{{{.Task.Slot}}}}", self.name.replace('_', "-")).into(),
+            false => hostname.into(),
+        }
+    }
+}

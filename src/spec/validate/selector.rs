@@ -1,0 +1,175 @@
+//! Validates label selectors and selector services.
+
+use std::collections::BTreeSet;
+
+use super::extension::check_known;
+use super::service::check_service_name;
+use super::{Findings, Problem, quoted};
+use crate::extension::{NamedPort, PortRef};
+use crate::network::is_nodes_own;
+use crate::remote::is_host;
+use crate::selector::{
+    LABEL_CHARACTERS, LabelSelector, Operator, SelectorServiceSpec, is_label_text,
+};
+use crate::service::Protocol;
+
+/// Maximum number of terms in a selector and of values in a term. Managers evaluate selectors for
+/// every task.
+const MAX_TERMS: usize = 64;
+const MAX_PORTS: usize = 100;
+const MAX_ALIASES: usize = 32;
+
+pub(super) const PORT_NAME: &str =
+    "expected a port name of up to 63 lower-case letters, digits and '-', with at least one letter";
+
+/// Returns all validation errors of a selector service.
+pub fn validate_selector_service(spec: &SelectorServiceSpec) -> Vec<Problem> {
+    let mut found = Findings::default();
+    check_service_name(&spec.name, &mut found);
+    found.labels(&spec.labels);
+    check_known("", &spec.other, &mut found);
+    check_selector("Selector", &spec.selector, &mut found);
+    if spec.selector.is_empty() {
+        let allowed = "expected at least one label that selects tasks";
+        found.add(
+            "Selector",
+            "nothing".to_owned(),
+            allowed,
+            "add a label, such as app=web",
+        );
+    }
+    if spec.network.is_empty() || is_nodes_own(&spec.network) {
+        let allowed = "expected the name or ID of an overlay network";
+        found.add(
+            "Network",
+            quoted(&spec.network),
+            allowed,
+            "name a network of the selected tasks",
+        );
+    }
+    found.at_most("Aliases", spec.aliases.len(), MAX_ALIASES);
+    for (index, alias) in spec.aliases.iter().enumerate() {
+        if !is_host(alias) || alias.parse::<std::net::IpAddr>().is_ok() {
+            found.add(
+                format!("Aliases[{index}]"),
+                quoted(alias),
+                "expected a DNS name",
+                "",
+            );
+        }
+    }
+    if spec.headless && spec.sticky {
+        found.add(
+            "Sticky",
+            "a headless selector service".to_owned(),
+            "its clients choose a member themselves",
+            "remove one of the two settings",
+        );
+    }
+    check_ports(spec, &mut found);
+    found.problems
+}
+
+fn check_ports(spec: &SelectorServiceSpec, found: &mut Findings) {
+    found.at_most("Ports", spec.ports.len(), MAX_PORTS);
+    let (mut ports, mut names, mut published) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    for (index, port) in spec.ports.iter().enumerate() {
+        let at = format!("Ports[{index}]");
+        check_known(&at, &port.other, found);
+        check_port(format!("{at}.Port"), &PortRef::Number(port.port), found);
+        if let Some(target) = &port.target {
+            check_port(format!("{at}.Target"), target, found);
+        }
+        if port.protocol == Protocol::Sctp {
+            found.add(
+                format!("{at}.Protocol"),
+                "sctp".to_owned(),
+                "expected tcp or udp",
+                "",
+            );
+        }
+        if !ports.insert((port.protocol, port.port)) {
+            found.repeated(format!("{at}.Port"), port.port.to_string(), "port");
+        }
+        if !port.name.is_empty() && !NamedPort::is_name(&port.name) {
+            found.add(format!("{at}.Name"), quoted(&port.name), PORT_NAME, "");
+        } else if !port.name.is_empty() && !names.insert(&port.name) {
+            found.repeated(format!("{at}.Name"), quoted(&port.name), "port name");
+        }
+        let Some(number) = port.published else {
+            continue;
+        };
+        let field = format!("{at}.Published");
+        if spec.headless {
+            let allowed = "a headless selector service has no address to publish";
+            found.add(
+                field,
+                number.to_string(),
+                allowed,
+                "remove one of the two settings",
+            );
+        } else if number != 0 && !published.insert((port.protocol, number)) {
+            found.repeated(field, number.to_string(), "published port");
+        }
+    }
+}
+
+/// Checks the form of a port number or name.
+pub(super) fn check_port(field: String, port: &PortRef, found: &mut Findings) {
+    match port {
+        PortRef::Number(0) => found.add(field, "0".to_owned(), "expected 1 to 65535", ""),
+        PortRef::Name(name) if !NamedPort::is_name(name) => {
+            found.add(
+                field,
+                quoted(name),
+                PORT_NAME,
+                "write a port number without quotes",
+            );
+        }
+        _ => {}
+    }
+}
+
+pub(super) fn check_selector(at: &str, selector: &LabelSelector, found: &mut Findings) {
+    check_known(at, &selector.other, found);
+    let terms = selector.match_labels.len() + selector.match_expressions.len();
+    found.at_most(at, terms, MAX_TERMS);
+    for (key, value) in &selector.match_labels {
+        check_term(
+            &format!("{at}.MatchLabels"),
+            key,
+            std::slice::from_ref(value),
+            found,
+        );
+    }
+    for (index, term) in selector.match_expressions.iter().enumerate() {
+        let at = format!("{at}.MatchExpressions[{index}]");
+        check_known(&at, &term.other, found);
+        check_term(&at, &term.key, &term.values, found);
+        found.at_most(&format!("{at}.Values"), term.values.len(), MAX_TERMS);
+        if matches!(term.operator, Operator::In | Operator::NotIn) == term.values.is_empty() {
+            found.add(
+                format!("{at}.Values"),
+                format!("{} values for {:?}", term.values.len(), term.operator),
+                "In and NotIn need values, and Exists and DoesNotExist take none",
+                "",
+            );
+        }
+    }
+}
+
+fn check_term(at: &str, key: &str, values: &[String], found: &mut Findings) {
+    if key.is_empty() {
+        found.add(
+            at,
+            "an empty key".to_owned(),
+            "expected the name of a label",
+            "",
+        );
+    }
+    let texts = [key].into_iter().chain(values.iter().map(String::as_str));
+    for text in texts.filter(|text| !is_label_text(text)) {
+        let allowed = format!("expected {LABEL_CHARACTERS}");
+        found.add(at, quoted(text), &allowed, "select by another label");
+    }
+}
