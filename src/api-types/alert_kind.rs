@@ -62,6 +62,14 @@ kinds! {
         "Tasks of a service are not running. The alert includes the reason."
     CRASH_LOOP       "crash-loop"       Warning  60     300
         "Tasks of a service repeatedly exit soon after they start."
+    TASKS_NOT_READY  "tasks-not-ready"  Warning  120    60
+        "Tasks of a service are not ready, so they receive no traffic. The alert includes the reason."
+    REFERENCE_MISSING "reference-missing" Warning 120   0
+        "A service refers by name to a secret or config that does not exist, so its new tasks cannot start."
+    QUOTA_REACHED    "quota-reached"    Warning  120    60
+        "Tasks of a service wait because its namespace has used up its quota."
+    SELECTOR_EMPTY   "selector-empty"   Warning  120    60
+        "A selector service has no ready member, so connections to it fail."
     SERVICE_FLAPPING "service-flapping" Warning  0      600
         "Tasks of a service have failed frequently in the last 10 minutes, although they run between failures."
     ROLLOUT_STUCK    "rollout-stuck"    Warning  30     30
@@ -69,7 +77,7 @@ kinds! {
     JOB_FAILED       "job-failed"       Warning  0      0
         "The last run of a job has failed."
     DRAIN_BLOCKED    "drain-blocked"    Warning  120    60
-        "A draining node still has tasks, because no other node can run them."
+        "A draining node still has tasks, because no other node can run them or a disruption budget keeps them there."
     VOLUME_LOST      "volume-lost"      Critical 0      0
         "A bound volume has disappeared from its node, or its node was removed."
     VOLUME_LEFT_BEHIND "volume-left-behind" Warning 0   0

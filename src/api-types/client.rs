@@ -4,6 +4,7 @@ use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use swarmr_spec::namespace::NamespaceRoles;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{ClientId, Nanos, Timestamp};
 
@@ -15,6 +16,9 @@ pub struct Client {
     pub id: ClientId,
     pub name: String,
     pub role: ClientRole,
+    /// The namespaces in which it has a role. Absent if `Role` holds in the whole cluster.
+    #[serde(default, skip_serializing_if = "NamespaceRoles::is_cluster_wide")]
+    pub namespaces: NamespaceRoles,
     pub created_at: Timestamp,
     pub expires_at: Timestamp,
 }
@@ -25,6 +29,9 @@ pub struct Client {
 pub struct ClientCreate {
     pub name: String,
     pub role: ClientRole,
+    /// The namespaces in which it has a role. Absent if `Role` holds in the whole cluster.
+    #[serde(default, skip_serializing_if = "NamespaceRoles::is_cluster_wide")]
+    pub namespaces: NamespaceRoles,
     /// Validity period of the certificate.
     pub lifetime: Nanos,
 }
@@ -56,6 +63,7 @@ pub fn render(client: &swarmr_state::Client) -> Client {
         id: client.id,
         name: client.name.clone(),
         role: client.role,
+        namespaces: client.namespaces.clone(),
         created_at: client.meta.created_at,
         expires_at: client.expires_at,
     }

@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::image::NodeError;
-pub use swarmr_protocol::load::{DiskLoad, LoadHistory, NodeLoad, Traffic, Usage};
+pub use swarmr_protocol::load::{ContainerUsage, DiskLoad, LoadHistory, NodeLoad, Traffic, Usage};
 use swarmr_spec::{NodeId, ServiceId, TaskId};
 
 /// Resource usage of nodes, services and tasks. An absent value is unknown.

@@ -9,8 +9,9 @@ use swarmr_spec::nullable::{is_default, nullable};
 use swarmr_spec::service::{Labels, Platform};
 use swarmr_spec::{NodeId, NodeSpec, Timestamp};
 use swarmr_state::State;
+use swarmr_state::objects::drain_blocker::DrainBlocker;
 use swarmr_state::objects::node::NodeState;
-use swarmr_state::objects::task::Waiting;
+use swarmr_state::objects::task::{TaskState, Waiting};
 
 use crate::cluster::TlsInfo;
 use crate::host_problem::remarks;
@@ -52,6 +53,10 @@ pub struct NodeExtension {
     /// Whether the host is being shut down, or was shut down, deliberately.
     #[serde(skip_serializing_if = "is_default")]
     pub shutdown: bool,
+    /// As `KEY[=VALUE]:EFFECT`. They are stored, and changed, as the node's labels
+    /// `swarmr.taint.EFFECT.KEY`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub taints: Vec<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
@@ -281,6 +286,7 @@ fn beyond(node: &swarmr_state::Node, state: &State) -> Option<NodeExtension> {
             level: release.level.number(),
         }),
         shutdown: node.goes_down() || node.was_shut_down(),
+        taints: node.spec.taints().map(|it| it.to_string()).collect(),
     };
     (beyond != NodeExtension::default()).then_some(beyond)
 }
@@ -300,11 +306,25 @@ fn drain(node: &swarmr_state::Node, state: &State) -> Drain {
     }
 }
 
+/// Returns whether a task will not leave its draining node unless something else changes. A
+/// disruption budget is only a delay while another task of the service is starting.
+pub fn is_blocked(task: &swarmr_state::Task, blocker: &DrainBlocker, state: &State) -> bool {
+    match blocker {
+        DrainBlocker::Budget { .. } => !state.tasks_of(task.service).any(|other| {
+            other.is_wanted()
+                && other.node.is_some()
+                && other.status.state < TaskState::Running
+                && other.restarts.streak == 0
+        }),
+        other => other.is_blocked(),
+    }
+}
+
 fn leaving(task: &swarmr_state::Task, state: &State) -> DrainingTask {
     let service = state.service(task.service);
     let service = service.map_or_else(|| task.service.to_string(), |it| it.name().to_owned());
     let (reason, blocked) = match task.waiting.as_deref() {
-        Some(Waiting::Leaving(stay)) => (stay.to_string(), stay.is_blocked()),
+        Some(Waiting::Leaving(stay)) => (stay.to_string(), is_blocked(task, stay, state)),
         Some(waiting) => (waiting.to_string(), matches!(waiting, Waiting::Volume(_))),
         None if task.is_wanted() => ("is about to leave".to_owned(), false),
         None => ("is being stopped".to_owned(), false),

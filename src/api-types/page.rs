@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::Nanos;
+use swarmr_spec::namespace::NamespaceRoles;
 use swarmr_spec::remote::ClientRole;
 
 /// The role and duration of the session that a sign-in link grants.
@@ -12,6 +13,9 @@ pub struct PageOpen {
     /// Defaults to the caller's role.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub role: Option<ClientRole>,
+    /// Limits the session to roles in these namespaces. Defaults to the caller's.
+    #[serde(skip_serializing_if = "NamespaceRoles::is_cluster_wide")]
+    pub namespaces: NamespaceRoles,
     /// Defaults to eight hours.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lifetime: Option<Nanos>,
@@ -27,5 +31,8 @@ impl PageOpen {
 pub struct PageLinks {
     pub links: Vec<String>,
     pub role: ClientRole,
+    /// The namespaces in which the session has a role. Absent if `Role` holds in the whole cluster.
+    #[serde(default, skip_serializing_if = "NamespaceRoles::is_cluster_wide")]
+    pub namespaces: NamespaceRoles,
     pub lifetime: Nanos,
 }

@@ -16,7 +16,7 @@ use swarmr_state::objects::service::{Hold, Rollout, RolloutState};
 use swarmr_state::objects::task::{DesiredState, TaskState, Waiting};
 use swarmr_state::{Job, State};
 
-use crate::{JobStatus, Meta};
+use crate::{JobStatus, Meta, task_detail};
 
 /// One service.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -145,6 +145,9 @@ pub struct ServiceStatus {
     /// Tasks that keep failing and wait for their next restart.
     #[serde(skip_serializing_if = "is_default")]
     pub crash_looping: u64,
+    /// Tasks that were ready and no longer are. `RunningTasks` does not include them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub not_ready: u64,
 }
 
 /// The response to a service update.
@@ -226,10 +229,11 @@ pub fn status(service: &swarmr_state::Service, state: &State) -> ServiceStatus {
             .is_some_and(|node| !node.is_down());
         counts.running_tasks += u64::from(task.is_serving() && node_answers);
         counts.desired_tasks += u64::from(wanted && (task.node.is_none() || node_answers));
-        counts.crash_looping += u64::from(matches!(
-            task.waiting.as_deref(),
-            Some(Waiting::CrashLoop(_))
-        ));
+        let backs_off = matches!(task.waiting.as_deref(), Some(Waiting::CrashLoop(_)))
+            || (node_answers && task_detail::crash_looping(task).next().is_some());
+        counts.crash_looping += u64::from(backs_off);
+        let runs = wanted && node_answers && task.status.state == TaskState::Running;
+        counts.not_ready += u64::from(runs && !task.is_ready() && !backs_off);
     }
     if let Some(replicas) = service.spec.replicas() {
         counts.desired_tasks = replicas;

@@ -11,6 +11,9 @@ use swarmr_state::objects::task::TaskState;
 use crate::Meta;
 use crate::attachment::AttachedNetwork;
 use crate::job::JobIteration;
+use crate::task_detail;
+pub use crate::task_detail::{PreviousContainer, TaskContainerStatus, TaskExtension};
+pub use swarmr_state::objects::task::ContainerPhase as TaskContainerState;
 
 /// One task.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -50,6 +53,34 @@ pub struct Task {
     /// Always `null`, because cluster volumes are not implemented yet.
     #[serde(default)]
     pub volumes: Option<Vec<serde_json::Value>>,
+    /// Present only if the task has several containers or probes, restarts in place, or was
+    /// preempted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub swarmr: Option<Box<TaskExtension>>,
+}
+
+impl Task {
+    /// Returns whether it is running, and passes its readiness probes if it has any.
+    pub fn is_ready(&self) -> bool {
+        self.status.state == TaskState::Running && self.swarmr.as_ref().is_none_or(|it| it.ready)
+    }
+
+    /// Returns why it is not ready, if its agent has reported a reason.
+    pub fn not_ready_reason(&self) -> Option<&str> {
+        let reason = self.swarmr.as_ref()?.not_ready_reason.as_str();
+        Some(reason).filter(|it| !it.is_empty())
+    }
+
+    /// Returns its containers. The list is empty for a task without the `Swarmr` field.
+    pub fn containers(&self) -> &[TaskContainerStatus] {
+        self.swarmr.as_ref().map_or(&[], |it| &it.containers)
+    }
+
+    /// Returns how often its containers were restarted in place.
+    pub fn restarts(&self) -> u64 {
+        let containers = self.containers().iter();
+        containers.map(|it| u64::from(it.restarts)).sum()
+    }
 }
 
 /// The desired state of a task, with Docker's names.
@@ -172,6 +203,7 @@ pub fn render(task: &swarmr_state::Task, state: &State) -> Task {
             })
             .collect(),
         volumes: None,
+        swarmr: task_detail::render(task, state).map(Box::new),
     }
 }
 
@@ -181,6 +213,12 @@ fn status(task: &swarmr_state::Task, state: &State) -> TaskStatus {
         Some(waiting) if status.err.is_empty() => waiting.to_string(),
         _ if task.displaced.is_some() && status.err.is_empty() => {
             "stopped because its node was declared down".to_owned()
+        }
+        _ if task.preempted_by.is_some() && status.err.is_empty() => {
+            match task_detail::preemptor(task, state) {
+                Some(service) => format!("preempted by service {service}"),
+                None => "preempted by a task of higher priority".to_owned(),
+            }
         }
         _ => status.err.to_string(),
     };

@@ -5,6 +5,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::Timestamp;
+use swarmr_spec::namespace::NamespaceRoles;
 use swarmr_spec::remote::ClientRole;
 use swarmr_state::objects::user::User;
 
@@ -14,6 +15,9 @@ use swarmr_state::objects::user::User;
 pub struct UserInfo {
     pub name: String,
     pub role: ClientRole,
+    /// The namespaces in which the user has a role. Absent if `Role` holds in the whole cluster.
+    #[serde(default, skip_serializing_if = "NamespaceRoles::is_cluster_wide")]
+    pub namespaces: NamespaceRoles,
     pub created_at: Timestamp,
     pub updated_at: Timestamp,
 }
@@ -24,6 +28,9 @@ pub struct UserInfo {
 pub struct UserCreate {
     pub name: String,
     pub role: ClientRole,
+    /// The namespaces in which the user has a role. Absent if `Role` holds in the whole cluster.
+    #[serde(default, skip_serializing_if = "NamespaceRoles::is_cluster_wide")]
+    pub namespaces: NamespaceRoles,
     /// At least 8 characters and at most 1024 bytes, without control characters.
     pub password: String,
 }
@@ -43,6 +50,9 @@ impl fmt::Debug for UserCreate {
 pub struct UserUpdate {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub role: Option<ClientRole>,
+    /// Replaces the user's roles in namespaces. With `{}`, `Role` holds in the whole cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub namespaces: Option<NamespaceRoles>,
     /// A new password ends the user's sessions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub password: Option<String>,
@@ -60,6 +70,7 @@ pub fn render(user: &User) -> UserInfo {
     UserInfo {
         name: user.name.clone(),
         role: user.role,
+        namespaces: user.namespaces.clone(),
         created_at: user.meta.created_at,
         updated_at: user.meta.updated_at,
     }

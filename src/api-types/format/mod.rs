@@ -3,10 +3,13 @@
 pub mod age;
 mod escape;
 pub mod load;
+pub mod namespace;
 pub mod natural;
 pub mod planning;
 pub mod ports;
+pub mod selector;
 pub mod service;
+pub mod task;
 
 use serde::Serialize;
 

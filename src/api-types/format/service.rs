@@ -25,6 +25,9 @@ pub fn replicas(service: &Service) -> String {
     if status.crash_looping > 0 {
         counts.push_str(&format!(" ({} in restart backoff)", status.crash_looping));
     }
+    if status.not_ready > 0 {
+        counts.push_str(&format!(" ({} not ready)", status.not_ready));
+    }
     if let Some(autoscale) = service.spec.autoscale() {
         counts.push_str(&format!(" (autoscaled {})", autoscale.widest()));
     }

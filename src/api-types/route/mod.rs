@@ -2,11 +2,13 @@
 
 #[doc(hidden)]
 pub mod examples;
+pub mod object;
 pub mod service_action;
 pub mod volume_action;
 
 use hyper::Method;
 
+use self::object::{ObjectAction, ObjectKind};
 use self::service_action::Verb;
 use crate::uri::segments;
 
@@ -84,6 +86,9 @@ pub enum Route {
     UserCreate,
     UserUpdate(String),
     UserRemove(String),
+
+    /// A namespace, a selector service or a network policy.
+    Object(ObjectKind, ObjectAction),
 
     HttpRouteList,
     HttpRouteCa,
@@ -168,6 +173,10 @@ impl Route {
                 | Self::WebhookRemove(_)
                 | Self::VolumeRemove(_)
                 | Self::VolumeChange(..)
+                | Self::Object(
+                    _,
+                    ObjectAction::Create | ObjectAction::Update(_) | ObjectAction::Remove(_)
+                )
         )
     }
 
@@ -204,6 +213,7 @@ impl Route {
                 | Self::Audit
                 | Self::AuditCheck
                 | Self::Load
+                | Self::Object(_, ObjectAction::List | ObjectAction::Inspect(_))
         )
     }
 }
@@ -294,6 +304,9 @@ pub fn route(method: &Method, path: &str) -> Route {
         ("POST", ["swarmr", "v1", "secrets", secret, "renew"]) => {
             Route::SecretRenew((*secret).to_owned())
         }
+        (method, ["swarmr", "v1", kind, rest @ ..]) => ObjectKind::parse(kind)
+            .zip(ObjectAction::parse(method, rest))
+            .map_or(Route::Unknown, |(kind, action)| Route::Object(kind, action)),
         (_, [] | ["swarmr", ..]) => Route::Unknown,
         _ => Route::Engine,
     }

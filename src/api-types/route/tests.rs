@@ -58,6 +58,27 @@ fn each_path_is_ours_the_engines_or_nobodys() {
             "/swarmr/v1/services/web/explode",
             Route::Unknown,
         ),
+        (
+            Method::POST,
+            "/swarmr/v1/selector-services/web/update",
+            Route::Object(
+                ObjectKind::SelectorService,
+                ObjectAction::Update("web".to_owned()),
+            ),
+        ),
+        (
+            Method::GET,
+            "/swarmr/v1/namespaces/create",
+            Route::Object(
+                ObjectKind::Namespace,
+                ObjectAction::Inspect("create".to_owned()),
+            ),
+        ),
+        (
+            Method::DELETE,
+            "/swarmr/v1/network-policies",
+            Route::Unknown,
+        ),
         (Method::GET, "/", Route::Unknown),
         (Method::GET, "/no/such/page", Route::Engine),
     ] {
