@@ -68,6 +68,7 @@ fn table(gateway: Ipv4Addr, services: u32) -> Table {
             pointers,
             served: BTreeMap::new(),
             stacks: BTreeMap::new(),
+            namespaces: Default::default(),
         }],
         ..Table::default()
     }

@@ -59,9 +59,26 @@ impl Inside {
     /// Connects to a TCP port in the namespace, trying loopback first and then its other addresses.
     /// Each attempt times out after `limit`.
     pub async fn connect(self, port: u16, limit: Duration) -> io::Result<tokio::net::TcpStream> {
+        self.open(move || connect(port, limit)).await
+    }
+
+    /// Connects to exactly `address` from inside the namespace, within `limit`.
+    pub async fn connect_to(
+        self,
+        address: SocketAddr,
+        limit: Duration,
+    ) -> io::Result<tokio::net::TcpStream> {
+        self.open(move || TcpStream::connect_timeout(&address, limit))
+            .await
+    }
+
+    async fn open(
+        self,
+        connect: impl FnOnce() -> io::Result<TcpStream> + Send + 'static,
+    ) -> io::Result<tokio::net::TcpStream> {
         let (sender, connected) = oneshot::channel();
         self.spawn("inside", move |entered| {
-            let stream = entered.and_then(|()| connect(port, limit));
+            let stream = entered.and_then(|()| connect());
             // The caller may have stopped waiting.
             drop(sender.send(stream));
         })?;

@@ -123,6 +123,7 @@ fn want() -> DesiredState {
             vips,
             ..DesiredBalancing::default()
         },
+        policies: Default::default(),
         dns: Table::default(),
         restore_engine_rules: false,
     }

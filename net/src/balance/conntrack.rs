@@ -12,7 +12,7 @@ use socket2::SockRef;
 use thiserror::Error;
 
 use super::conntrack_message::{Answer, Flow, answers, delete, dump, get};
-use super::{Addresses, Protocol};
+use super::{Addresses, Protocol, UdpTargets};
 use crate::overlay::Range;
 
 const ENOENT: i32 = 2;
@@ -47,6 +47,8 @@ pub enum Flows {
     /// UDP flows to port 53 of these gateways that were redirected to a resolver
     /// that no longer listens.
     RedirectedLookups(BTreeSet<IpAddr>),
+    /// UDP flows that were balanced to these former backends, on these networks.
+    Departed(UdpTargets, Vec<Range>),
 }
 
 impl Flows {
@@ -68,6 +70,12 @@ impl Flows {
             Self::Of(ranges) => {
                 let mut ends = [flow.source, flow.asked, flow.answers].into_iter();
                 ends.any(|end| origin(ranges, end).is_some())
+            }
+            Self::Departed(targets, ranges) => {
+                let is_udp = flow.protocol == Protocol::Udp.number() && is_balanced(flow);
+                let backend = origin(ranges, flow.answers).filter(|_| is_udp);
+                let vip = origin(ranges, flow.asked);
+                backend.is_some_and(|backend| targets.contains(vip, flow.port, backend))
             }
             Self::Before(protocol, port) => {
                 let is_untranslated = !is_balanced(flow) && !flow.dnat;

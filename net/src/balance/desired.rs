@@ -14,6 +14,14 @@ use crate::overlay::DesiredOverlay;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DesiredBalancing {
     pub vips: Vec<DesiredVip>,
+    /// The ports of VIPs that map ports. Such a VIP has no backends in `vips`, so its other ports
+    /// are refused.
+    #[serde(default)]
+    pub vip_ports: Vec<DesiredVipPort>,
+    /// The VIPs whose backends may keep running after they leave. UDP flows to these VIPs and to
+    /// their published ports move to another backend at once, even if the old one is `held`.
+    #[serde(default)]
+    pub switchable: BTreeSet<Ipv4Addr>,
     pub published: Vec<DesiredPort>,
     /// Containers that keep their existing connections even while they take no new ones, because
     /// they are starting or about to stop. Connections that were balanced to any other overlay
@@ -54,6 +62,21 @@ pub struct DesiredVip<A = Ipv4Addr> {
     pub sticky: bool,
 }
 
+/// One port of a VIP, with a target port for each backend.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DesiredVipPort<A = Ipv4Addr> {
+    /// Shown as a comment in the nftables table.
+    pub name: String,
+    pub address: A,
+    pub protocol: Protocol,
+    pub port: u16,
+    /// Container addresses on the same overlay, with their ports. If empty, connections are
+    /// refused.
+    pub backends: Vec<(A, u16)>,
+    /// A client always reaches the same backend, as long as the backends do not change.
+    pub sticky: bool,
+}
+
 /// A published port. Every host serves it, or, if `host_ip` is set, only the hosts that have that
 /// address.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,8 +89,11 @@ pub struct DesiredPort<A = Ipv4Addr> {
     /// Restricts the port to this address. See [`PortBinding`].
     #[serde(default)]
     pub host_ip: Option<IpAddr>,
-    /// The port in the container.
+    /// The port in the container, and the port of `service` to which connections are relayed.
     pub target_port: u16,
+    /// The ports of the backends that do not listen on `target_port`.
+    #[serde(default = "Vec::new")]
+    pub targets: Vec<(A, u16)>,
     /// The PROXY protocol version. If set, this host relays the port's connections and prepends a
     /// PROXY header to each. With `None`, the kernel load-balances them.
     #[serde(default)]
@@ -178,7 +204,9 @@ impl DesiredBalancing {
         }
         let vips = self.vips.iter().flat_map(|vip| &vip.backends);
         let published = self.published.iter().flat_map(|port| &port.backends);
-        let all = vips.chain(published).copied();
+        let mapped = self.vip_ports.iter().flat_map(|port| &port.backends);
+        let mapped = mapped.map(|(address, _)| address);
+        let all = vips.chain(published).chain(mapped).copied();
         all.filter(|it| addresses.contains(it)).collect()
     }
 

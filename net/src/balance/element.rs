@@ -17,13 +17,16 @@ pub(super) struct Class {
     pub(super) places: u32,
 }
 
-/// The key by which published ports are matched.
+/// The key by which ports are matched.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Scope {
     /// The port only. It is served on all of the host's addresses.
     Port,
     /// The host address and the port.
     Address,
+    /// A VIP and one of its ports. These have their own sets, so that a port that is published on
+    /// a VIP's address cannot take its traffic.
+    Vip,
 }
 
 /// A set or map whose elements are changed individually.
@@ -71,6 +74,17 @@ pub(super) enum Element<A> {
         address: A,
         target: u16,
     },
+    VipPort {
+        class: Class,
+        port: PortBinding,
+        comment: String,
+    },
+    VipPortBackend {
+        port: PortBinding,
+        place: u32,
+        address: A,
+        target: u16,
+    },
     OwnCall(A),
 }
 
@@ -91,7 +105,7 @@ impl Set {
             Self::Held(Scope::Port) | Self::Ports(Scope::Port, _) => {
                 "type inet_proto . inet_service".to_owned()
             }
-            Self::Held(Scope::Address) | Self::Ports(Scope::Address, _) => {
+            Self::Held(_) | Self::Ports(..) => {
                 format!("type {address} . inet_proto . inet_service")
             }
             Self::PortBackends(scope) => {
@@ -130,7 +144,7 @@ impl Scope {
         let port = "meta l4proto . th dport";
         match self {
             Self::Port => port.to_owned(),
-            Self::Address => format!("{ip} daddr . {port}"),
+            Self::Address | Self::Vip => format!("{ip} daddr . {port}"),
         }
     }
 }
@@ -140,6 +154,7 @@ impl fmt::Display for Scope {
         f.write_str(match self {
             Self::Port => "",
             Self::Address => "_at",
+            Self::Vip => "_vip",
         })
     }
 }
@@ -160,6 +175,8 @@ impl<A: Address> Element<A> {
             Self::Held(port) => Set::Held(Scope::of(port)),
             Self::Port { class, port, .. } => Set::Ports(Scope::of(port), *class),
             Self::PortBackend { port, .. } => Set::PortBackends(Scope::of(port)),
+            Self::VipPort { class, .. } => Set::Ports(Scope::Vip, *class),
+            Self::VipPortBackend { .. } => Set::PortBackends(Scope::Vip),
             Self::OwnCall(_) => Set::OwnCalls,
         }
     }
@@ -169,8 +186,12 @@ impl<A: Address> Element<A> {
         match self {
             Self::VipAddress(address) | Self::Service { address, .. } => address.to_string(),
             Self::Backend { service, place, .. } => format!("{service} . {place}"),
-            Self::Held(port) | Self::Port { port, .. } => port_key(port),
-            Self::PortBackend { port, place, .. } => format!("{} . {place}", port_key(port)),
+            Self::Held(port) | Self::Port { port, .. } | Self::VipPort { port, .. } => {
+                port_key(port)
+            }
+            Self::PortBackend { port, place, .. } | Self::VipPortBackend { port, place, .. } => {
+                format!("{} . {place}", port_key(port))
+            }
             Self::OwnCall(address) => format!("{address} . {address}"),
         }
     }
@@ -181,6 +202,9 @@ impl<A: Address> Element<A> {
             Self::Backend { address, .. } => Some(address.to_string()),
             Self::PortBackend {
                 address, target, ..
+            }
+            | Self::VipPortBackend {
+                address, target, ..
             } => Some(format!("{address} . {target}")),
             _ => None,
         }
@@ -188,7 +212,10 @@ impl<A: Address> Element<A> {
 
     /// Returns the comment that `nft` shows next to the element.
     pub(super) fn comment(&self) -> Option<&str> {
-        let (Self::Service { comment, .. } | Self::Port { comment, .. }) = self else {
+        let (Self::Service { comment, .. }
+        | Self::Port { comment, .. }
+        | Self::VipPort { comment, .. }) = self
+        else {
             return None;
         };
         (!comment.is_empty()).then_some(comment)
@@ -202,8 +229,10 @@ impl<A: Address> Element<A> {
                 // The slot number is in host byte order.
                 [&service.bytes()[..], &place.to_ne_bytes()].concat()
             }
-            Self::Held(port) | Self::Port { port, .. } => port_bytes(port),
-            Self::PortBackend { port, place, .. } => {
+            Self::Held(port) | Self::Port { port, .. } | Self::VipPort { port, .. } => {
+                port_bytes(port)
+            }
+            Self::PortBackend { port, place, .. } | Self::VipPortBackend { port, place, .. } => {
                 [&port_bytes(port)[..], &place.to_ne_bytes()].concat()
             }
             Self::OwnCall(address) => address.bytes().repeat(2),
@@ -215,6 +244,9 @@ impl<A: Address> Element<A> {
         match self {
             Self::Backend { address, .. } => Some(address.bytes()),
             Self::PortBackend {
+                address, target, ..
+            }
+            | Self::VipPortBackend {
                 address, target, ..
             } => {
                 let [high, low] = target.to_be_bytes();

@@ -1,11 +1,11 @@
 //! The differences between the IPv4 and IPv6 tables. Pure.
 
 use std::fmt;
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// An address of one family.
 pub(super) trait Address:
-    Copy + Ord + fmt::Debug + fmt::Display + Send + Sync + 'static
+    Copy + Ord + fmt::Debug + fmt::Display + Into<IpAddr> + Send + Sync + 'static
 {
     const FAMILY: Family;
 

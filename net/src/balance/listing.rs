@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::element::Element;
-use super::{Address, Ruleset};
+use super::{Address, Chain, Collection, Ruleset};
 
 /// A parsed listing.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Listing {
     /// All chains as they were printed.
     pub(super) chains: String,
+    chain_names: Vec<String>,
     blocks: usize,
     rules: usize,
     /// The keys and values of each set or map, without comments.
@@ -28,7 +29,8 @@ impl Listing {
             if let Some(name) = named("set ").or_else(|| named("map ")) {
                 listing.blocks += 1;
                 set = Some(name.to_owned());
-            } else if named("chain ").is_some() {
+            } else if let Some(name) = named("chain ") {
+                listing.chain_names.push(name.to_owned());
                 listing.blocks += 1;
                 chain = true;
             } else if words == "}" {
@@ -49,6 +51,27 @@ impl Listing {
             }
         }
         listing
+    }
+
+    /// Returns the listed table as the starting point of a change to `desired`. Its chains hold a
+    /// placeholder, so that the change refills them all. Declarations are taken from `desired`.
+    pub(super) fn as_ruleset(&self, desired: &Ruleset) -> Ruleset {
+        let chains = self.chain_names.iter().map(|name| {
+            let hook = desired.chains.get(name).and_then(|it| it.hook.clone());
+            let rules = vec![String::new()];
+            (name.clone(), Chain { hook, rules })
+        });
+        let collections = self.elements.iter().map(|(name, elements)| {
+            let kind = desired.collections.get(name).map_or("", |it| &it.kind);
+            let mut collection = Collection::new(kind);
+            elements.iter().for_each(|it| collection.insert(it));
+            (name.clone(), collection)
+        });
+        Ruleset {
+            family: desired.family,
+            collections: collections.collect(),
+            chains: chains.collect(),
+        }
     }
 
     /// Describes the repairs needed if the number of chains, sets or rules differs from `frame`, or

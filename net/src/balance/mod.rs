@@ -14,6 +14,8 @@
 //! connection unchanged over the overlay. The serving host identifies the forwarder by its bridge's
 //! MAC address, records it in the conntrack mark, and sends replies to that MAC address without
 //! routing them. The mark is the gateway's IPv4 address as an integer.
+//!
+//! `policy` enforces network policies in a third table, after load balancing.
 
 mod activator;
 mod addresses;
@@ -34,6 +36,7 @@ mod marks;
 mod members;
 mod nft;
 mod obstruction;
+mod policy;
 mod proxy;
 mod relay;
 mod render;
@@ -44,12 +47,13 @@ mod slots;
 mod subnets;
 mod tables;
 mod tunnel_guard;
+mod udp_targets;
 
 pub use activator::DesiredActivation;
 pub use addresses::Addresses;
 pub use binding::PortBinding;
 pub use conntrack::{Balanced, ConntrackError, Flows, Unanswered, callers};
-pub use desired::{DesiredBalancing, DesiredPort, DesiredVip, Protocol};
+pub use desired::{DesiredBalancing, DesiredPort, DesiredVip, DesiredVipPort, Protocol};
 use family::{Address, Family};
 pub(crate) use firewall::EngineRules;
 pub use firewall::{Firewall, FirewallError};
@@ -57,10 +61,14 @@ pub use hold::{HeldSocket, HoldProblem, Holds};
 pub use holder::Holder;
 pub use nft::{NftError, Outcome};
 pub use obstruction::Obstruction;
+pub use policy::{
+    AddressBlock, DesiredPolicies, DesiredPolicy, DesiredRule, PolicyDrops, PolicyError, PortRange,
+};
 pub use proxy::ProxyProtocol;
 pub use relay::DesiredRelay;
 use ruleset::{Chain, Collection, Ruleset, TABLE};
 pub use tables::Tables;
+pub use udp_targets::UdpTargets;
 
 #[deprecated(note = "use `DesiredBalancing`")]
 pub type BalanceWant = DesiredBalancing;

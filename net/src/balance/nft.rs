@@ -9,7 +9,7 @@ use thiserror::Error;
 use super::edits::Edits;
 use super::element::Edit;
 use super::listing::Listing;
-use super::render::render;
+use super::render::{add_vip_ports, render};
 use super::ruleset::{Change, removal, table};
 use super::segment::FamilyInputs;
 use super::slots::BackendSlots;
@@ -18,7 +18,7 @@ use crate::command::{self, CommandError};
 use crate::in_words;
 
 /// Deadline for one transaction.
-const DEADLINE: Duration = Duration::from_secs(20);
+pub(super) const DEADLINE: Duration = Duration::from_secs(20);
 /// Maximum number of element edits in one netlink batch. Larger changes go through the `nft`
 /// command, because a batch must fit in a single send.
 const MAX_EDITS_PER_BATCH: usize = 1000;
@@ -136,7 +136,7 @@ impl<A: Address> Nft<A> {
             left: change.left,
             edit: None,
         };
-        let frame = render(side, put.places.classes());
+        let frame = frame(side, &put.places);
         match frame.change_from(&put.frame) {
             Change::None if change.edits.is_empty() => {}
             Change::None if change.edits.len() <= MAX_EDITS_PER_BATCH => {
@@ -172,7 +172,7 @@ impl<A: Address> Nft<A> {
     async fn write(&mut self, side: &FamilyInputs<'_, A>) -> Result<AppliedState<A>, NftError> {
         let mut places = BackendSlots::default();
         places.follow(side);
-        let frame = render(side, places.classes());
+        let frame = frame(side, &places);
         self.commit(&replacement(&frame, &places)).await?;
         Ok(AppliedState {
             frame,
@@ -279,6 +279,13 @@ impl<A: Address> Nft<A> {
 /// Returns whether the kernel lacks support for `family`.
 fn is_absent(family: Family) -> bool {
     family == Family::V6 && !Path::new("/proc/sys/net/ipv6").exists()
+}
+
+/// Renders the table without the elements of `places`.
+fn frame<A: Address>(side: &FamilyInputs<'_, A>, places: &BackendSlots<A>) -> Ruleset {
+    let mut frame = render(side, places.classes());
+    add_vip_ports(places.vip_port_classes(), &mut frame);
+    frame
 }
 
 fn replacement<A: Address>(frame: &Ruleset, places: &BackendSlots<A>) -> String {

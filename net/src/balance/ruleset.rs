@@ -96,22 +96,26 @@ impl Ruleset {
 
     /// Returns a script that replaces any existing swarmr table in one transaction.
     pub(super) fn replacement(&self) -> String {
-        let table = table(self.family);
-        let mut script = removal(self.family);
+        self.replacement_of(&table(self.family))
+    }
+
+    /// Like [`replacement`](Self::replacement), for the table with this family and name.
+    pub(super) fn replacement_of(&self, table: &str) -> String {
+        let mut script = removal_of(table);
         let _ = writeln!(script, "add table {table}");
         // Declare chains before the elements that refer to them, and sets before the rules that use
         // them.
         for (name, collection) in &self.collections {
-            declare_collection(&mut script, &table, name, collection);
+            declare_collection(&mut script, table, name, collection);
         }
         for (name, chain) in &self.chains {
-            declare_chain(&mut script, &table, name, chain);
+            declare_chain(&mut script, table, name, chain);
         }
         for (name, chain) in &self.chains {
-            add_rules(&mut script, &table, name, &chain.rules);
+            add_rules(&mut script, table, name, &chain.rules);
         }
         for (name, collection) in &self.collections {
-            change_elements(&mut script, &table, "add", name, &collection.elements);
+            change_elements(&mut script, table, "add", name, &collection.elements);
         }
         script
     }
@@ -119,15 +123,19 @@ impl Ruleset {
     /// Returns the change that turns `old` into this table. A modified chain is flushed and
     /// refilled in one transaction, so packets never see part of its rules.
     pub(super) fn change_from(&self, old: &Self) -> Change {
+        self.change_in(&table(self.family), old)
+    }
+
+    /// Like [`change_from`](Self::change_from), for the table with this family and name.
+    pub(super) fn change_in(&self, table: &str, old: &Self) -> Change {
         if self == old {
             return Change::None;
         }
         if self.is_shaped_otherwise(old) {
             return Change::Anew;
         }
-        let table = table(self.family);
         let mut script = String::new();
-        self.declare_new(old, &mut script);
+        self.declare_new(table, old, &mut script);
         for (name, chain) in &self.chains {
             let before = old.chains.get(name);
             if before == Some(chain) {
@@ -136,17 +144,17 @@ impl Ruleset {
             if before.is_some() {
                 let _ = writeln!(script, "flush chain {table} {name}");
             }
-            add_rules(&mut script, &table, name, &chain.rules);
+            add_rules(&mut script, table, name, &chain.rules);
         }
         let nothing = Collection::default();
         for (name, collection) in &self.collections {
             let before = old.collections.get(name).unwrap_or(&nothing);
             let gone = without(&before.elements, &collection.elements);
             let come = without(&collection.elements, &before.elements);
-            change_elements(&mut script, &table, "delete", name, &gone);
-            change_elements(&mut script, &table, "add", name, &come);
+            change_elements(&mut script, table, "delete", name, &gone);
+            change_elements(&mut script, table, "add", name, &come);
         }
-        self.remove_old(old, &mut script);
+        self.remove_old(table, old, &mut script);
         Change::Script(script)
     }
 
@@ -163,22 +171,20 @@ impl Ruleset {
         chains || collections
     }
 
-    fn declare_new(&self, old: &Self, script: &mut String) {
-        let table = table(self.family);
+    fn declare_new(&self, table: &str, old: &Self, script: &mut String) {
         for (name, collection) in &self.collections {
             if !old.collections.contains_key(name) {
-                declare_collection(script, &table, name, collection);
+                declare_collection(script, table, name, collection);
             }
         }
         for (name, chain) in &self.chains {
             if !old.chains.contains_key(name) {
-                declare_chain(script, &table, name, chain);
+                declare_chain(script, table, name, chain);
             }
         }
     }
 
-    fn remove_old(&self, old: &Self, script: &mut String) {
-        let table = table(self.family);
+    fn remove_old(&self, table: &str, old: &Self, script: &mut String) {
         let chains = old.chains.keys();
         let chains: Vec<_> = chains
             .filter(|name| !self.chains.contains_key(*name))
@@ -201,7 +207,11 @@ impl Ruleset {
 
 /// Returns a script that removes swarmr's table, whether or not it exists.
 pub(super) fn removal(family: Family) -> String {
-    let table = table(family);
+    removal_of(&table(family))
+}
+
+/// Returns a script that removes the table with this family and name, whether or not it exists.
+pub(super) fn removal_of(table: &str) -> String {
     format!("add table {table}\ndelete table {table}\n")
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use super::family::{Address, Family};
-use super::{DesiredBalancing, DesiredPort, DesiredVip, PortBinding, Protocol};
+use super::{DesiredBalancing, DesiredPort, DesiredVip, DesiredVipPort, PortBinding, Protocol};
 use crate::overlay::{DesiredNetwork, DesiredOverlay, Mac, mac_of};
 
 /// One overlay network, with its addresses in one address family.
@@ -41,6 +41,7 @@ pub(super) struct FamilyInputs<'a, A: Address> {
     /// The VIPs that are local addresses of this host's bridges.
     pub(super) shown: Vec<A>,
     pub(super) vips: Cow<'a, [DesiredVip<A>]>,
+    pub(super) vip_ports: Cow<'a, [DesiredVipPort<A>]>,
     pub(super) published: Cow<'a, [DesiredPort<A>]>,
     /// Published ports whose connections this host relays in user space, and those of its HTTP
     /// proxy. Containers may connect to these ports too.
@@ -80,6 +81,7 @@ impl<'a> FamilyInputs<'a, Ipv4Addr> {
                 .flat_map(|network| network.vips.iter().copied())
                 .collect(),
             vips: Cow::Borrowed(&balance.vips),
+            vip_ports: Cow::Borrowed(&balance.vip_ports),
             published: match balance.published.iter().all(balanced) {
                 true => Cow::Borrowed(&balance.published),
                 false => {
@@ -119,6 +121,9 @@ impl<'a> FamilyInputs<'a, Ipv6Addr> {
                 .flat_map(|network| network.vips.iter().filter_map(|vip| network.twin(*vip)))
                 .collect(),
             vips: vips.filter_map(|vip| ipv6_mapping.vip(vip)).collect(),
+            vip_ports: (balance.vip_ports.iter())
+                .filter_map(|port| ipv6_mapping.vip_port(port))
+                .collect(),
             published: published
                 .filter_map(|port| ipv6_mapping.port(port))
                 .collect(),
@@ -192,10 +197,10 @@ fn segment<A>(
 }
 
 /// The networks that have IPv6, sorted by IPv4 subnet, for deriving IPv6 addresses.
-struct Ipv6Mapping<'a>(Vec<&'a DesiredNetwork>);
+pub(super) struct Ipv6Mapping<'a>(Vec<&'a DesiredNetwork>);
 
 impl<'a> Ipv6Mapping<'a> {
-    fn of(networks: impl Iterator<Item = &'a DesiredNetwork>) -> Self {
+    pub(super) fn of(networks: impl Iterator<Item = &'a DesiredNetwork>) -> Self {
         let mut sorted: Vec<_> = networks.collect();
         sorted.sort_unstable_by_key(|network| network.subnet);
         Self(sorted)
@@ -207,7 +212,7 @@ impl<'a> Ipv6Mapping<'a> {
         self.0.get(after.checked_sub(1)?)?.twin(address)
     }
 
-    fn all(&self, addresses: &[Ipv4Addr]) -> Vec<Ipv6Addr> {
+    pub(super) fn all(&self, addresses: &[Ipv4Addr]) -> Vec<Ipv6Addr> {
         let ipv6_mapping = addresses.iter().map(|address| self.get(*address));
         ipv6_mapping.flatten().collect()
     }
@@ -221,6 +226,22 @@ impl<'a> Ipv6Mapping<'a> {
         })
     }
 
+    fn with_ports(&self, backends: &[(Ipv4Addr, u16)]) -> Vec<(Ipv6Addr, u16)> {
+        let derive = |(address, port): &(Ipv4Addr, u16)| Some((self.get(*address)?, *port));
+        backends.iter().filter_map(derive).collect()
+    }
+
+    fn vip_port(&self, port: &DesiredVipPort) -> Option<DesiredVipPort<Ipv6Addr>> {
+        Some(DesiredVipPort {
+            address: self.get(port.address)?,
+            name: port.name.clone(),
+            protocol: port.protocol,
+            port: port.port,
+            backends: self.with_ports(&port.backends),
+            sticky: port.sticky,
+        })
+    }
+
     fn port(&self, port: &DesiredPort) -> Option<DesiredPort<Ipv6Addr>> {
         let backends = self.all(&port.backends6);
         (!backends.is_empty()).then(|| DesiredPort {
@@ -229,6 +250,7 @@ impl<'a> Ipv6Mapping<'a> {
             port: port.port,
             host_ip: port.host_ip,
             target_port: port.target_port,
+            targets: self.with_ports(&port.targets),
             proxy: port.proxy,
             service: port.service,
             backends,
@@ -261,6 +283,7 @@ mod tests {
             port: 80,
             host_ip: None,
             target_port: 8080,
+            targets: Vec::new(),
             proxy: None,
             service: ip(third, 100),
             backends: vec![ip(third, 11), ip(third, 12)],

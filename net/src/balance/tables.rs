@@ -1,21 +1,23 @@
-//! Manages swarmr's IPv4 and IPv6 nftables tables together.
+//! swarmr's nftables tables, managed together.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use super::nft::{Nft, NftError, Outcome};
+use super::policy::{DesiredPolicies, PolicyDrops, PolicyError, PolicyTable};
 use super::segment::FamilyInputs;
 use super::{DesiredBalancing, Family};
 use crate::overlay::DesiredOverlay;
 
-/// swarmr's IPv4 and IPv6 nftables tables.
+/// The load balancer's IPv4 and IPv6 tables, and the table of network policies.
 #[derive(Debug, Default)]
 pub struct Tables {
     v4: Nft<Ipv4Addr>,
     v6: Nft<Ipv6Addr>,
+    policies: PolicyTable,
 }
 
 impl Tables {
-    /// Updates both tables to match `balance`, each in one transaction. A backend that is on no
+    /// Updates the load balancer's tables to match `balance`, each in one transaction. A backend that is on no
     /// network of `overlay` is left out, so the networks must be installed first.
     pub async fn put(
         &mut self,
@@ -34,6 +36,21 @@ impl Tables {
         })
     }
 
+    /// Updates the table of network policies in one transaction. The networks of `overlay` need not
+    /// be installed yet.
+    pub async fn put_policies(
+        &mut self,
+        overlay: &DesiredOverlay,
+        policies: &DesiredPolicies,
+    ) -> Result<(), PolicyError> {
+        self.policies.put(overlay, policies).await
+    }
+
+    /// Returns the number of packets that policies have dropped, or `None` without policies.
+    pub async fn policy_drops(&self) -> Option<PolicyDrops> {
+        self.policies.drops().await
+    }
+
     /// Compares the kernel's tables with the applied state and describes the repairs needed.
     pub async fn compare(&mut self) -> Vec<String> {
         let mut found = self.v4.compare().await;
@@ -42,18 +59,25 @@ impl Tables {
             more.into_iter()
                 .map(|what| format!("{what} ({})", Family::V6)),
         );
+        found.extend(self.policies.compare().await);
         found
     }
 
     /// Rewrites each table that has drifted from the applied state.
     pub async fn repair(&mut self) -> Result<(), NftError> {
+        // A failure of one table must not keep the others from being repaired.
+        let policies = self.policies.repair().await;
         self.v4.repair().await?;
-        self.v6.repair().await
+        self.v6.repair().await?;
+        policies
     }
 
     /// Lists the tables and saves how `nft` prints the applied rules, as the baseline for drift
     /// checks. Call it when idle, once after each change of the rules. Cancel-safe.
     pub async fn look(&mut self) {
+        if self.policies.is_unseen() {
+            self.policies.look().await;
+        }
         if self.v4.is_unseen() {
             self.v4.look().await;
         }
@@ -64,19 +88,21 @@ impl Tables {
 
     /// Returns whether the rules have changed since [`look`](Self::look) last saved their listing.
     pub fn is_unseen(&self) -> bool {
-        self.v4.is_unseen() || self.v6.is_unseen()
+        self.v4.is_unseen() || self.v6.is_unseen() || self.policies.is_unseen()
     }
 
     /// A number that changes whenever another program, iptables included, changes
     /// the nftables ruleset. Costs one netlink request.
     pub(crate) async fn foreign_generation(&mut self) -> Option<u32> {
         let own = self.v4.commits().wrapping_add(self.v6.commits());
+        let own = own.wrapping_add(self.policies.commits());
         Some(self.v4.generation().await?.wrapping_sub(own))
     }
 
     /// Removes the tables.
     pub async fn remove(&mut self) -> Result<(), NftError> {
         self.v4.remove().await?;
-        self.v6.remove().await
+        self.v6.remove().await?;
+        self.policies.remove().await
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
 use super::DesiredState;
-use crate::balance::{Balanced, ConntrackError, Flows, Outcome, Unanswered};
+use crate::balance::{Balanced, ConntrackError, Flows, Outcome, UdpTargets, Unanswered};
 use crate::overlay::Range;
 
 /// Time that a removed backend has to answer a pending connection before its conntrack entry is
@@ -38,6 +38,9 @@ impl ConntrackCleanup {
             Err(error) => {
                 tracing::warn!(%error, "cannot delete conntrack entries of removed backends")
             }
+        }
+        if let Err(error) = end_departed(before, desired).await {
+            tracing::warn!(%error, "cannot move UDP flows to the new backends");
         }
         if let Err(error) = end_removed(before, desired).await {
             tracing::warn!(%error, "cannot delete conntrack entries of removed networks");
@@ -84,6 +87,20 @@ async fn end_stale(
     let found = Balanced::find(ranges.into_iter().collect(), ports).await?;
     let serving = now.serving_among(&found.backends());
     found.forget_stale(&serving, &now.held).await
+}
+
+/// Deletes the UDP flows to containers that have left a switchable VIP. Those containers may keep
+/// running, and a sender that never pauses would stay with them forever.
+async fn end_departed(
+    before: Option<&DesiredState>,
+    desired: &DesiredState,
+) -> Result<(), ConntrackError> {
+    let departed = before.map(|it| UdpTargets::departed(&it.balance, &desired.balance));
+    if let Some(departed) = departed.filter(|it| !it.is_empty()) {
+        let ranges = desired.overlay.networks.iter().map(|it| it.range());
+        Flows::Departed(departed, ranges.collect()).forget().await?;
+    }
+    Ok(())
 }
 
 /// Deletes the conntrack entries of removed networks, so that nothing of them stays in the kernel.

@@ -1,4 +1,4 @@
-//! The entry point to a host's data path: overlays, load balancing and DNS.
+//! The entry point to a host's data path: overlays, load balancing, network policies and DNS.
 //!
 //! The agent supplies the desired state, and a dedicated task applies it in an order that loses no
 //! packets: a path is built before the load balancer uses it, and removed only afterwards. The task
@@ -20,7 +20,7 @@ use thiserror::Error;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::balance::DesiredBalancing;
+use crate::balance::{DesiredBalancing, DesiredPolicies};
 use crate::dataplane::{Launch, Plane, Remote, Services};
 use crate::dns::Table;
 use crate::fence::DesiredFence;
@@ -43,6 +43,8 @@ pub struct DesiredState {
     pub tunnel: Option<DesiredTunnel>,
     pub overlay: DesiredOverlay,
     pub balance: DesiredBalancing,
+    #[serde(default)]
+    pub policies: DesiredPolicies,
     pub dns: Table,
     /// Keep a copy of the Docker engine's iptables rules, and put them back after
     /// a firewall reload has removed them.

@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 
-use crate::balance::{FirewallError, HoldProblem, NftError, Obstruction, PortBinding};
+use crate::balance::{FirewallError, HoldProblem, NftError, Obstruction, PolicyError, PortBinding};
 use crate::dataplane::RemoteError;
 use crate::dns::ListenProblem;
 use crate::in_words;
@@ -15,6 +15,9 @@ pub enum Problem {
     Overlay(#[from] OverlayProblem),
     #[error(transparent)]
     Rules(#[from] NftError),
+    /// The previous policies stay in force. No container may start that needs the new ones.
+    #[error(transparent)]
+    Policies(#[from] PolicyError),
     #[error(transparent)]
     Firewall(#[from] FirewallError),
     /// Containers cannot reach each other or the resolver.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{DesiredState, Part};
+use crate::balance::PolicyDrops;
 use crate::dns::Answered;
 use crate::tunnel::Traffic;
 
@@ -19,11 +20,14 @@ pub struct Stats {
     pub answered: Option<Answered>,
     /// Tunnel traffic. `None` if no network is encrypted.
     pub tunnel: Option<Traffic>,
+    /// Packets that network policies have dropped. `None` if no policy selects a local container.
+    pub policy_drops: Option<PolicyDrops>,
 }
 
 pub(super) fn backends(desired: &DesiredState) -> u64 {
     let balance = &desired.balance;
     let vips = balance.vips.iter().map(|vip| vip.backends.len());
     let published = balance.published.iter().map(|port| port.backends.len());
-    vips.chain(published).sum::<usize>() as u64
+    let mapped = balance.vip_ports.iter().map(|port| port.backends.len());
+    vips.chain(published).chain(mapped).sum::<usize>() as u64
 }

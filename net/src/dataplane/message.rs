@@ -17,7 +17,7 @@ use crate::tunnel::{DesiredTunnel, Traffic};
 /// The version of this program's data plane. The daemon replaces a running data plane process whose
 /// generation differs. Increment it whenever the messages change, and for any other change that
 /// justifies replacing a running process.
-pub(super) const GENERATION: u32 = 5;
+pub(super) const GENERATION: u32 = 6;
 /// Maximum size of a message in bytes, enough for the DNS table of a large cluster.
 const MAX_MESSAGE_BYTES: u32 = 64 << 20;
 
@@ -191,9 +191,11 @@ mod tests {
             pointers: BTreeMap::new(),
             served: BTreeMap::new(),
             stacks: BTreeMap::from([("shop".to_owned(), stack)]),
+            namespaces: Default::default(),
         };
         let client = ClientConfig {
             stack: Some("shop".to_owned()),
+            namespace: String::new(),
             upstreams: Some(server(1)),
             has_external_network: true,
             intercept: Some(4242),
@@ -207,6 +209,22 @@ mod tests {
                 clients: BTreeMap::from([(address, client)]),
             },
         }
+    }
+
+    #[test]
+    fn namespaces_reach_the_data_plane() {
+        let PlaneRequest::Name { mut table, .. } = name_with_clients() else {
+            panic!("another message");
+        };
+        let network = &mut table.networks[0];
+        network.namespaces.owner = "team".to_owned();
+        network.namespaces.private = network.stacks.clone();
+        network.namespaces.hidden.insert("db".to_owned());
+        for client in table.clients.values_mut() {
+            client.namespace = "team".to_owned();
+        }
+        let frame = encode(&table).unwrap();
+        assert_eq!(decode::<Table>(&frame[4..]).unwrap(), table);
     }
 
     /// Pins the messages that a daemon exchanges with the data plane process of another release.

@@ -95,6 +95,7 @@ pub(super) fn names(gateway: Ipv4Addr, address: Ipv4Addr) -> Table {
         pointers: BTreeMap::new(),
         served: BTreeMap::new(),
         stacks: BTreeMap::new(),
+        namespaces: Default::default(),
     };
     Table {
         networks: vec![network],

@@ -37,6 +37,7 @@ static HANDLER: LazyLock<Handler> = LazyLock::new(|| {
         subnet: Subnet::new(GATEWAY, 24).expect("a subnet has 24 leading bits"),
         gateway: GATEWAY,
         internal: false,
+        namespaces: Default::default(),
         names: BTreeMap::from(names.map(|(name, addresses)| (name.to_owned(), addresses))),
         pointers: BTreeMap::from([(v4(11), "web.1".to_owned())]),
         served: BTreeMap::from([("_80._tcp.web".to_owned(), vec![served])]),

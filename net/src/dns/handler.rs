@@ -20,7 +20,7 @@ use super::index::canonical;
 use super::intercept::{EMBEDDED_RESOLVER, RELAY_SOURCE};
 use super::question::Question;
 use super::slots::Slots;
-use super::{Answer, Index, Kind, Served, TTL_S, largest_payload, wire};
+use super::{Answer, DNS_PORT, Index, Kind, Served, TTL_S, largest_payload, wire};
 
 /// Maximum number of concurrent UDP queries on the slow path, in total and per container.
 const MAX_PENDING: usize = 1024;
@@ -134,12 +134,13 @@ impl Handler {
                 match self.known(caller, question.name(), kind_of(question.query_type())) {
                     Some(records) => records,
                     None => {
+                        let is_for_engine = self.is_for_engine(question.name());
                         let query = ForwardedQuery {
                             message: &message,
                             question,
                             protocol,
                             max_payload: request.edns.as_ref().map_or(0, Edns::max_payload),
-                            source: self.intercepted.map(|_| RELAY_SOURCE.into()),
+                            source: is_for_engine.then_some(RELAY_SOURCE.into()),
                         };
                         match self.forward(caller, &query).await {
                             Ok(response) => return Some(response),
@@ -152,6 +153,14 @@ impl Handler {
         encode(&request, &records, protocol).or(malformed)
     }
 
+    /// Returns whether a query for an unknown name goes to the engine's embedded resolver.
+    fn is_for_engine(&self, name: &Name) -> bool {
+        self.intercepted.is_some_and(|caller| {
+            let index = self.shared.index.load();
+            !index.is_hidden(caller, self.gateway, &canonical(&name.to_ascii()))
+        })
+    }
+
     /// Forwards the query and returns an upstream server's response. Fails with the response code
     /// for the client: REFUSED if there are no servers, SERVFAIL if none responded.
     async fn forward(
@@ -162,7 +171,9 @@ impl Handler {
         let configured = self.shared.index.load().upstreams(caller);
         let fallback = self.shared.fallback_upstreams.load_full();
         let servers = match self.intercepted {
-            Some(_) => &[SocketAddr::V4(EMBEDDED_RESOLVER)],
+            Some(_) if query.source.is_some() => &[SocketAddr::V4(EMBEDDED_RESOLVER)],
+            // The listener on the gateway forwards it to the container's upstream servers.
+            Some(_) => &[SocketAddr::from((self.gateway, DNS_PORT))],
             None => configured.as_deref().unwrap_or(&fallback),
         };
         if servers.is_empty() {

@@ -1,6 +1,6 @@
 //! The resolver's table: plain data that is replaced as a whole.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
@@ -31,6 +31,9 @@ pub struct Table {
 pub struct ClientConfig {
     /// The stack whose names take precedence for this container.
     pub stack: Option<String>,
+    /// The namespace whose names come next. Empty for the default namespace.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub namespace: String,
     /// Upstream servers that replace the node's for this container. If the list is empty, queries
     /// for names outside the cluster are refused, which makes the engine's embedded resolver try
     /// its next server.
@@ -67,9 +70,31 @@ pub struct DnsNetwork {
     /// Names that take precedence for the containers of a stack, by stack name.
     #[serde(default)]
     pub stacks: BTreeMap<String, StackNames>,
+    #[serde(default, skip_serializing_if = "NamespaceNames::is_default")]
+    pub namespaces: NamespaceNames,
 }
 
-/// The names of one stack on one overlay. The fields are those of [`DnsNetwork`].
+/// The namespaces on one overlay. The default namespace has the empty name.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NamespaceNames {
+    /// The namespace that the network belongs to.
+    pub owner: String,
+    /// The names that only the containers of a namespace see, by namespace. If `owner` has no
+    /// entry, all of the network's names count as its own.
+    pub private: BTreeMap<String, StackNames>,
+    /// Names, in lower case, that the engine's embedded resolver would reveal to other namespaces.
+    /// Intercepted queries for them are never passed to it.
+    pub hidden: BTreeSet<String>,
+}
+
+impl NamespaceNames {
+    fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// The names of one stack or namespace on one overlay. The fields are those of [`DnsNetwork`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct StackNames {

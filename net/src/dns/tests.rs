@@ -39,6 +39,7 @@ fn table() -> Table {
             subnet: Subnet::new(GATEWAY, 24).unwrap(),
             gateway: GATEWAY,
             internal: true,
+            namespaces: Default::default(),
             names: BTreeMap::from(names.map(|(name, addresses)| (name.to_owned(), addresses))),
             pointers: BTreeMap::from([(v4(11), "web.1".to_owned())]),
             served: BTreeMap::from([("_8080._tcp.web".to_owned(), vec![served(1), served(2)])]),

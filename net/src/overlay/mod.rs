@@ -28,7 +28,7 @@ pub use kernel::NetlinkError;
 pub use observed::{ObservedBridge, ObservedOverlay, ObservedTunnel};
 pub use reconciler::{Overlay, OverlayProblem};
 pub use subnet6::{Range, Subnet6, Subnet6Error};
-pub(crate) use sysctl::turn_off_ipv6;
+pub(crate) use sysctl::{filter_bridged_frames, turn_off_ipv6};
 pub use sysctl::{has_ipv6, prepare_ipv6};
 pub(crate) use watch::LinkEvents;
 

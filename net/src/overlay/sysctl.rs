@@ -70,6 +70,14 @@ pub(super) fn of_host() -> Vec<Sysctl> {
     ]
 }
 
+/// Makes bridged frames of both families traverse netfilter. Network policies need IPv6 on every
+/// network, because containers can reach each other by link-local addresses.
+pub(crate) async fn filter_bridged_frames() -> Result<(), OverlayProblem> {
+    load_bridge_filter().await;
+    Sysctl::new(BRIDGED_FRAMES, "1").set()?;
+    Sysctl::new(BRIDGED_FRAMES6, "1").set()
+}
+
 /// Returns the host-wide sysctls for IPv6. With forwarding on, the kernel ignores router
 /// advertisements unless `accept_ra` is 2, so it is set to 2 on devices that currently accept them.
 pub(super) fn of_ipv6() -> Vec<Sysctl> {

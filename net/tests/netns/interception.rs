@@ -196,3 +196,16 @@ fn a_client_that_reuses_its_source_port_follows_the_rules() {
     eventually("the listener is closed", || !container.has_listener());
     assert_eq!(resolve(), [FROM_ENGINE]);
 }
+
+#[test]
+fn a_hidden_name_goes_to_the_upstream_servers_instead_of_the_engine() {
+    let upstream = SocketAddr::from((Ipv4Addr::new(192, 168, 77, 99), 53));
+    let (mut lab, open, closed) = site(&[upstream]);
+    mock_resolver(&lab.outside(), upstream, 7);
+    let container = Container::start(&mut lab, &[("dpbr1", open.ip(11))]);
+    let mut want = intercepting([&open, &closed], &[(open.ip(11), &container)]);
+    want.dns.networks[0].namespaces.hidden = ["api.example.com".to_owned()].into();
+    lab.hosts[0].apply(want);
+    assert_eq!(container.resolve("API.example.com."), [outside_address(7)]);
+    assert_eq!(container.resolve("www.example.com."), [FROM_ENGINE]);
+}

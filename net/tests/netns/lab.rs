@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use net::datapath::{Comparison, DataPath, DesiredState};
+use net::datapath::{Comparison, DataPath, DesiredState, Stats};
 use nix::sched::{CloneFlags, setns};
 use tokio::runtime::{Builder, Runtime};
 
@@ -239,6 +239,16 @@ impl Host {
     pub(crate) fn called(&self) -> BTreeSet<Ipv4Addr> {
         let path = self.path.as_ref().unwrap();
         path.called().borrow().clone()
+    }
+
+    pub(crate) fn stats(&mut self) -> Stats {
+        let path = self.path.take().unwrap();
+        let (path, stats) = self.run(async move {
+            let stats = path.figures().await.unwrap();
+            (path, stats)
+        });
+        self.path = Some(path);
+        stats
     }
 
     /// Returns the descriptions of the current drift.

@@ -34,6 +34,8 @@ mod nodes;
 #[cfg(test)]
 mod overlay;
 #[cfg(test)]
+mod policies;
+#[cfg(test)]
 mod ports;
 #[cfg(test)]
 mod proxy;
@@ -45,5 +47,7 @@ mod reload;
 mod site;
 #[cfg(test)]
 mod tunnel;
+#[cfg(test)]
+mod vip_ports;
 #[cfg(test)]
 mod wants;

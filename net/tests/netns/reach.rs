@@ -26,6 +26,8 @@ static DELIVERED: LazyLock<Mutex<BTreeSet<Vec<u8>>>> = LazyLock::new(Mutex::defa
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     Tcp,
+    /// A TCP connection on which the server sends something. A relay accepts any connection.
+    Greeting,
     /// To a [`start_sink`].
     Udp,
     /// A DNS query over UDP.
@@ -115,6 +117,13 @@ impl Probe {
     fn is_answered(&self, token: &[u8]) -> bool {
         let (protocol, message) = match (self.kind, self.to) {
             (Kind::Tcp, _) => return TcpStream::connect_timeout(&self.to, ATTEMPT).is_ok(),
+            (Kind::Greeting, _) => {
+                let stream = TcpStream::connect_timeout(&self.to, ATTEMPT);
+                return stream.is_ok_and(|stream| {
+                    stream.set_read_timeout(Some(ATTEMPT)).unwrap();
+                    stream.peek(&mut [0]).is_ok_and(|length| length > 0)
+                });
+            }
             (Kind::Udp, _) => (Protocol::UDP, token.to_vec()),
             (Kind::Dns, _) => (Protocol::UDP, QUERY.to_vec()),
             (Kind::Vxlan(last), _) => (Protocol::UDP, encapsulated(last, token)),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
 
-use net::balance::{DesiredBalancing, DesiredPort, DesiredVip, Protocol};
+use net::balance::{DesiredBalancing, DesiredPolicies, DesiredPort, DesiredVip, Protocol};
 use net::datapath::DesiredState;
 use net::dns::{DnsNetwork, Table};
 use net::overlay::{DesiredNetwork, DesiredOverlay, DesiredPeer, DesiredRemote, Subnet, Subnet6};
@@ -150,6 +150,7 @@ impl Overlay {
             pointers: BTreeMap::new(),
             served: BTreeMap::new(),
             stacks: BTreeMap::new(),
+            namespaces: Default::default(),
         }
     }
 }
@@ -165,6 +166,7 @@ pub(crate) fn want(overlays: &[Overlay], host: usize, hosts: usize) -> DesiredSt
             networks: overlays.iter().map(|it| it.want(host, hosts)).collect(),
         },
         balance: DesiredBalancing::default(),
+        policies: DesiredPolicies::default(),
         restore_engine_rules: false,
         dns: Table {
             networks: overlays.iter().map(|it| it.table(host)).collect(),
@@ -189,6 +191,7 @@ pub(crate) fn published(protocol: Protocol, port: u16, backends: &[Ipv4Addr]) ->
         port,
         host_ip: None,
         target_port: 8080,
+        targets: Vec::new(),
         proxy: None,
         service: backends.first().map_or(Ipv4Addr::LOCALHOST, |it| {
             let [a, b, c, _] = it.octets();

@@ -37,8 +37,10 @@ pub(super) fn render<A: Address>(
     };
     add_inside(&side.segments, &mut ruleset);
     add_services(services, &mut ruleset);
-    add_ports(Scope::Port, ports, &mut ruleset);
-    add_ports(Scope::Address, ports, &mut ruleset);
+    for scope in [Scope::Port, Scope::Address] {
+        add_ports(scope, ports, &mut ruleset);
+        declare(Set::Held(scope), &mut ruleset);
+    }
     add_relayed(&side.relayed, &mut ruleset);
     add_asleep(&side.asleep, &side.segments, &mut ruleset);
     add_balancing(&side.segments, &mut ruleset);
@@ -100,7 +102,18 @@ fn add_services(classes: &BTreeSet<Class>, ruleset: &mut Ruleset) {
     chains.insert("services".to_owned(), Chain::plain(rules));
 }
 
-/// Adds the rules that pick a backend slot for a published port.
+/// Adds the rules that pick a backend slot for a port of a VIP, if any VIP has mapped ports.
+pub(super) fn add_vip_ports(classes: &BTreeSet<Class>, ruleset: &mut Ruleset) {
+    if classes.is_empty() {
+        return;
+    }
+    add_ports(Scope::Vip, classes, ruleset);
+    if let Some(services) = ruleset.chains.get_mut("services") {
+        services.rules.push(format!("goto ports{}", Scope::Vip));
+    }
+}
+
+/// Adds the rules that pick a backend slot for a port.
 fn add_ports(scope: Scope, classes: &BTreeSet<Class>, ruleset: &mut Ruleset) {
     let ip = ruleset.family.word();
     let key = scope.key(ip);
@@ -116,7 +129,6 @@ fn add_ports(scope: Scope, classes: &BTreeSet<Class>, ruleset: &mut Ruleset) {
         ));
     }
     declare(Set::PortBackends(scope), ruleset);
-    declare(Set::Held(scope), ruleset);
     let chains = &mut ruleset.chains;
     chains.insert(format!("ports{scope}"), Chain::plain(rules));
 }

@@ -13,7 +13,7 @@ use std::ops::Range;
 use super::element::{Class, Edit, Element};
 use super::segment::FamilyInputs;
 use super::subnets::Subnets;
-use super::{Address, DesiredPort, DesiredVip, PortBinding};
+use super::{Address, DesiredPort, DesiredVip, DesiredVipPort, PortBinding};
 
 /// Maximum length of the service name in an element's comment.
 const COMMENT_CHARS: usize = 60;
@@ -23,20 +23,22 @@ const COMMENT_CHARS: usize = 60;
 enum Key<A> {
     Service(A),
     Port(PortBinding),
+    VipPort(PortBinding),
 }
+
+/// A container's address and port. The port is 0 for a VIP that does not map ports.
+type Backend<A> = (A, u16);
 
 /// The backend slots of one VIP or published port, as stored in the kernel.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct KeySlots<A> {
     comment: String,
-    /// The container's port, for a published port.
-    target: u16,
     class: Option<Class>,
     /// The previous class, if it was larger. The key stays in that class's set until the next
     /// change, for packets that are being evaluated during the update.
     trailing: Option<Class>,
     /// The backend in each slot. Only the first `class.places` slots are picked.
-    places: Vec<A>,
+    places: Vec<Backend<A>>,
 }
 
 /// The backend slots of all VIPs and published ports.
@@ -44,6 +46,7 @@ struct KeySlots<A> {
 pub(super) struct BackendSlots<A> {
     subnets: Subnets<A>,
     vips: Vec<DesiredVip<A>>,
+    vip_ports: Vec<DesiredVipPort<A>>,
     published: Vec<DesiredPort<A>>,
     shown: Vec<A>,
     placed: BTreeMap<Key<A>, KeySlots<A>>,
@@ -52,6 +55,7 @@ pub(super) struct BackendSlots<A> {
     backends: BTreeMap<A, u32>,
     services: BTreeSet<Class>,
     ports: BTreeSet<Class>,
+    mapped: BTreeSet<Class>,
 }
 
 /// The edits that result from a change of the desired state.
@@ -67,6 +71,7 @@ impl<A> Default for BackendSlots<A> {
         Self {
             subnets: Subnets::default(),
             vips: Vec::new(),
+            vip_ports: Vec::new(),
             published: Vec::new(),
             shown: Vec::new(),
             placed: BTreeMap::new(),
@@ -74,6 +79,7 @@ impl<A> Default for BackendSlots<A> {
             backends: BTreeMap::new(),
             services: BTreeSet::new(),
             ports: BTreeSet::new(),
+            mapped: BTreeSet::new(),
         }
     }
 }
@@ -122,7 +128,41 @@ impl<A: Address> BackendSlots<A> {
         for port in come {
             self.place_port(port, &mut change);
         }
+        self.follow_vip_ports(&side.vip_ports, whole, &mut change);
         change
+    }
+
+    fn follow_vip_ports(
+        &mut self,
+        desired: &[DesiredVipPort<A>],
+        whole: bool,
+        change: &mut Change<A>,
+    ) {
+        let key = |port: &DesiredVipPort<A>| {
+            Key::VipPort(PortBinding {
+                protocol: port.protocol,
+                port: port.port,
+                host_ip: Some(port.address.into()),
+            })
+        };
+        let (gone, come) = differing(&self.vip_ports, desired, whole);
+        let come = &desired[come];
+        let gone: Vec<_> = self.vip_ports.splice(gone, come.iter().cloned()).collect();
+        let kept: BTreeSet<_> = come.iter().map(key).collect();
+        for key in gone.iter().map(key).filter(|it| !kept.contains(it)) {
+            self.place(key, None, change);
+        }
+        for port in come {
+            let backends = port.backends.iter().copied();
+            let reachable = backends.filter(|(it, _)| self.subnets.join(port.address, *it));
+            let placed = self.arranged(key(port), reachable.collect(), port.sticky, &port.name);
+            self.place(key(port), Some(placed), change);
+        }
+    }
+
+    /// Returns the classes that the ports of VIPs use or have used.
+    pub(super) fn vip_port_classes(&self) -> &BTreeSet<Class> {
+        &self.mapped
     }
 
     /// Returns the classes that are or have been in use: first those of VIPs, then those of
@@ -159,15 +199,18 @@ impl<A: Address> BackendSlots<A> {
         }
         let backends = vip.backends.iter().copied();
         let reachable = backends.filter(|it| self.subnets.join(vip.address, *it));
-        let placed = self.arranged(key, reachable.collect(), vip.sticky, &vip.name, 0);
+        let reachable = reachable.map(|it| (it, 0)).collect();
+        let placed = self.arranged(key, reachable, vip.sticky, &vip.name);
         self.place(key, Some(placed), change);
     }
 
     fn place_port(&mut self, port: &DesiredPort<A>, change: &mut Change<A>) {
         let key = Key::Port(port.binding());
         let backends = port.backends.iter().copied();
-        let reachable = backends.filter(|it| self.subnets.observed(*it)).collect();
-        let placed = self.arranged(key, reachable, port.sticky, &port.name, port.target_port);
+        let targets: BTreeMap<A, u16> = port.targets.iter().copied().collect();
+        let reachable = backends.filter(|it| self.subnets.observed(*it));
+        let reachable = reachable.map(|it| (it, *targets.get(&it).unwrap_or(&port.target_port)));
+        let placed = self.arranged(key, reachable.collect(), port.sticky, &port.name);
         self.place(key, Some(placed), change);
     }
 
@@ -175,10 +218,9 @@ impl<A: Address> BackendSlots<A> {
     fn arranged(
         &self,
         key: Key<A>,
-        mut backends: Vec<A>,
+        mut backends: Vec<Backend<A>>,
         sticky: bool,
         name: &str,
-        target: u16,
     ) -> KeySlots<A> {
         backends.sort_unstable();
         let before = self.placed.get(&key);
@@ -202,7 +244,6 @@ impl<A: Address> BackendSlots<A> {
         }
         KeySlots {
             comment: comment(name),
-            target,
             class,
             trailing: before_class.filter(|it| class.is_some_and(|class| class < *it)),
             places,
@@ -218,6 +259,7 @@ impl<A: Address> BackendSlots<A> {
             let classes = match key {
                 Key::Service(_) => &mut self.services,
                 Key::Port(_) => &mut self.ports,
+                Key::VipPort(_) => &mut self.mapped,
             };
             classes.extend(placed.class);
             if let Key::Service(address) = key {
@@ -254,14 +296,14 @@ impl<A: Address> BackendSlots<A> {
 
 impl<A: Address> KeySlots<A> {
     /// Returns the slots that can be picked for new connections.
-    fn drawn(&self) -> &[A] {
+    fn drawn(&self) -> &[Backend<A>] {
         let count = self.class.map_or(0, |class| class.places);
         let count = usize::try_from(count).unwrap_or(usize::MAX);
         self.places.get(..count).unwrap_or(&self.places)
     }
 
     fn distinct(&self) -> BTreeSet<A> {
-        self.drawn().iter().copied().collect()
+        self.drawn().iter().map(|(address, _)| *address).collect()
     }
 
     fn elements(&self, key: Key<A>) -> Vec<Element<A>> {
@@ -282,20 +324,31 @@ impl<A: Address> KeySlots<A> {
                     port,
                     comment,
                 },
+                Key::VipPort(port) => Element::VipPort {
+                    class,
+                    port,
+                    comment,
+                },
             });
         }
-        for (place, address) in (0..).zip(&self.places) {
+        for (place, &(address, target)) in (0..).zip(&self.places) {
             elements.push(match key {
                 Key::Service(service) => Element::Backend {
                     service,
                     place,
-                    address: *address,
+                    address,
                 },
                 Key::Port(port) => Element::PortBackend {
                     port,
                     place,
-                    address: *address,
-                    target: self.target,
+                    address,
+                    target,
+                },
+                Key::VipPort(port) => Element::VipPortBackend {
+                    port,
+                    place,
+                    address,
+                    target,
                 },
             });
         }
@@ -304,7 +357,7 @@ impl<A: Address> KeySlots<A> {
 }
 
 /// Assigns `backends` to slots with as few changes from `before` as possible.
-fn assign_slots<A: Address>(before: &[A], backends: Vec<A>) -> Vec<A> {
+fn assign_slots<A: Copy + Ord>(before: &[A], backends: Vec<A>) -> Vec<A> {
     let mut left: BTreeMap<A, usize> = BTreeMap::new();
     for backend in &backends {
         *left.entry(*backend).or_default() += 1;

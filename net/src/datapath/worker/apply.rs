@@ -20,6 +20,11 @@ impl Worker {
     pub(super) async fn apply(&mut self, desired: DesiredState) -> (Vec<Problem>, Change) {
         let mut problems = Vec::new();
         let is_first = !std::mem::replace(&mut self.has_applied, true);
+        // Policies go first, so that no new path is open before its policy is in force.
+        let policies = self
+            .tables
+            .put_policies(&desired.overlay, &desired.policies);
+        problems.extend(policies.await.err().map(Problem::from));
         if desired.tunnel.is_some() {
             self.tunnel(&desired, &mut problems).await;
         }

@@ -77,6 +77,7 @@ impl Worker {
             mended: self.memory.counts(),
             answered: plane.answered,
             tunnel: self.carrier.traffic().await.or(plane.tunnel),
+            policy_drops: self.tables.policy_drops().await,
         }
     }
 

@@ -1,10 +1,10 @@
 //! The resolver's name lookup. Pure.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
-use super::{ClientConfig, DnsNetwork, Served, Table, reverse};
+use super::{ClientConfig, DnsNetwork, Served, StackNames, Table, reverse};
 use crate::overlay::Subnet;
 
 /// A [`Table`] indexed for lookups.
@@ -22,6 +22,7 @@ struct Caller {
     /// list them.
     networks: Option<Box<[usize]>>,
     stack: Option<Box<str>>,
+    namespace: Box<str>,
     upstreams: Option<Arc<[SocketAddr]>>,
     has_external_network: bool,
 }
@@ -37,6 +38,9 @@ struct Network {
     internal: bool,
     names: Names,
     stacks: BTreeMap<Box<str>, Names>,
+    owner: Box<str>,
+    private: BTreeMap<Box<str>, Names>,
+    hidden: BTreeSet<String>,
     pointers: HashMap<IpAddr, Box<str>>,
 }
 
@@ -129,6 +133,7 @@ impl Index {
         let asked = (kind == Kind::Pointer)
             .then(|| reverse::address_of(name))
             .flatten();
+        let namespace = config.map_or("", |config| &config.namespace);
         let known = match asked {
             Some(address) => networks()
                 .find_map(|network| network.pointers.get(&address))
@@ -136,7 +141,8 @@ impl Index {
             None => config
                 .and_then(|config| config.stack.as_deref())
                 .and_then(|stack| find(networks, |network| network.stacks.get(stack), name))
-                .or_else(|| find(networks, |network| Some(&network.names), name))
+                .or_else(|| find(networks, |network| network.own(namespace), name))
+                .or_else(|| find(networks, |network| network.foreign(namespace), name))
                 .map(|entry| entry.answer(kind)),
         };
         if let Some(known) = known {
@@ -151,6 +157,15 @@ impl Index {
             return Answer::NotFound;
         }
         Answer::Forward
+    }
+
+    /// Returns whether the engine's embedded resolver must not be asked for `name` on behalf of
+    /// `caller`. The arguments are those of [`lookup`](Self::lookup).
+    pub(super) fn is_hidden(&self, caller: Ipv4Addr, gateway: Ipv4Addr, name: &str) -> bool {
+        let config = self.callers.get(&caller);
+        let listed = config.and_then(|config| config.networks.as_deref());
+        let mut networks = self.networks_of(caller, listed, gateway);
+        networks.any(|network| network.hidden.contains(name))
     }
 
     /// Returns the caller's networks, starting with the one on which it sent the query.
@@ -207,6 +222,7 @@ impl Caller {
         Self {
             networks: None,
             stack: config.stack.as_deref().map(Box::from),
+            namespace: config.namespace.as_str().into(),
             upstreams: config.upstreams.as_deref().map(Arc::from),
             has_external_network: config.has_external_network,
         }
@@ -215,19 +231,38 @@ impl Caller {
 
 impl Network {
     fn new(network: &DnsNetwork) -> Self {
-        let stacks = network.stacks.iter();
         Self {
             name: canonical(&network.name),
             subnet: network.subnet,
             gateway: network.gateway,
             internal: network.internal,
             names: entries(&network.names, &network.served),
-            stacks: stacks
-                .map(|(stack, own)| (stack.as_str().into(), entries(&own.names, &own.served)))
-                .collect(),
+            stacks: scopes(&network.stacks),
+            owner: network.namespaces.owner.as_str().into(),
+            private: scopes(&network.namespaces.private),
+            hidden: network.namespaces.hidden.clone(),
             pointers: boxed(&network.pointers),
         }
     }
+
+    /// Returns the names that belong to `namespace`.
+    fn own(&self, namespace: &str) -> Option<&Names> {
+        let all = || (&*self.owner == namespace).then_some(&self.names);
+        self.private.get(namespace).or_else(all)
+    }
+
+    /// Returns the names that everyone sees, unless [`own`](Self::own) has returned them.
+    fn foreign(&self, namespace: &str) -> Option<&Names> {
+        let is_own = &*self.owner == namespace && !self.private.contains_key(namespace);
+        (!is_own).then_some(&self.names)
+    }
+}
+
+fn scopes(scopes: &BTreeMap<String, StackNames>) -> BTreeMap<Box<str>, Names> {
+    let scopes = scopes.iter();
+    scopes
+        .map(|(scope, own)| (scope.as_str().into(), entries(&own.names, &own.served)))
+        .collect()
 }
 
 fn entries(names: &BTreeMap<String, Vec<IpAddr>>, served: &BTreeMap<String, Vec<Served>>) -> Names {

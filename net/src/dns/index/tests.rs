@@ -28,6 +28,7 @@ fn network(id: &str, third: u8, internal: bool, names: &[(&str, &[u8])]) -> DnsN
         pointers: BTreeMap::from([(ip(21).into(), "web.1".to_owned())]),
         served: BTreeMap::new(),
         stacks: BTreeMap::new(),
+        namespaces: Default::default(),
     }
 }
 
@@ -238,5 +239,30 @@ fn upstreams_of_a_client_replace_those_of_the_node() {
     assert_eq!(index.upstreams(HERE), Some([].into()));
     for caller in [BOTH, CLOSED] {
         assert_eq!(index.upstreams(caller).as_deref(), Some(&node[..]));
+    }
+}
+
+#[test]
+fn a_namespace_sees_its_own_names_first_on_all_its_networks() {
+    let mut table = table();
+    let private = StackNames {
+        names: BTreeMap::from([("secret".to_owned(), vec![HERE.into()])]),
+        served: BTreeMap::new(),
+    };
+    table.networks[0].namespaces.private = BTreeMap::from([("team".to_owned(), private)]);
+    table.networks[1].namespaces.owner = "team".to_owned();
+    let ask = |namespace: &str, name: &str| {
+        let mut table = table.clone();
+        table.clients.entry(BOTH).or_default().namespace = namespace.to_owned();
+        let index = Index::new(&table);
+        format!("{:?}", index.lookup(BOTH, GATE_A, name, Kind::V4))
+    };
+    assert_eq!(ask("team", "twin"), "V4([10.0.2.8])");
+    assert_eq!(ask("team", "secret"), "V4([10.0.1.11])");
+    assert_eq!(ask("team", "web"), "V4([10.0.1.100])");
+    for other in ["", "other"] {
+        assert_eq!(ask(other, "twin"), "V4([10.0.1.7])");
+        assert_eq!(ask(other, "secret"), "Forward");
+        assert_eq!(ask(other, "db"), "V4([10.0.2.100])");
     }
 }

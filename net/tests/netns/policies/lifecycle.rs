@@ -1,0 +1,172 @@
+//! The table of policies over time: updates, restarts, drift, failures and removal.
+
+use std::io::{ErrorKind, Write};
+use std::net::UdpSocket;
+use std::process::{Command, Stdio};
+use std::sync::mpsc::{Sender, TryRecvError, channel};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use super::*;
+use crate::containers::{Load, call, hear};
+use crate::lab::eventually;
+use crate::reach::{Kind, Probe, check};
+
+fn has_table(space: &str) -> bool {
+    exec(space, "nft", "list tables").contains("inet swarmr")
+}
+
+fn check_only_the_friend_connects(cluster: &Cluster) {
+    let to = (address(TARGET), 8080);
+    check(&[
+        Probe::new(cluster.space(FRIEND), Kind::Tcp, to, true),
+        Probe::new(cluster.space(STRANGER), Kind::Tcp, to, false),
+    ]);
+}
+
+#[test]
+fn changes_and_restarts_never_open_or_close_another_path() {
+    let mut cluster = Cluster::new();
+    let policy = |peers: &[u8]| [ingress(TARGET, &[tasks(peers)])];
+    cluster.apply(&policy(&[FRIEND]));
+    let host = cluster.host(0).to_owned();
+    let rules = || {
+        exec(
+            &host,
+            "nft",
+            "--terse --stateless --handle list table inet swarmr",
+        )
+    };
+    let before = rules();
+    let allowed = Load::start(cluster.space(FRIEND), address(100), 8080);
+    let denied = Flood::start(cluster.space(STRANGER), cluster.space(TARGET));
+    for _ in 0..5 {
+        cluster.apply(&policy(&[FRIEND, FAR_FRIEND]));
+        hear(cluster.space(FAR_FRIEND), address(TARGET), 8080);
+        cluster.apply(&policy(&[FAR_STRANGER, FRIEND]));
+    }
+    assert_eq!(rules(), before);
+    for peers in [&[FRIEND][..], &[FRIEND, FAR_FRIEND], &[FRIEND]] {
+        cluster.nodes.lab.hosts[0].stop();
+        cluster.apply(&policy(peers));
+    }
+    // The handle in the first line would change if the table had been deleted.
+    assert_eq!(rules().lines().next(), before.lines().next());
+    eventually("the client has made requests", || allowed.calls() > 10);
+    assert!(allowed.end().iter().all(Result::is_ok));
+    assert_eq!(denied.end(), None);
+    assert_eq!(cluster.nodes.lab.hosts[0].compare(), [""; 0]);
+}
+
+/// A stream of datagrams to the target.
+struct Flood {
+    stop: Sender<()>,
+    thread: JoinHandle<()>,
+    receiver: UdpSocket,
+}
+
+impl Flood {
+    fn start(from: &str, to: &str) -> Self {
+        let bind = |space| inside(space, || UdpSocket::bind("0.0.0.0:9000").unwrap());
+        let (sender, receiver) = (bind(from), bind(to));
+        let (stop, stopped) = channel();
+        let thread = thread::spawn(move || {
+            while stopped.try_recv() == Err(TryRecvError::Empty) {
+                sender.send_to(b"?", (address(TARGET), 9000)).unwrap();
+                thread::sleep(Duration::from_micros(100));
+            }
+        });
+        Self {
+            stop,
+            thread,
+            receiver,
+        }
+    }
+
+    /// Returns the length of the first datagram that arrived.
+    fn end(self) -> Option<usize> {
+        drop(self.stop);
+        self.thread.join().unwrap();
+        self.receiver.set_nonblocking(true).unwrap();
+        self.receiver.recv(&mut [0; 8]).ok()
+    }
+}
+
+#[test]
+fn damage_is_reported_and_repaired() {
+    let mut cluster = Cluster::new();
+    cluster.apply(&[ingress(TARGET, &[tasks(&[FRIEND])])]);
+    for damage in [
+        "flush ruleset",
+        "flush chain inet swarmr ingress_forward",
+        "insert rule inet swarmr ingress accept",
+        "delete element inet swarmr ingress_ip { 10.0.1.11 } ; \
+         add element inet swarmr ingress_ip { 10.0.1.77 }",
+        "add table inet swarmr { flags dormant ; }",
+    ] {
+        let host = &mut cluster.nodes.lab.hosts[0];
+        assert_eq!(host.compare(), [""; 0]);
+        let known = host.repaired().len();
+        exec(&host.space, "nft", damage);
+        host.reconcile();
+        let repaired = host.repaired().split_off(known);
+        let is_reported = repaired.iter().any(|it| it.contains("network policies"));
+        assert!(is_reported, "{damage}: {repaired:?}");
+        check_only_the_friend_connects(&cluster);
+    }
+}
+
+#[test]
+fn the_table_outlives_the_daemon_and_exists_only_while_a_policy_does() {
+    let mut cluster = Cluster::new();
+    let policies = [ingress(TARGET, &[tasks(&[FRIEND])])];
+    cluster.apply(&policies);
+    assert!(has_table(cluster.host(0)) && !has_table(cluster.host(1)));
+    cluster.nodes.lab.hosts[0].stop();
+    check_only_the_friend_connects(&cluster);
+    cluster.apply(&[]);
+    assert!(!has_table(cluster.host(0)));
+    cluster.apply(&policies);
+    cluster.nodes.lab.hosts[0].remove();
+    assert!(!has_table(cluster.host(0)));
+}
+
+#[test]
+fn drops_are_counted_and_refusals_reach_an_isolated_client() {
+    let mut cluster = Cluster::new();
+    cluster.apply(&[ingress(TARGET, &[tasks(&[FRIEND])])]);
+    check_only_the_friend_connects(&cluster);
+    let refused = call(cluster.space(TARGET), address(1), 9).unwrap_err();
+    assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);
+    let [first, second] = [0, 1].map(|it| cluster.nodes.lab.hosts[it].stats().policy_drops);
+    assert!(
+        first.is_some_and(|it| it.ingress > 0 && it.egress == 0),
+        "{first:?}"
+    );
+    assert_eq!(second, None);
+}
+
+#[test]
+fn a_table_that_cannot_be_written_is_a_problem_until_it_can() {
+    let mut cluster = Cluster::new();
+    cluster.apply(&[]);
+    // Only the process that owns a table may change it, and the table ends with that process.
+    let mut owner = Command::new("ip")
+        .args(["netns", "exec", cluster.host(0), "nft", "--interactive"])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .spawn()
+        .unwrap();
+    let command = b"add table inet swarmr { flags owner; }\n";
+    owner.stdin.as_mut().unwrap().write_all(command).unwrap();
+    eventually("the table is taken", || has_table(cluster.host(0)));
+    let policies = [ingress(TARGET, &[tasks(&[FRIEND])])];
+    let want = cluster.want(0, &policies);
+    let problems = cluster.nodes.lab.hosts[0].try_apply(want);
+    // `wait` closes its input first.
+    owner.wait().unwrap();
+    let is_explained = |it: &String| it.starts_with("cannot enforce network policies: ");
+    assert!(problems.iter().any(is_explained), "{problems:?}");
+    cluster.apply(&policies);
+    check_only_the_friend_connects(&cluster);
+}

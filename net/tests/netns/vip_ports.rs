@@ -1,0 +1,185 @@
+//! Tests of VIPs that map ports, and of switching their backends.
+
+use std::io::{Read, Write};
+use std::net::{IpAddr, Ipv6Addr, TcpListener, TcpStream};
+
+use net::balance::{DesiredPort, DesiredVipPort, Protocol};
+
+use crate::containers::{Datagrams, Load, Server, call, hear, start_udp};
+use crate::lab::{eventually, exec, inside};
+use crate::site::{CLIENT, DRAWS, Site, said, set};
+use crate::wants::vip;
+
+/// Returns port 80 of the VIP `.100`, with the last address byte and the port of each backend.
+fn mapped(site: &Site, protocol: Protocol, backends: &[(u8, u16)]) -> DesiredVipPort {
+    let backends = backends.iter();
+    DesiredVipPort {
+        name: "web".to_owned(),
+        address: site.overlay.ip(100),
+        protocol,
+        port: 80,
+        backends: backends.map(|it| (site.overlay.ip(it.0), it.1)).collect(),
+        sticky: false,
+    }
+}
+
+/// Applies `ports` and publishes each at 8000. All containers also serve another VIP, as the tasks
+/// of a service do.
+fn apply(site: &mut Site, ports: &[DesiredVipPort]) {
+    site.overlay.vips = vec![100, 101];
+    site.held = vec![11, 12, 21];
+    let published = ports.iter().map(|port| {
+        let backends: Vec<_> = port.backends.iter().map(|it| it.0).collect();
+        DesiredPort {
+            protocol: port.protocol,
+            target_port: port.port,
+            targets: port.backends.clone(),
+            service: port.address,
+            backends6: backends.clone(),
+            backends,
+            ..site.port(8000, &[])
+        }
+    });
+    let published: Vec<_> = published.collect();
+    let vips = [site.vip(&[]), vip(&site.overlay, 101, &site.held)];
+    for host in 0..3 {
+        let mut want = site.want(host, &vips, &published);
+        want.balance.vip_ports = ports.to_vec();
+        want.balance.switchable = [vips[0].address].into();
+        site.lab.hosts[host].apply(want);
+    }
+}
+
+fn serve(site: &Site) -> [Server; 2] {
+    [(1, 8081, "blue"), (2, 8082, "green")]
+        .map(|(at, port, name)| Server::start(&site.containers[at], port, name))
+}
+
+fn both(site: &Site, last: u8) -> [IpAddr; 2] {
+    [site.overlay.ip(last).into(), site.overlay.ip6(last).into()]
+}
+
+fn name(answer: &str) -> String {
+    answer.split(' ').next().unwrap().to_owned()
+}
+
+#[test]
+fn each_backend_is_reached_on_its_own_port_and_other_ports_are_refused() {
+    let mut site = Site::dual();
+    let (_servers, _unmapped) = (serve(&site), site.serve());
+    let port = mapped(&site, Protocol::Tcp, &[(12, 8081), (21, 8082)]);
+    apply(&mut site, &[port]);
+    let caller = &site.containers[0];
+    for (vip, own) in both(&site, 100).into_iter().zip(both(&site, 11)) {
+        let heard = said(DRAWS, || hear(caller, vip, 80));
+        assert_eq!(
+            heard,
+            set(&[&format!("blue {own}"), &format!("green {own}")])
+        );
+        // A backend that picks itself is served too.
+        let heard = said(DRAWS, || name(&hear(&site.containers[1], vip, 80)));
+        assert_eq!(heard, set(&["blue", "green"]));
+        for port in [8080, 8081, 8000] {
+            let refused = call(caller, vip, port).unwrap_err();
+            assert_eq!(refused.kind(), std::io::ErrorKind::ConnectionRefused);
+        }
+        assert!(Datagrams::new(caller, vip, 80).ask().is_err());
+    }
+    let (outside, host) = (site.lab.outside(), &site.lab.hosts[2]);
+    for (address, client) in [
+        (IpAddr::from(host.address), CLIENT),
+        (host.address6.into(), "fd77::63"),
+    ] {
+        let heard = said(DRAWS, || hear(&outside, address, 8000));
+        let expected = [format!("blue {client}"), format!("green {client}")];
+        assert_eq!(heard, expected.into());
+    }
+    let relayed = said(DRAWS, || hear(&host.space, Ipv6Addr::LOCALHOST, 8000));
+    assert_eq!(relayed, set(&["blue 10.0.1.3", "green 10.0.1.3"]));
+}
+
+#[test]
+fn a_sticky_port_keeps_a_client_on_one_backend() {
+    let mut site = Site::new();
+    let _servers = serve(&site);
+    let mut port = mapped(&site, Protocol::Tcp, &[(12, 8081), (21, 8082)]);
+    port.sticky = true;
+    apply(&mut site, &[port]);
+    let heard = said(DRAWS, || {
+        hear(&site.containers[0], site.overlay.ip(100), 80)
+    });
+    assert_eq!(heard.len(), 1, "{heard:?}");
+}
+
+#[test]
+fn switching_backends_fails_no_request_and_changes_no_rule() {
+    let mut site = Site::dual();
+    let _servers = serve(&site);
+    let ports = [(12, 8081), (21, 8082)].map(|it| [mapped(&site, Protocol::Tcp, &[it])]);
+    apply(&mut site, &ports[0]);
+    let host = site.lab.hosts[0].space.clone();
+    let rules = || exec(&host, "nft", "--terse --handle list ruleset");
+    let (before, caller) = (rules(), site.containers[0].clone());
+    let [v4, v6] = both(&site, 100).map(|vip| Load::start(&caller, vip, 80));
+    let outer = Load::start(&site.lab.outside(), site.lab.hosts[2].address, 8000);
+    for round in 1..=10 {
+        apply(&mut site, &ports[round % 2]);
+        let heard = hear(&caller, site.overlay.ip(100), 80);
+        assert_eq!(name(&heard), ["blue", "green"][round % 2]);
+    }
+    for load in [v4, v6, outer] {
+        eventually("the client has made requests", || load.calls() > 10);
+        let failed: Vec<_> = load.end().into_iter().filter_map(Result::err).collect();
+        assert!(failed.is_empty(), "{failed:?}");
+    }
+    assert_eq!(rules(), before);
+}
+
+#[test]
+fn a_switch_keeps_tcp_connections_and_moves_udp_flows() {
+    let mut site = Site::dual();
+    let blue = inside(&site.containers[1], || {
+        TcpListener::bind("[::]:8081").unwrap()
+    });
+    start_udp(&site.containers[1], 8081, "blue");
+    start_udp(&site.containers[2], 8082, "green");
+    let [before, after] = [(12, 8081), (21, 8082)]
+        .map(|it| [Protocol::Tcp, Protocol::Udp].map(|protocol| mapped(&site, protocol, &[it])));
+    apply(&mut site, &before);
+    let (caller, vip) = (site.containers[0].clone(), site.overlay.ip(100));
+    let mut client = inside(&caller, || TcpStream::connect((vip, 80)).unwrap());
+    let (mut server, _) = blue.accept().unwrap();
+    let flows = [
+        Datagrams::new(&caller, vip, 80),
+        Datagrams::new(&caller, site.overlay.ip6(100), 80),
+        Datagrams::new(&site.lab.outside(), site.lab.hosts[2].address, 8000),
+    ];
+    let heard = || flows.each_ref().map(|flow| name(&flow.ask().unwrap()));
+    assert_eq!(heard(), ["blue"; 3]);
+    apply(&mut site, &after);
+    assert_eq!(heard(), ["green"; 3]);
+    client.write_all(b"!").unwrap();
+    server.set_read_timeout(Some(crate::lab::PATIENCE)).unwrap();
+    server.read_exact(&mut [0]).unwrap();
+}
+
+#[test]
+fn lost_elements_are_reported_and_restored() {
+    let mut site = Site::dual();
+    let _servers = serve(&site);
+    let port = mapped(&site, Protocol::Tcp, &[(21, 8082)]);
+    apply(&mut site, &[port]);
+    let host = &mut site.lab.hosts[0];
+    assert_eq!(host.compare(), [""; 0]);
+    exec(&host.space, "nft", "flush map ip swarmr port_backends_vip");
+    let drift = "restore port_backends_vip: 1 elements are missing, 0 are unexpected";
+    // The periodic check may be first.
+    assert!(
+        [host.compare(), host.repaired()]
+            .concat()
+            .contains(&drift.to_owned())
+    );
+    host.reconcile();
+    let heard = hear(&site.containers[0], site.overlay.ip(100), 80);
+    assert_eq!(heard, "green 10.0.1.11");
+}
