@@ -11,8 +11,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use async_trait::async_trait;
 
-/// The complete desired state of this node's overlays, load balancing and DNS. Anything not listed
-/// is removed.
+/// The complete desired state of this node's overlays, load balancing, network policies and DNS.
+/// Anything not listed is removed.
 pub use swarmr_net::datapath::DesiredState as NetworkWants;
 pub use swarmr_net::datapath::{Comparison, Stats};
 use swarmr_net::fence::DesiredFence;

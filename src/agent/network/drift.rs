@@ -21,6 +21,7 @@ use super::engine_networks;
 use super::health::probes::Prober;
 use super::progress::Signals;
 use crate::network_driver::NetworkDriver;
+use crate::task::pod::owns_network;
 
 /// How long repairs may take before the remaining drift is reported.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(10);
@@ -148,7 +149,9 @@ impl DriftChecker {
             let (Some(task), true) = (container.task, container.running) else {
                 continue;
             };
-            if let Some(view) = self.runtime.inspect(&container.id).await? {
+            // A container that has joined a sandbox has no addresses of its own.
+            let view = self.runtime.inspect(&container.id).await?;
+            if let Some(view) = view.filter(|it| owns_network(&it.labels)) {
                 views.push((task, view));
             }
         }

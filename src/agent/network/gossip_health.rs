@@ -33,6 +33,8 @@ pub struct GossipHealth {
 pub struct Exclusions {
     /// Tasks whose containers are not running. Their connections are cut.
     pub dead: BTreeSet<TaskId>,
+    /// This node's tasks that are no longer ready. They keep their connections and their own names.
+    pub unready: BTreeSet<TaskId>,
     /// Unresponsive nodes. Existing connections to their tasks are kept, but no new ones are sent.
     pub silent: BTreeMap<NodeId, PeerFailure>,
 }
@@ -52,7 +54,31 @@ impl Exclusions {
             // Accept a node's reports only about its own tasks.
             dead.extend(endpoints(assignment).filter(said).map(|it| it.task));
         }
-        Self { dead, silent }
+        Self {
+            dead,
+            unready: BTreeSet::new(),
+            silent,
+        }
+    }
+
+    /// Returns the backends that are neither dead nor on a dead node. Those on suspected nodes are
+    /// returned only if there are no others. `place` gives a backend's task and node.
+    pub(crate) fn reachable<T>(
+        &self,
+        backends: impl Iterator<Item = T>,
+        place: impl Fn(&T) -> (TaskId, NodeId),
+    ) -> Vec<T> {
+        let (mut heard, mut suspected) = (Vec::new(), Vec::new());
+        for backend in backends {
+            let (task, node) = place(&backend);
+            match self.silent.get(&node) {
+                _ if self.dead.contains(&task) => {}
+                None => heard.push(backend),
+                Some(PeerFailure::Suspected) => suspected.push(backend),
+                Some(PeerFailure::Gone) => {}
+            }
+        }
+        if heard.is_empty() { suspected } else { heard }
     }
 }
 

@@ -100,13 +100,13 @@ impl NetworkDriver for NetDriver {
 }
 
 /// Classifies the data path's problems. Missing nftables rules are an error, because load balancing
-/// is then wrong. Any other problem affects only some networks, or something that tasks can run
-/// without.
+/// or isolation is then wrong. Any other problem affects only some networks, or something that
+/// tasks can run without.
 fn sort(problems: &[Problem]) -> Result<Vec<NetworkProblem>, NetworkError> {
     problems
         .iter()
         .map(|problem| match problem {
-            Problem::Rules(_) => Err(NetworkError(problem.explain())),
+            Problem::Rules(_) | Problem::Policies(_) => Err(NetworkError(problem.explain())),
             Problem::Overlay(OverlayProblem::BridgeMissing { bridge, .. }) => Ok(NetworkProblem {
                 concerns: Concern::Bridge(bridge.clone()),
                 message: problem.explain(),
@@ -129,7 +129,19 @@ fn explain(error: impl std::error::Error) -> NetworkError {
 
 #[cfg(test)]
 mod tests {
+    use swarmr_net::balance::{NftError, PolicyError};
+
     use super::*;
+
+    #[test]
+    fn policies_that_are_not_in_force_fail_the_update() {
+        let cause = NftError::Elements(io::ErrorKind::PermissionDenied.into());
+        let NetworkError(error) = sort(&[PolicyError::Rules(cause).into()]).unwrap_err();
+        assert!(
+            error.starts_with("cannot enforce network policies"),
+            "{error}"
+        );
+    }
 
     #[test]
     fn without_a_tunnel_encrypted_networks_are_cut_off_and_others_are_not() {

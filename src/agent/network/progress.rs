@@ -2,6 +2,7 @@
 //! networks, and the workers' signals.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
 
 use swarmr_spec::NetworkId;
 use swarmr_state::assignment::Stamp;
@@ -36,6 +37,8 @@ pub(crate) struct Progress {
     /// Networks that are not installed because they conflict with the host. `problems` has the
     /// reasons.
     pub(crate) refused: BTreeSet<NetworkId>,
+    /// The addresses of local tasks whose network policies are not in force yet.
+    pub(crate) unprotected: BTreeSet<Ipv4Addr>,
     /// The number of the newest scan of standalone containers that has been applied to the DNS
     /// resolver.
     pub(crate) scan: u64,
@@ -56,7 +59,10 @@ impl Progress {
             let reason = self.problems.get(&network).or(self.apply_error.as_ref());
             return NetworksReady::Behind(reason.cloned());
         }
-        if config.networks.is_empty() || self.applied >= config.since {
+        // A policy may be newer than the task that it selects.
+        let mut addresses = config.networks.iter().map(|network| network.address);
+        let is_protected = addresses.all(|address| !self.unprotected.contains(&address));
+        if config.networks.is_empty() || is_protected && self.applied >= config.since {
             NetworksReady::Ready
         } else {
             NetworksReady::Behind(self.apply_error.clone())

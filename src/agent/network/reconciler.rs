@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::conflicts::{refused_networks, without};
-use super::desired::{Paths, Underlay, desired_state};
+use super::desired::{Paths, Underlay, desired_state, policies};
 use super::engine_networks::EngineNetworks;
 use super::gossip_health::{Exclusions, GossipHealth};
 use super::progress::{Progress, Signals};
@@ -117,8 +117,9 @@ impl NetworkReconciler {
                 engine_networks.follow(assignment);
                 // Publish early, so that workers can create containers while the data path is being
                 // updated.
-                self.publish(&engine_networks, &tables, None);
-                let out = Exclusions::new(self.statuses.dead(), &gossip, assignment);
+                self.publish(&engine_networks, &tables, assignment, None);
+                let mut out = Exclusions::new(self.statuses.dead(), &gossip, assignment);
+                out.unready = self.statuses.unready();
                 // The proxy goes first, so that a slow kernel does not keep a dead backend in use.
                 let in_force = tables.in_force.clone();
                 self.proxy.submit(assignment, &out, &in_force);
@@ -132,7 +133,7 @@ impl NetworkReconciler {
                 if stamp.is_some() {
                     tables.scan = scan.number;
                 }
-                self.publish(&engine_networks, &tables, stamp);
+                self.publish(&engine_networks, &tables, assignment, stamp);
             }
             let next_try = engine_networks
                 .next_try()
@@ -292,13 +293,21 @@ impl NetworkReconciler {
         }
     }
 
-    fn publish(&self, engine_networks: &EngineNetworks, tables: &Tables, stamp: Option<Stamp>) {
+    fn publish(
+        &self,
+        engine_networks: &EngineNetworks,
+        tables: &Tables,
+        assignment: &Assignment,
+        stamp: Option<Stamp>,
+    ) {
         let mut problems = tables.problems.clone();
         problems.extend(engine_networks.problems());
         problems.extend(tables.refused.clone());
         self.publish_troubles(tables, &problems);
         let present = engine_networks.present();
         let in_force = tables.in_force.intersection(&present).copied().collect();
+        let applied = tables.wants.as_ref().filter(|_| tables.error.is_none());
+        let unprotected = policies::unprotected(assignment, applied.map(|it| &it.policies));
         self.progress.send_if_modified(|progress| {
             let next = Progress {
                 applied: stamp.unwrap_or(progress.applied),
@@ -307,6 +316,7 @@ impl NetworkReconciler {
                 in_force,
                 problems,
                 refused: tables.refused.keys().copied().collect(),
+                unprotected,
                 scan: tables.scan,
             };
             replace(progress, next)

@@ -1,6 +1,7 @@
-//! Per-container settings of the node's DNS resolver: the container's stack, its upstream servers,
-//! and whether its queries must bypass the engine's embedded resolver.
+//! Per-container settings of the node's DNS resolver: the container's stack and namespace, its
+//! upstream servers, and whether its queries must bypass the engine's embedded resolver.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -12,6 +13,7 @@ use swarmr_state::ClusterVersion;
 use swarmr_state::assignment::{AssignedNetwork, Assignment, DesiredPhase};
 use swarmr_state::objects::node::NodeDescription;
 
+use super::names::stack_key;
 use crate::task::config::local_networks_of;
 
 const DNS_PORT: u16 = 53;
@@ -66,23 +68,29 @@ pub(crate) fn configure(
     let shadowed = shadowed_networks(table, assignment);
     let specs = assignment.specs.iter();
     let specs: BTreeMap<_, _> = specs
-        .map(|it| ((it.service, it.spec_version), &it.spec))
+        .map(|it| ((it.service, it.spec_version), it))
         .collect();
-    let tasks = assignment.tasks.iter();
-    // A stopped task's address may belong to another container by now.
-    for task in
-        tasks.filter(|task| !matches!(task.want, DesiredPhase::Stopped | DesiredPhase::Removed))
-    {
-        let Some(spec) = specs.get(&(task.service, task.spec_version)) else {
+    let stopping = LazyCell::new(|| address_holders(assignment));
+    for task in &assignment.tasks {
+        let Some(assigned) = specs.get(&(task.service, task.spec_version)) else {
             continue;
         };
+        let (spec, namespace) = (&assigned.spec, &assigned.namespace);
+        // A stopped task's address may belong to another container by now. Until then, a task must
+        // stay in its namespace, or its names would lead to another's services while it stops.
+        if matches!(task.want, DesiredPhase::Stopped | DesiredPhase::Removed)
+            && (namespace.is_empty() || !stopping.contains(&task.id))
+        {
+            continue;
+        }
         let dns = spec.task_template.container_spec.dns_config.as_ref();
         let is_shadowed = task
             .attachments
             .iter()
             .any(|it| shadowed.contains(&it.network));
         let config = ClientConfig {
-            stack: spec.stack().map(str::to_owned),
+            stack: spec.stack().map(|stack| stack_key(namespace, stack)),
+            namespace: namespace.clone(),
             upstreams: dns.and_then(|dns| own_upstreams(&dns.nameservers, assignment)),
             has_external_network: spec.combines_default_bridge()
                 || !local_networks_of(assignment, spec).is_empty(),
@@ -97,6 +105,14 @@ pub(crate) fn configure(
     for container in containers.standalone.iter().filter(|it| it.pid.is_some()) {
         add_standalone(table, assignment, container, &shadowed);
     }
+}
+
+/// Returns the local tasks that still hold their addresses.
+fn address_holders(assignment: &Assignment) -> BTreeSet<TaskId> {
+    let services = assignment.networks.iter().flat_map(|it| &it.services);
+    let endpoints = services.flat_map(|service| &service.endpoints);
+    let local = endpoints.filter(|endpoint| endpoint.node == assignment.node);
+    local.map(|endpoint| endpoint.task).collect()
 }
 
 fn add_standalone(
@@ -123,6 +139,7 @@ fn add_standalone(
     let requested = container.requested_name_servers.as_ref();
     let config = ClientConfig {
         stack: None,
+        namespace: String::new(),
         upstreams: requested.and_then(|servers| own_upstreams(servers, assignment)),
         has_external_network: container.endpoints.len() > attached.len(),
         intercept: container.pid.filter(|_| !uses_resolver || is_shadowed),
@@ -165,7 +182,8 @@ fn with_port(servers: impl Iterator<Item = IpAddr>) -> Vec<SocketAddr> {
 ///
 /// The embedded resolver answers queries for the host names and aliases of local containers itself,
 /// and returns only the local addresses. That is wrong when the name also belongs to containers on
-/// other nodes or to a service, or when the local task is starting while another one serves.
+/// other nodes or to a service, or when the local task is starting while another one serves. It
+/// also answers them for other namespaces.
 fn shadowed_networks(table: &Table, assignment: &Assignment) -> BTreeSet<NetworkId> {
     // Below this cluster version the node could be downgraded to a release that would not undo the
     // interception of DNS queries.
@@ -192,7 +210,9 @@ fn shadowed_networks(table: &Table, assignment: &Assignment) -> BTreeSet<Network
     };
     let networks = assignment.networks.iter().zip(&table.networks);
     networks
-        .filter(|(network, table)| is_shadowed(network, &table.names))
+        .filter(|(network, table)| {
+            !table.namespaces.hidden.is_empty() || is_shadowed(network, &table.names)
+        })
         .map(|(network, _)| network.id)
         .collect()
 }

@@ -1,9 +1,12 @@
-//! Computes the desired state of the data path (overlays, load balancing and DNS) from an
-//! assignment.
+//! Computes the desired state of the data path (overlays, load balancing, network policies and DNS)
+//! from an assignment.
 //!
 //! The assignment lists the serving endpoints, and this node removes those that it knows to have
 //! failed ([`Exclusions`]). A dead container is removed immediately, before any manager learns of
 //! it, and an unresponsive node gets no new connections.
+
+pub(crate) mod policies;
+pub(crate) mod selectors;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -84,13 +87,8 @@ pub fn desired_state(
     out: &Exclusions,
     underlay: &Underlay,
 ) -> NetworkWants {
-    let dead = addresses_of(assignment, |endpoint| out.dead.contains(&endpoint.task));
-    let suspected = addresses_of(assignment, |it| {
-        silence(it, out) == Some(PeerFailure::Suspected)
-    });
-    let gone = addresses_of(assignment, |it| silence(it, out) == Some(PeerFailure::Gone));
-    let shunned = [&dead | &gone, suspected];
-    let services = backend_selection::services(assignment);
+    let mut balance = balancing(assignment, out, underlay);
+    selectors::add_to(&mut balance, assignment, out);
     NetworkWants {
         tunnel: tunnel::want(assignment, underlay),
         overlay: DesiredOverlay {
@@ -100,50 +98,66 @@ pub fn desired_state(
                 .map(|network| overlay(network, assignment, underlay))
                 .collect(),
         },
-        balance: DesiredBalancing {
-            vips: assignment
-                .networks
-                .iter()
-                .flat_map(|network| vips(network, assignment.node, out))
-                .collect(),
-            published: assignment
-                .published
-                .iter()
-                .flat_map(|port| {
-                    let service = services.get(&(port.network, port.service));
-                    at_addresses(
-                        port,
-                        published(port, &shunned, service.copied(), assignment.node),
-                    )
-                })
-                .collect(),
-            held: assignment
-                .networks
-                .iter()
-                .flat_map(|network| &network.held)
-                .filter(|address| !dead.contains(address))
-                .copied()
-                .collect(),
-            waking: assignment
-                .networks
-                .iter()
-                .flat_map(|network| &network.services)
-                .filter(|service| service.wakes)
-                .filter_map(|service| service.virtual_address)
-                .collect(),
-            proxy_ports: (assignment.routing.settings.iter())
-                .flat_map(|settings| [settings.http_port(), settings.https_port()])
-                .collect(),
-            host_access: assignment.host_access,
-            node_addresses: assignment.node_addresses.clone(),
-            tunnel_ports: vec![assignment.data_path_port, underlay.tunnel_port],
-        },
+        balance,
+        policies: policies::of(assignment),
         restore_engine_rules: !assignment.networks.is_empty() || !assignment.tasks.is_empty(),
         dns: Table {
-            networks: names::of(&assignment.networks, out),
+            networks: names::of(assignment, out),
             callers: callers(assignment),
             ..Table::default()
         },
+    }
+}
+
+/// Returns the load balancing of services.
+fn balancing(assignment: &Assignment, out: &Exclusions, underlay: &Underlay) -> DesiredBalancing {
+    let dead = addresses_of(assignment, |endpoint| out.dead.contains(&endpoint.task));
+    let suspected = addresses_of(assignment, |it| {
+        silence(it, out) == Some(PeerFailure::Suspected)
+    });
+    let unavailable = addresses_of(assignment, |it| {
+        out.unready.contains(&it.task) || silence(it, out) == Some(PeerFailure::Gone)
+    });
+    let shunned = [&dead | &unavailable, suspected];
+    let services = backend_selection::services(assignment);
+    DesiredBalancing {
+        vips: assignment
+            .networks
+            .iter()
+            .flat_map(|network| vips(network, assignment.node, out))
+            .collect(),
+        published: assignment
+            .published
+            .iter()
+            .flat_map(|port| {
+                let service = services.get(&(port.network, port.service));
+                at_addresses(
+                    port,
+                    published(port, &shunned, service.copied(), assignment.node),
+                )
+            })
+            .collect(),
+        held: assignment
+            .networks
+            .iter()
+            .flat_map(|network| &network.held)
+            .filter(|address| !dead.contains(address))
+            .copied()
+            .collect(),
+        waking: assignment
+            .networks
+            .iter()
+            .flat_map(|network| &network.services)
+            .filter(|service| service.wakes)
+            .filter_map(|service| service.virtual_address)
+            .collect(),
+        proxy_ports: (assignment.routing.settings.iter())
+            .flat_map(|settings| [settings.http_port(), settings.https_port()])
+            .collect(),
+        host_access: assignment.host_access,
+        node_addresses: assignment.node_addresses.clone(),
+        tunnel_ports: vec![assignment.data_path_port, underlay.tunnel_port],
+        ..DesiredBalancing::default()
     }
 }
 
@@ -210,6 +224,7 @@ fn overlay(
             .services
             .iter()
             .filter_map(|service| service.virtual_address)
+            .chain(selectors::on_network(assignment, network.id).filter_map(|it| it.address))
             .collect(),
         internal: network.internal,
     }
@@ -251,6 +266,14 @@ pub(crate) fn net_subnet(subnet: Subnet) -> NetSubnet {
         .expect("both subnet types allow prefixes up to 32")
 }
 
+const fn net_protocol(protocol: Protocol) -> NetProtocol {
+    match protocol {
+        Protocol::Tcp => NetProtocol::Tcp,
+        Protocol::Udp => NetProtocol::Udp,
+        Protocol::Sctp => NetProtocol::Sctp,
+    }
+}
+
 fn net_subnet6(subnet: Subnet6) -> NetSubnet6 {
     NetSubnet6::new(subnet.base(), subnet.prefix())
         .expect("both subnet types allow prefixes up to 128")
@@ -262,18 +285,9 @@ pub(crate) fn silence(endpoint: &NetworkEndpoint, out: &Exclusions) -> Option<Pe
 }
 
 pub(crate) fn serving_addresses(service: &NetworkService, out: &Exclusions) -> Vec<Ipv4Addr> {
-    let serving = |endpoint: &&NetworkEndpoint| {
-        endpoint.serving
-            && !out.dead.contains(&endpoint.task)
-            && silence(endpoint, out) != Some(PeerFailure::Gone)
-    };
-    let (heard, suspected): (Vec<_>, Vec<_>) = service
-        .endpoints
-        .iter()
-        .filter(serving)
-        .partition(|endpoint| silence(endpoint, out).is_none());
-    // Use backends on suspected nodes only if there are no others.
-    let best = if heard.is_empty() { suspected } else { heard };
+    let endpoints = service.endpoints.iter();
+    let serving = endpoints.filter(|it| it.serving && !out.unready.contains(&it.task));
+    let best = out.reachable(serving, |endpoint| (endpoint.task, endpoint.node));
     best.into_iter().map(|endpoint| endpoint.address).collect()
 }
 
@@ -317,14 +331,11 @@ fn published(
     let six = backends.iter().filter(|it| takes_ipv6.contains(it));
     DesiredPort {
         name: port.service_name.clone(),
-        protocol: match port.protocol {
-            Protocol::Tcp => NetProtocol::Tcp,
-            Protocol::Udp => NetProtocol::Udp,
-            Protocol::Sctp => NetProtocol::Sctp,
-        },
+        protocol: net_protocol(port.protocol),
         port: port.published,
         host_ip: None,
         target_port: port.target,
+        targets: Vec::new(),
         proxy: port.proxy_protocol.map(|version| match version {
             ProxyProtocol::V1 => NetProxyProtocol::V1,
             ProxyProtocol::V2 => NetProxyProtocol::V2,

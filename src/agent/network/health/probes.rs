@@ -2,6 +2,7 @@
 //! published ports.
 
 use std::collections::BTreeSet;
+use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
@@ -9,11 +10,12 @@ use futures::StreamExt as _;
 use swarmr_net::probe::Echo;
 use swarmr_spec::NodeId;
 use swarmr_spec::service::Protocol;
-use swarmr_state::assignment::{Assignment, PublishedPort};
+use swarmr_state::assignment::{AssignedSelector, Assignment, PublishedPort};
 use swarmr_state::objects::node::NodeDescription;
 use tokio::sync::watch;
 
-use crate::network::gossip_health::GossipHealth;
+use crate::network::desired::selectors::serving_members;
+use crate::network::gossip_health::{Exclusions, GossipHealth};
 use crate::network::progress::Progress;
 use crate::network_driver::NetworkDriver;
 
@@ -29,6 +31,27 @@ pub(crate) struct PeerTarget {
     pub(super) port: u16,
     pub(super) peer: NodeId,
     pub(super) address: Ipv4Addr,
+}
+
+/// A published TCP port, with the words that describe it in a fault.
+struct PortTarget {
+    to: SocketAddr,
+    owner: String,
+    listener: String,
+}
+
+/// Returns a selector service's published TCP ports that have a serving member.
+fn selector_ports(selector: &AssignedSelector) -> impl Iterator<Item = PortTarget> {
+    let ports = selector.ports.iter().enumerate();
+    ports.filter_map(move |(position, port)| {
+        let published = port.published.filter(|_| port.protocol == Protocol::Tcp)?;
+        let members = serving_members(selector, Some(position), &Exclusions::default());
+        (!members.is_empty()).then(|| PortTarget {
+            to: (Ipv4Addr::LOCALHOST, published).into(),
+            owner: format!("selector service {}", selector.name),
+            listener: format!("the target of port {}", port.port),
+        })
+    })
 }
 
 /// Probes this node's data path.
@@ -118,19 +141,38 @@ impl Prober {
         };
         let served = assignment.published.iter();
         let served = served.filter(|it| it.protocol == Protocol::Tcp && !it.backends.is_empty());
-        let probes: Vec<_> = served.map(|port| self.probe_port(port)).collect();
+        let mut targets = Vec::from_iter(served.filter_map(|port| {
+            Some(PortTarget {
+                to: SocketAddr::new(self.local_address_of(port)?, port.published),
+                owner: format!("service {}", port.service_name),
+                listener: format!("port {}", port.target),
+            })
+        }));
+        targets.extend(
+            assignment
+                .selectors
+                .iter()
+                .flat_map(|it| selector_ports(it)),
+        );
+        let probe = |target| self.probe_port(target, assignment.has_policies);
+        let probes: Vec<_> = targets.into_iter().map(probe).collect();
         let results = futures::stream::iter(probes).buffered(CONNECTIONS_AT_ONCE);
         results.filter_map(std::future::ready).collect().await
     }
 
-    async fn probe_port(&self, port: &PublishedPort) -> Option<String> {
-        let to = SocketAddr::new(self.local_address_of(port)?, port.published);
-        let error = self.driver.connect(to).await?.err()?;
-        Some(format!(
-            "published port {} of service {} does not accept connections ({error}); check that \
-             its tasks listen on port {}",
-            port.published, port.service_name, port.target
-        ))
+    async fn probe_port(&self, target: PortTarget, has_policies: bool) -> Option<String> {
+        let error = self.driver.connect(target.to).await?.err()?;
+        // A network policy on the task's node may drop connections from nodes.
+        let may_be_denied = has_policies && error.kind() == ErrorKind::TimedOut;
+        (!may_be_denied).then(|| {
+            format!(
+                "published port {} of {} does not accept connections ({error}); check that its \
+                 tasks listen on {}",
+                target.to.port(),
+                target.owner,
+                target.listener
+            )
+        })
     }
 
     /// An address of this node at which the port is published.

@@ -2,6 +2,9 @@
 
 mod balance;
 mod names;
+mod namespaces;
+mod policies;
+mod selectors;
 
 use std::net::IpAddr;
 
@@ -51,6 +54,7 @@ fn service(name: &str, virtual_address: Option<Ipv4Addr>) -> NetworkService {
         prefer_local: false,
         wakes: false,
         stack: None,
+        namespace: String::new(),
     }
 }
 
@@ -81,6 +85,7 @@ fn network(id: NetworkId, name: &str, third: u8, services: Vec<NetworkService>) 
         containers: Vec::new(),
         peer_sources: Vec::new(),
         definition: None,
+        namespace: String::new(),
     }
 }
 
@@ -158,6 +163,11 @@ pub(crate) fn assignment() -> Assignment {
         local_networks: Vec::new(),
         attachments: None,
         routing: AssignedRouting::default(),
+        named_files: Vec::new(),
+        selectors: Vec::new(),
+        policies: Vec::new(),
+        has_policies: false,
+        node_addresses6: Vec::new(),
     }
 }
 
@@ -171,6 +181,14 @@ fn out(dead: &BTreeSet<TaskId>) -> Exclusions {
 
 fn made() -> NetworkWants {
     desired_state(&assignment(), &Exclusions::default(), &Underlay::default())
+}
+
+fn addresses(third: u8, lasts: &[u8]) -> Vec<IpAddr> {
+    lasts.iter().map(|last| ip(third, *last).into()).collect()
+}
+
+fn wants_of(assignment: &Assignment) -> NetworkWants {
+    desired_state(assignment, &Exclusions::default(), &Underlay::default())
 }
 
 fn names(wants: &NetworkWants, place: usize, name: &str) -> Option<Vec<IpAddr>> {
@@ -240,6 +258,7 @@ fn suspected_nodes_are_a_last_resort_and_dead_ones_are_not() {
     let out = |silence| Exclusions {
         dead: BTreeSet::from([TaskId::from_bits(1)]),
         silent: BTreeMap::from([(THERE, silence)]),
+        ..Exclusions::default()
     };
     for (silence, expected) in [
         (PeerFailure::Suspected, vec![ip(1, 22)]),

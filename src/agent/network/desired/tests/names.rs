@@ -108,14 +108,6 @@ fn names_are_dual_stack_on_ipv6_networks_except_the_mesh() {
     assert_eq!(without.networks.len(), 2);
 }
 
-fn addresses(third: u8, lasts: &[u8]) -> Vec<IpAddr> {
-    lasts.iter().map(|last| ip(third, *last).into()).collect()
-}
-
-fn wants_of(assignment: &Assignment) -> NetworkWants {
-    desired_state(assignment, &Exclusions::default(), &Underlay::default())
-}
-
 #[test]
 fn a_starting_task_resolves_only_while_no_serving_task_has_the_name() {
     let mut assignment = assignment();
@@ -168,4 +160,18 @@ fn a_standalone_container_is_routed_and_resolved_but_cannot_take_a_services_name
     assert_eq!(names(&made, 0, "web"), Some(addresses(1, &[100])));
     let remote = DesiredRemote::new(ip(1, 50), Ipv4Addr::new(192, 0, 2, 2));
     assert!(made.overlay.networks[0].remotes.contains(&remote));
+}
+
+#[test]
+fn a_local_task_that_is_not_ready_keeps_only_its_own_names_and_its_connections() {
+    let out = Exclusions {
+        unready: [TaskId::from_bits(1)].into(),
+        ..Exclusions::default()
+    };
+    let made = desired_state(&assignment(), &out, &Underlay::default());
+    assert_eq!(names(&made, 0, "tasks.web"), Some(addresses(1, &[22])));
+    assert_eq!(names(&made, 0, "web.1"), Some(addresses(1, &[21])));
+    assert_eq!(made.balance.vips[0].backends, [ip(1, 22)]);
+    assert_eq!(made.balance.published[0].backends, [ip(1, 22)]);
+    assert!(made.balance.held.contains(ip(1, 21)));
 }

@@ -141,6 +141,7 @@ fn select_backends<'a>(
 ) -> Vec<&'a RouteBackend> {
     let is_alive = |backend: &&RouteBackend| {
         !out.dead.contains(&backend.task)
+            && !out.unready.contains(&backend.task)
             && out.silent.get(&backend.node) != Some(&PeerFailure::Gone)
     };
     let mut chosen: Vec<&RouteBackend> = all.iter().filter(is_alive).collect();

@@ -117,6 +117,7 @@ fn failed_backends_are_left_out_and_suspected_ones_are_a_last_resort() {
         let out = Exclusions {
             dead: dead.iter().map(|it| TaskId::from_bits(*it)).collect(),
             silent: [(there, failure)].into(),
+            ..Exclusions::default()
         };
         addresses(&config_without(&assignment, &out))
     };
@@ -140,4 +141,14 @@ fn a_network_that_is_not_installed_has_no_backends() {
     let assignment = routed(&["shop.test=80"]);
     let config = proxy_config(&assignment, &Exclusions::default(), &BTreeSet::new());
     assert_eq!(addresses(&config.unwrap()), [""; 0]);
+}
+
+#[test]
+fn a_local_task_that_is_not_ready_gets_no_requests() {
+    let out = Exclusions {
+        unready: [TaskId::from_bits(1)].into(),
+        ..Exclusions::default()
+    };
+    let config = config_without(&routed(&["shop.test=80"]), &out);
+    assert_eq!(addresses(&config), ["10.0.1.22:80"]);
 }

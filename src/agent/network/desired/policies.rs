@@ -1,0 +1,72 @@
+//! The network policies that this node enforces.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr};
+
+use swarmr_net::balance::{AddressBlock, DesiredPolicies, DesiredPolicy, DesiredRule, PortRange};
+use swarmr_state::assignment::{AssignedRule, Assignment, DesiredPhase};
+
+use super::net_protocol;
+
+pub(super) fn of(assignment: &Assignment) -> DesiredPolicies {
+    if assignment.policies.is_empty() {
+        return DesiredPolicies::default();
+    }
+    let rules = |rules: &Vec<AssignedRule>| rules.iter().map(rule).collect();
+    let policies = assignment.policies.iter().map(|policy| DesiredPolicy {
+        name: policy.name.clone(),
+        addresses: policy.addresses.clone(),
+        ingress: policy.ingress.as_ref().map(rules),
+        egress: policy.egress.as_ref().map(rules),
+    });
+    // A stopped task's addresses may belong to different containers by now.
+    let tasks = assignment.tasks.iter();
+    let live = tasks.filter(|it| !matches!(it.want, DesiredPhase::Stopped | DesiredPhase::Removed));
+    let multihomed = live.filter(|task| task.attachments.len() > 1);
+    let v4 = assignment.node_addresses.iter().copied().map(IpAddr::from);
+    let v6 = assignment.node_addresses6.iter().copied().map(IpAddr::from);
+    DesiredPolicies {
+        policies: policies.collect(),
+        multihomed: multihomed
+            .map(|task| task.attachments.iter().map(|it| it.address).collect())
+            .collect(),
+        node_addresses: v4.chain(v6).collect(),
+    }
+}
+
+/// Returns the addresses that a policy of `assignment` selects and that policy in `in_force` does
+/// not.
+pub(crate) fn unprotected(
+    assignment: &Assignment,
+    in_force: Option<&DesiredPolicies>,
+) -> BTreeSet<Ipv4Addr> {
+    let in_force = in_force.into_iter().flat_map(|it| &it.policies);
+    let protected =
+        in_force.flat_map(|policy| policy.addresses.iter().map(|it| (&policy.name, it)));
+    let protected: BTreeSet<(&String, &Ipv4Addr)> = protected.collect();
+    let assigned = assignment.policies.iter();
+    let selected = assigned.flat_map(|policy| policy.addresses.iter().map(|it| (&policy.name, it)));
+    let lacking = selected.filter(|it| !protected.contains(it));
+    lacking.map(|(_, address)| *address).collect()
+}
+
+fn rule(rule: &AssignedRule) -> DesiredRule {
+    // The managers have validated the ranges. One that is invalid anyway allows nothing.
+    let blocks = rule.blocks.iter().filter_map(|block| {
+        AddressBlock::parse(&block.cidr, &block.except)
+            .inspect_err(|error| tracing::warn!(%error, "ignoring a peer of a network policy"))
+            .ok()
+    });
+    let ports = rule.ports.iter().map(|range| PortRange {
+        protocol: net_protocol(range.protocol),
+        first: range.first,
+        last: range.last,
+    });
+    DesiredRule {
+        any_peer: rule.any_peer,
+        addresses: rule.addresses.clone(),
+        blocks: blocks.collect(),
+        nodes: rule.nodes,
+        ports: ports.collect(),
+    }
+}

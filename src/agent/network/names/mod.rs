@@ -1,0 +1,190 @@
+//! The DNS names on each overlay, and the namespaces and stacks that see them.
+//!
+//! A container gets the names of its stack first, then those of its namespace, and then those that
+//! everyone on the network sees.
+
+mod records;
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+
+use swarmr_net::dns::{DnsNetwork, NamespaceNames, StackNames};
+use swarmr_spec::engine_network::engine_name;
+use swarmr_spec::namespace::DEFAULT;
+use swarmr_state::assignment::{AssignedNetwork, Assignment, NetworkService};
+
+use self::records::{Group, Naming, Records};
+use super::desired::net_subnet;
+use super::desired::selectors::on_network;
+use super::gossip_health::Exclusions;
+
+/// The members of one network, by namespace. The network's own namespace is always listed.
+type Groups<'a> = BTreeMap<&'a str, Group<'a>>;
+
+/// Builds the DNS records of each network. Tasks that `out` excludes are omitted from the answers.
+pub(crate) fn of(assignment: &Assignment, out: &Exclusions) -> Vec<DnsNetwork> {
+    let networks = assignment.networks.iter();
+    let groups: Vec<Groups<'_>> = networks.clone().map(|it| groups(assignment, it)).collect();
+    let namespaces: BTreeSet<&str> = groups.iter().flat_map(BTreeMap::keys).copied().collect();
+    let contested = contested_names(assignment);
+    let tables = networks.zip(&groups).map(|(network, groups)| {
+        let mut scopes = NamespaceNames {
+            owner: network.namespace.clone(),
+            ..NamespaceNames::default()
+        };
+        let mut records = Records::of(&groups[&*network.namespace], Naming::All, out);
+        records.add_standalone(network, out);
+        if groups.len() > 1 {
+            records = public_records(records, &network.namespace, groups, &namespaces, out);
+            for (namespace, group) in groups {
+                let names = Records::of(group, Naming::All, out).into_scope(network);
+                scopes.private.insert((*namespace).to_owned(), names);
+            }
+            scopes.hidden = engine_names(assignment, network);
+        }
+        records.add_ipv6(network);
+        DnsNetwork {
+            id: network.id.to_string(),
+            name: network.name.clone(),
+            subnet: net_subnet(network.subnet),
+            gateway: network.gateway,
+            internal: network.internal,
+            names: records.names,
+            pointers: records.pointers,
+            served: records.served,
+            stacks: stack_names(network, &contested, out),
+            namespaces: scopes,
+        }
+    });
+    tables.collect()
+}
+
+/// Returns the key of a stack's names. Any service can claim any stack by its label, so the key
+/// includes the namespace.
+pub(super) fn stack_key(namespace: &str, stack: &str) -> String {
+    match namespace.is_empty() && !stack.contains('/') {
+        true => stack.to_owned(),
+        false => format!("{namespace}/{stack}"),
+    }
+}
+
+fn groups<'a>(assignment: &'a Assignment, network: &'a AssignedNetwork) -> Groups<'a> {
+    let mut groups = Groups::from([(&*network.namespace, Group::default())]);
+    for service in &network.services {
+        let group = groups.entry(&service.namespace).or_default();
+        group.services.push(service);
+    }
+    for selector in on_network(assignment, network.id) {
+        let group = groups.entry(&selector.namespace).or_default();
+        group.selectors.push(selector);
+    }
+    groups
+}
+
+/// Returns the records that everyone sees on a network with several namespaces: the qualified
+/// names of all, and then `of_owner`. No namespace gets a name that has the form of another's.
+fn public_records(
+    of_owner: Records,
+    owner: &str,
+    groups: &Groups<'_>,
+    namespaces: &BTreeSet<&str>,
+    out: &Exclusions,
+) -> Records {
+    let groups = groups.iter();
+    let qualified = groups.map(|(it, group)| (*it, Records::of(group, Naming::Qualified, out)));
+    let mut public = Records::default();
+    for (namespace, records) in qualified.chain([(owner, of_owner)]) {
+        public.merge(records, |name| {
+            claimant(name, namespaces).is_none_or(|it| it == namespace)
+        });
+    }
+    public
+}
+
+/// Returns the namespace that a name in lower case identifies, as `web.team`, `team_web` and
+/// `tasks.team_web` do.
+fn claimant<'a>(name: &str, namespaces: &BTreeSet<&'a str>) -> Option<&'a str> {
+    let by_suffix = name.rsplit_once('.').and_then(|(_, last)| match last {
+        DEFAULT => Some(""),
+        last => namespaces.get(last).copied(),
+    });
+    by_suffix.or_else(|| {
+        let prefixes = name.rsplit('.').filter_map(|label| label.split_once('_'));
+        let mut prefixes = prefixes.filter(|(prefix, _)| !prefix.is_empty());
+        prefixes.find_map(|(prefix, _)| namespaces.get(prefix).copied())
+    })
+}
+
+/// Returns the names that users chose for this node's containers on `network`. The engine's
+/// embedded resolver answers them for every container there, whatever its namespace.
+fn engine_names(assignment: &Assignment, network: &AssignedNetwork) -> BTreeSet<String> {
+    let tasks = network.services.iter().flat_map(|it| &it.endpoints);
+    let tasks = tasks.filter(|it| it.node == assignment.node);
+    let containers = network.containers.iter();
+    let containers = containers.filter(|(node, _)| *node == assignment.node);
+    let names = (tasks.map(|it| &it.hostname)).chain(containers.flat_map(|(_, it)| &it.names));
+    let suffix = engine_name(&network.name, network.id, network.internal);
+    names
+        .map(|name| name.trim_end_matches('.'))
+        .filter(|name| !name.is_empty())
+        .flat_map(|name| [name.to_owned(), format!("{name}.{suffix}")])
+        .map(|name| name.to_ascii_lowercase())
+        .collect()
+}
+
+/// Returns the names that users chose for a service and its tasks. Other names contain a unique ID.
+fn chosen_names(service: &NetworkService) -> impl Iterator<Item = Cow<'_, str>> {
+    let hostnames = service.endpoints.iter().map(|endpoint| &endpoint.hostname);
+    let hostnames = hostnames.filter(|hostname| !hostname.is_empty());
+    let names = Naming::All.names(&service.name, &service.namespace, &service.aliases);
+    names.into_iter().chain(hostnames.map(Cow::from))
+}
+
+/// Returns the contested names, in lower case: those used both inside a stack and outside it. Only
+/// these need a separate DNS answer for the members of each stack.
+fn contested_names(assignment: &Assignment) -> BTreeSet<String> {
+    let networks = &assignment.networks;
+    let services = || networks.iter().flat_map(|network| &network.services);
+    if services().all(|service| service.stack.is_none()) {
+        return BTreeSet::new();
+    }
+    let of_services =
+        services().flat_map(|it| chosen_names(it).map(|name| (name, it.stack.as_ref())));
+    let containers = networks.iter().flat_map(|network| &network.containers);
+    let of_containers = containers.flat_map(|(_, it)| it.names.iter().map(Cow::from));
+    let selectors = assignment.selectors.iter();
+    let of_selectors =
+        selectors.flat_map(|it| Naming::All.names(&it.name, &it.namespace, &it.aliases));
+    let outside = of_containers.chain(of_selectors).map(|name| (name, None));
+    let (mut owners, mut contested) = (BTreeMap::new(), BTreeSet::new());
+    for (name, stack) in of_services.chain(outside) {
+        let name = name.to_ascii_lowercase();
+        if *owners.entry(name.clone()).or_insert(stack) != stack {
+            contested.insert(name);
+        }
+    }
+    contested
+}
+
+/// Builds the DNS records that apply only within a stack: for each stack, the records of its
+/// services on `network` that use a contested name.
+fn stack_names(
+    network: &AssignedNetwork,
+    contested: &BTreeSet<String>,
+    out: &Exclusions,
+) -> BTreeMap<String, StackNames> {
+    let mut stacks: BTreeMap<String, Group<'_>> = BTreeMap::new();
+    for service in network.services.iter().filter(|_| !contested.is_empty()) {
+        if let Some(stack) = &service.stack
+            && chosen_names(service).any(|name| contested.contains(&name.to_ascii_lowercase()))
+        {
+            let group = stacks.entry(stack_key(&service.namespace, stack));
+            group.or_default().services.push(service);
+        }
+    }
+    let names = stacks.into_iter().map(|(stack, group)| {
+        let records = Records::of(&group, Naming::All, out);
+        (stack, records.into_scope(network))
+    });
+    names.collect()
+}
