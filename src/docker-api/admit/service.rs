@@ -39,13 +39,19 @@ pub(crate) fn service_warnings(body: &[u8]) -> Result<Vec<String>, ApiError> {
     let mut unknown = shape::SERVICE.conform(&mut sent)?;
     read_mode(&mut sent);
     let mut spec: ServiceSpec = decode(sent.clone())?;
-    let template = &mut spec.task_template;
-    template.other.clear();
-    template
-        .container_spec
-        .other
-        .retain(|name, _| name == "Privileges");
+    spec.task_template.other.clear();
+    for container in spec.container_specs_mut() {
+        container.other.retain(|name, _| name == "Privileges");
+    }
     let mut kept = serde_json::to_value(&spec).unwrap_or_default();
+    // The other containers have Docker's types too, which ignore fields that they do not know.
+    for (index, container) in other_containers(&sent).enumerate() {
+        for key in ["ContainerSpec", "Resources"] {
+            let kept = &kept["Swarmr"]["Containers"][index][key];
+            let path = format!("Swarmr.Containers[{index}].{key}");
+            unknown.extend(shape::dropped(&container[key], kept, &path));
+        }
+    }
     // Unknown swarmr settings have already been rejected.
     kept["Swarmr"] = sent["Swarmr"].take();
     unknown.extend(shape::dropped(&sent, &kept, ""));
@@ -56,14 +62,16 @@ pub(crate) fn service_warnings(body: &[u8]) -> Result<Vec<String>, ApiError> {
         .collect())
 }
 
-/// Adds a name to a body that has none.
-pub(crate) fn with_name(body: &[u8], name: impl FnOnce() -> String) -> Result<Value, ApiError> {
-    let mut value = parse(body)?;
+/// Adds a name to a parsed body that has none.
+pub(crate) fn with_name(
+    value: &mut Value,
+    name: impl FnOnce() -> Result<String, ApiError>,
+) -> Result<(), ApiError> {
     let named = value.get("Name").is_some_and(|name| name != "");
     if let (false, Some(body)) = (named, value.as_object_mut()) {
-        body.insert("Name".to_owned(), Value::String(name()));
+        body.insert("Name".to_owned(), Value::String(name()?));
     }
-    Ok(value)
+    Ok(())
 }
 
 /// Treats an empty mode as unset, and reports a problem if several modes are specified.
@@ -88,31 +96,44 @@ fn read_mode(value: &mut Value) -> Vec<Problem> {
     Vec::new()
 }
 
+fn other_containers(value: &Value) -> impl Iterator<Item = &Value> {
+    value["Swarmr"]["Containers"]
+        .as_array()
+        .into_iter()
+        .flatten()
+}
+
+fn is_set(value: &Value, pointer: &str) -> bool {
+    value.pointer(pointer).is_some_and(|it| !is_trivial(it))
+}
+
+fn refuse_unbuilt_container(container: &Value) -> Result<(), ApiError> {
+    if is_set(container, "/Privileges/CredentialSpec") {
+        return Err(ApiError::not_built(
+            "credential specs, which are for Windows (Privileges.CredentialSpec)",
+        ));
+    }
+    let mut configs = container["Configs"].as_array().into_iter().flatten();
+    if configs.any(|config| config.get("Runtime").is_some()) {
+        return Err(ApiError::not_built("runtime configs (Configs.Runtime)"));
+    }
+    Ok(())
+}
+
 fn refuse_unbuilt_service(value: &Value) -> Result<(), ApiError> {
-    let said = |pointer: &str| {
-        value
-            .pointer(pointer)
-            .is_some_and(|value| !is_trivial(value))
-    };
     for (pointer, name) in [
         ("/TaskTemplate/PluginSpec", "plugin services (PluginSpec)"),
         (
             "/TaskTemplate/NetworkAttachmentSpec",
             "attachment tasks (NetworkAttachmentSpec)",
         ),
-        (
-            "/TaskTemplate/ContainerSpec/Privileges/CredentialSpec",
-            "credential specs, which are for Windows (Privileges.CredentialSpec)",
-        ),
     ] {
-        if said(pointer) {
+        if is_set(value, pointer) {
             return Err(ApiError::not_built(name));
         }
     }
-    let configs = value.pointer("/TaskTemplate/ContainerSpec/Configs");
-    let mut configs = configs.and_then(Value::as_array).into_iter().flatten();
-    if configs.any(|config| config.get("Runtime").is_some()) {
-        return Err(ApiError::not_built("runtime configs (Configs.Runtime)"));
+    for holder in std::iter::once(&value["TaskTemplate"]).chain(other_containers(value)) {
+        refuse_unbuilt_container(&holder["ContainerSpec"])?;
     }
     match value
         .pointer("/TaskTemplate/Runtime")

@@ -26,7 +26,7 @@ pub(crate) fn user_update(body: &[u8]) -> Result<UserUpdate, ApiError> {
     let update: UserUpdate = read(body)?;
     if update == UserUpdate::default() {
         return Err(ApiError::bad_request(
-            "invalid user update: it changes nothing; set Role, Password or both",
+            "invalid user update: it changes nothing; set Role, Password or both, or Namespaces",
         ));
     }
     let problem = update.password.as_deref().and_then(password_problem);

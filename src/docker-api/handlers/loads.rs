@@ -12,6 +12,8 @@ use swarmr_control::status::name;
 use swarmr_protocol::load::{
     DETAILED_S, HistoryQuery, LoadHistory, Loads, REMEMBERED_S, STEPS_MAX, Subject, Usage, WINDOW_S,
 };
+use swarmr_spec::extension::ContainerRole;
+use swarmr_spec::service::Resources;
 use swarmr_spec::{NodeId, ServiceId, TaskId, Timestamp, parse};
 use swarmr_state::{Node, State, Task};
 
@@ -51,10 +53,15 @@ pub(crate) async fn show(api: &Api, req: &BufferedRequest) -> HandlerResult {
         None => None,
     };
     let respond = || {
-        reply::ok(&LoadReport {
-            history,
-            ..report(&state, &loads, scope)
-        })
+        let mut report = report(&state, &loads, scope);
+        if api.caller.namespaces().is_some() {
+            // Tasks and services are those of the state, but a proxy reports on all namespaces.
+            for NodeUsage { load, .. } in &mut report.nodes {
+                load.routes.retain(|it| state.service(it.service).is_some());
+                load.proxy = None;
+            }
+        }
+        reply::ok(&LoadReport { history, ..report })
     };
     compute::run(respond).await
 }
@@ -277,19 +284,25 @@ fn no_usage(id: ServiceId, name: &str) -> ServiceUsage {
 fn task_usage(state: &State, task: &Task, node: &str, usage: &Usage) -> TaskUsage {
     let service = state.service(task.service);
     let spec = service.and_then(|service| service.spec_at(task.spec_version));
-    let resources = spec.and_then(|spec| spec.task_template.resources.as_ref());
-    let limits = resources.and_then(|resources| resources.limits.as_ref());
-    let limit = |limit: i64| u64::try_from(limit).ok().filter(|limit| *limit > 0);
+    // A task is unlimited if one of its long-running containers is.
+    let limit = |of: fn(&Resources) -> i64| {
+        let lasting = spec?
+            .containers()
+            .filter(|it| it.role != ContainerRole::Init);
+        let mut limits = lasting.map(|it| it.resources?.limits.as_ref().map(of));
+        limits.try_fold(0_u64, |sum, limit| {
+            let limit = u64::try_from(limit?).ok().filter(|limit| *limit > 0)?;
+            Some(sum.saturating_add(limit))
+        })
+    };
     let service = service.map_or_else(|| task.service.to_string(), |it| it.name().to_owned());
     TaskUsage {
         id: task.id,
         name: format!("{service}.{}", task.slot),
         service,
         node: node.to_owned(),
-        cores_limit: limits
-            .and_then(|limits| limit(limits.nano_cpus))
-            .map(|nano_cpus| nano_cpus as f64 / 1e9),
-        memory_limit_bytes: limits.and_then(|limits| limit(limits.memory_bytes)),
+        cores_limit: limit(|it| it.nano_cpus).map(|nano_cpus| nano_cpus as f64 / 1e9),
+        memory_limit_bytes: limit(|it| it.memory_bytes),
         usage: usage.clone(),
     }
 }

@@ -8,6 +8,7 @@ use swarmr_api_types as wire;
 use swarmr_control::compute;
 use swarmr_state::{State, Task};
 
+use super::services::docker_wait;
 use crate::HandlerResult;
 use crate::context::Api;
 use crate::http::error::ApiError;
@@ -48,12 +49,20 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
     filters.read_enum("desired-state", &TASK_STATES)?;
     let state = api.read().await?;
     let mut tasks = candidates(&state, &filters)?;
-    if filters.has("_up-to-date") {
+    let is_waiting = filters.has("_up-to-date");
+    let is_docker_cli = docker_wait::is_docker_cli(&req.headers);
+    if is_waiting {
         compute::run(|| retain_current(api, &state, &mut tasks)).await;
     }
     let tasks = tasks.into_iter().cloned().collect();
     let render = move |task: Arc<Task>| {
-        fits(&task, &state, &filters).then(|| wire::task::render(&task, &state))
+        fits(&task, &state, &filters).then(|| {
+            let mut task = wire::task::render(&task, &state);
+            if is_docker_cli {
+                docker_wait::show_readiness(&mut task, is_waiting);
+            }
+            task
+        })
     };
     chunked::list(tasks, render).await
 }

@@ -27,16 +27,12 @@ use swarmr_api_types::{
 };
 use swarmr_spec::{ClusterSpec, ConfigSpec, NodeSpec, SecretSpec, ServiceSpec};
 
+use super::families::{logs, object};
 use super::operation::{FILE, Operation};
 use crate::handlers::{
     clients, events, files, networks, nodes, registries, services, tasks, tokens, volumes, webhooks,
 };
 
-/// Content types of log streams.
-const LOGS: &[&str] = &[
-    "application/vnd.docker.multiplexed-stream",
-    "application/vnd.docker.raw-stream",
-];
 const VOLUME_SIZES: &str = "Queries the nodes for sizes, mount points and labels.";
 const BACKUP_KEY: &str = "The backup's encryption key: SWMBAK-1-….";
 const REGISTRY_AUTH: &str = "X-Registry-Auth";
@@ -172,11 +168,13 @@ pub(super) fn describe(route: &Route) -> Operation {
             .accepts::<UserCreate>()
             .status(StatusCode::CREATED),
         Route::UserUpdate(_) => {
-            new("Changes a user's role or password.").accepts::<UserUpdate>()
+            new("Changes a user's role, namespaces or password.").accepts::<UserUpdate>()
         }
         Route::UserRemove(_) => {
             new("Removes a user and ends the user's sessions.").status(StatusCode::NO_CONTENT)
         }
+
+        Route::Object(kind, action) => object(*kind, action),
 
         Route::HttpRouteList => new("Lists HTTP routes with their backends and certificates.")
             .text("service", "Only the routes of this service.")
@@ -454,29 +452,4 @@ fn renew() -> Operation {
     .version()
     .status(StatusCode::CREATED)
     .returns::<Renewed>()
-}
-
-fn logs(summary: &'static str) -> Operation {
-    Operation::new(summary)
-        .flag(
-            "stdout",
-            "Include standard output. At least one of stdout and stderr is required.",
-        )
-        .flag(
-            "stderr",
-            "Include standard error. At least one of stdout and stderr is required.",
-        )
-        .flag("follow", "Keep the stream open and send new lines.")
-        .text("since", "Start time, in the same format as for events.")
-        .text("until", "End time.")
-        .text(
-            "tail",
-            "Number of lines to return from the end of the logs, or all.",
-        )
-        .flag("timestamps", "Prefix each line with its timestamp.")
-        .flag(
-            "details",
-            "Prefix each line with the IDs of its node, service and task.",
-        )
-        .streams(LOGS)
 }

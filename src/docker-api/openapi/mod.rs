@@ -3,6 +3,7 @@
 //! derived from the Rust types. Performs no I/O.
 
 mod describe;
+mod families;
 mod operation;
 mod paths;
 

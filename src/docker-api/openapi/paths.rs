@@ -25,13 +25,15 @@ enum Part {
 }
 
 /// Maps a path segment to the name of the path parameter that follows it.
-const NAMES: [(&str, &str); 19] = [
+const NAMES: [(&str, &str); 22] = [
     ("clients", "client"),
     ("configs", "config"),
     ("containers", "container"),
     ("distribution", "image"),
     ("exec", "exec"),
     ("images", "image"),
+    ("namespaces", "namespace"),
+    ("network-policies", "policy"),
     ("networks", "network"),
     ("nodes", "node"),
     ("operations", "operation"),
@@ -39,6 +41,7 @@ const NAMES: [(&str, &str); 19] = [
     ("registries", "registry"),
     ("revisions", "revision"),
     ("secrets", "secret"),
+    ("selector-services", "selector"),
     ("services", "service"),
     ("tasks", "task"),
     ("tokens", "token"),

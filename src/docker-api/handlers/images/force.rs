@@ -3,6 +3,9 @@
 //!
 //! Docker's client resolves a tag only for `--image`, so the daemon does it for every client.
 
+use std::collections::BTreeSet;
+
+use hyper::header::HeaderMap;
 use swarmr_api_types::image::ResolvedImage;
 use swarmr_protocol::image::{ImageHolder, ImageOrigin};
 use swarmr_spec::{Digest, ServiceSpec, image};
@@ -27,8 +30,8 @@ enum PinKind {
     Unknown,
 }
 
-/// Resolves the tag again if the change is a forced update of a service that is pinned by an image
-/// id. Returns warnings.
+/// Resolves the tags again if the change is a forced update of a service whose containers are pinned
+/// by image ids. Returns warnings.
 pub(crate) async fn resolve_forced_update(
     api: &Api,
     req: &BufferedRequest,
@@ -39,18 +42,45 @@ pub(crate) async fn resolve_forced_update(
     let ServiceChange::Spec(spec) = change else {
         return Ok(Vec::new());
     };
-    let pinned = old.task_template.container_spec.image.as_str();
-    let applies = !keeps_image
-        && spec.task_template.force_update > old.task_template.force_update
-        && spec.task_template.container_spec.image == pinned
-        && image::has_tag(pinned);
-    let (Some(digest), Some((name, _))) = (image::digest(pinned), pinned.split_once('@')) else {
-        return Ok(Vec::new());
-    };
-    if !applies {
+    if keeps_image || spec.task_template.force_update <= old.task_template.force_update {
         return Ok(Vec::new());
     }
-    let repository = Repository::new(api, &req.headers, name);
+    let unchanged = spec.containers().filter(|new| {
+        let mut old = old.containers();
+        old.any(|old| old.name == new.name && old.spec.image == new.spec.image)
+    });
+    let unchanged: BTreeSet<String> = unchanged.map(|it| it.spec.image.clone()).collect();
+    let main = spec.task_template.container_spec.image.clone();
+    let (mut warnings, anonymous) = (Vec::new(), HeaderMap::new());
+    for pinned in unchanged {
+        // The client's credentials are for the registry of the main container's image.
+        let headers = match image::registry(&pinned) == image::registry(&main) {
+            true => &req.headers,
+            false => &anonymous,
+        };
+        let Some(resolved) = resolve_again(api, headers, &pinned, &mut warnings).await else {
+            continue;
+        };
+        if pinned == main {
+            resolved.pin(spec);
+        }
+        for container in spec.container_specs_mut().filter(|it| it.image == pinned) {
+            container.image = image::pinned(&pinned, &resolved.descriptor.digest);
+        }
+    }
+    Ok(warnings)
+}
+
+/// Returns the image that should replace `pinned`, if there is one.
+async fn resolve_again(
+    api: &Api,
+    headers: &HeaderMap,
+    pinned: &str,
+    warnings: &mut Vec<String>,
+) -> Option<ResolvedImage> {
+    let digest = image::digest(pinned).filter(|_| image::has_tag(pinned))?;
+    let (name, _) = pinned.split_once('@')?;
+    let repository = Repository::new(api, headers, name);
     let tag = image::familiar(name);
     let (of_digest, of_tag) = tokio::join!(
         api.control.image_holders(pinned),
@@ -68,9 +98,12 @@ pub(crate) async fn resolve_forced_update(
         PinKind::Unknown => !of_tag.iter().any(is_rebuilt) || repository.has_manifest(digest).await,
     };
     if is_settled {
-        return Ok(Vec::new());
+        return None;
     }
-    let kept = |why: &str| Ok(vec![format!("keeping image {pinned}: {why}")]);
+    let mut kept = |why: &str| {
+        warnings.push(format!("keeping image {pinned}: {why}"));
+        None
+    };
     let resolution = match resolve(api, &repository, name, &of_tag).await {
         Ok(resolution) => resolution,
         Err(error) => return kept(&format!("cannot resolve {name}: {}", error.body.message)),
@@ -92,8 +125,8 @@ pub(crate) async fn resolve_forced_update(
             repository.host
         ));
     }
-    resolved.pin(spec);
-    Ok(resolution.warnings)
+    warnings.extend(resolution.warnings);
+    Some(resolved)
 }
 
 fn pin_kind(digest: Digest, repository: &str, holders: &[ImageHolder]) -> PinKind {

@@ -57,12 +57,15 @@ impl<'a> Repository<'a> {
         // Only operators and admins may use the stored logins. Unlike viewers, they can already
         // make the cluster pull any image with them.
         if api.caller.role() >= ClientRole::Operator {
-            let state = api.control.local_state();
+            let state = api.local_state();
             let stored = state
                 .services()
                 .filter_map(|service| Some((service, service.logins.get(host)?)))
                 .filter(|(service, _)| {
-                    image::repository(&service.spec.task_template.container_spec.image) == name
+                    let role = api.caller.role_in(state.namespace_of(service.name()));
+                    let mut containers = service.spec.containers();
+                    role >= Some(ClientRole::Operator)
+                        && containers.any(|it| image::repository(&it.spec.image) == name)
                 })
                 .min_by_key(|(service, _)| Reverse(service.meta.version));
             logins.extend(stored.map(|(_, auth)| LoginSource::Stored(auth.clone())));

@@ -247,20 +247,22 @@ impl<'a> Resolver<'a> {
     /// Finds the most recently changed service that pins this tag to a digest. Returns that image
     /// if a node has it from the registry.
     async fn deployed(&self) -> Option<(Resolution, ImageHolder)> {
-        let state = self.api.control.local_state();
-        let (service, digest) = state
+        let state = self.api.local_state();
+        let (service, container, digest) = state
             .services()
-            .filter_map(|service| {
-                let pinned = &service.spec.task_template.container_spec.image;
+            .flat_map(|service| service.spec.containers().map(move |it| (service, it)))
+            .filter_map(|(service, container)| {
+                let pinned = &container.spec.image;
                 let is_same = image::has_tag(pinned) && image::familiar(pinned) == self.name;
-                Some((service, image::digest(pinned).filter(|_| is_same)?))
+                Some((
+                    service,
+                    container,
+                    image::digest(pinned).filter(|_| is_same)?,
+                ))
             })
-            .min_by_key(|(service, _)| Reverse(service.meta.version))?;
+            .min_by_key(|(service, ..)| Reverse(service.meta.version))?;
         let template = &service.spec.task_template;
-        let holders = self
-            .api
-            .control
-            .image_holders(&template.container_spec.image);
+        let holders = self.api.control.image_holders(&container.spec.image);
         let mut holders = holders.await.into_iter();
         let holder = holders.find(|holder| self.origin(holder) == ImageOrigin::Registry)?;
         let platforms = template.placement().platforms.into_iter();

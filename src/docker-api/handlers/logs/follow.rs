@@ -1,6 +1,7 @@
-//! Follows the logs of existing tasks, and of tasks that are created while the client is connected.
+//! Follows the logs of existing containers, and of those that are created while the client is
+//! connected, for new tasks or by restarts in place.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,11 +9,13 @@ use futures::StreamExt as _;
 use futures::stream::{self, BoxStream, SelectAll, Stream};
 use swarmr_api_types::format::escape_controls;
 use swarmr_spec::{Nanos, NodeId, ServiceId, TaskId, Timestamp};
+use swarmr_state::objects::container::ContainerId;
 use swarmr_state::{State, Task};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::entry::{Entry, Origin};
+use super::selection::may_write;
 use super::source::{Entries, Extent, Missing, Reader, Source, Written};
 use crate::http::instant::seconds;
 
@@ -53,7 +56,10 @@ struct Following {
     reader: Reader,
     extent: Extent,
     states: watch::Receiver<Arc<State>>,
-    known: BTreeSet<TaskId>,
+    /// The containers of each task whose logs have been opened or skipped.
+    known: BTreeMap<TaskId, Vec<ContainerId>>,
+    /// Whether there may be containers that are not followed yet.
+    continues: bool,
     logs: SelectAll<BoxStream<'static, Written>>,
 }
 
@@ -73,11 +79,12 @@ pub(super) fn follow(
         reader,
         extent,
         states,
-        known: BTreeSet::new(),
+        known: BTreeMap::new(),
+        continues: true,
         logs: SelectAll::new(),
     };
-    following.discover_tasks(&state);
-    // Logs of later tasks are read from the start.
+    following.discover(&state, true);
+    // Logs of later containers are read from the start.
     following.extent.tail = None;
     following.extent.since = None;
     stream::unfold(following, |mut following| async move {
@@ -89,7 +96,7 @@ pub(super) fn follow(
 impl Following {
     async fn next(&mut self) -> Option<Written> {
         loop {
-            let continues = self.continues();
+            let continues = self.continues;
             tokio::select! {
                 written = self.logs.next(), if !self.logs.is_empty() => if written.is_some() {
                     return written;
@@ -97,36 +104,48 @@ impl Following {
                 changed = self.states.changed(), if continues => {
                     changed.ok()?;
                     let state = self.states.borrow_and_update().clone();
-                    self.discover_tasks(&state);
+                    self.discover(&state, false);
                 }
                 else => return None,
             }
         }
     }
 
-    /// Returns whether there may be tasks that are not followed yet.
-    fn continues(&self) -> bool {
-        let state = self.states.borrow();
-        match self.subject {
+    /// Starts following the containers that are new, and determines whether more can come.
+    /// `is_first` skips those that were replaced before the client connected.
+    fn discover(&mut self, state: &State, is_first: bool) {
+        let selection = &self.reader.selection;
+        let tasks = self.subject.tasks(state);
+        for task in tasks.iter().filter(|it| self.reader.may_read(state, it)) {
+            if self.logs.len() >= self.most {
+                break;
+            }
+            // A container can be started and replaced between two states.
+            let (replaced, current) = (selection.replaced(task), selection.of(state, task));
+            let missed = if is_first { &[][..] } else { &replaced[..] };
+            let known = self.known.entry(task.id).or_default();
+            for container in missed.iter().chain(&current) {
+                if !known.contains(container.id) {
+                    known.push(container.id.clone());
+                    let source = Source::new(state, task, *container, selection);
+                    let log = one(source, self.reader.clone(), self.extent.clone());
+                    self.logs.push(log.boxed());
+                }
+            }
+            let existing = replaced.iter().chain(&current);
+            *known = existing.map(|it| it.id.clone()).collect();
+        }
+        self.continues = match self.subject {
             Subject::Service(service) => state.service(service).is_some(),
             Subject::Node(node) => state.node(node).is_some(),
-            Subject::Task(task) => !self.known.contains(&task) && state.task(task).is_some(),
-        }
-    }
-
-    /// Starts following the tasks that now have a container.
-    fn discover_tasks(&mut self, state: &State) {
-        for task in self.subject.tasks(state) {
-            if self.logs.len() < self.most && self.known.insert(task.id) {
-                let source = Source::new(state, &task);
-                let log = one(source, self.reader.clone(), self.extent.clone());
-                self.logs.push(log.boxed());
-            }
-        }
+            Subject::Task(id) => state
+                .task(id)
+                .is_some_and(|task| !self.known.contains_key(&id) || selection.expects_more(task)),
+        };
     }
 }
 
-/// The position in one task's log.
+/// The position in one container's log.
 struct Followed {
     source: Arc<Source>,
     reader: Reader,
@@ -137,7 +156,7 @@ struct Followed {
     is_first: bool,
 }
 
-/// Streams one task's log until the task exits, and resumes it after interruptions.
+/// Streams one container's log until it exits, and resumes it after interruptions.
 fn one(source: Source, reader: Reader, extent: Extent) -> impl Stream<Item = Written> + Send {
     let followed = Followed {
         source: Arc::new(source),
@@ -158,7 +177,7 @@ impl Followed {
     async fn next(&mut self) -> Option<Entry> {
         loop {
             let Some(entries) = &mut self.entries else {
-                // Check whether the task has exited before reopening its log. In the opposite
+                // Check whether the container has exited before reopening its log. In the opposite
                 // order, its last entries could be missed.
                 let has_ended = self.has_ended();
                 if !std::mem::take(&mut self.is_first) {
@@ -201,7 +220,7 @@ impl Followed {
     fn has_ended(&self) -> bool {
         let state = self.reader.control.local_state();
         let task = state.task(self.source.task.id);
-        task.is_none_or(|task| task.has_ended())
+        task.is_none_or(|task| !may_write(task, &self.source.container))
     }
 
     /// Makes the next attempt resume after this entry.

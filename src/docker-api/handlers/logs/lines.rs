@@ -16,6 +16,7 @@ use super::AT_ONCE;
 use super::entry::{Entry, Origin, Style};
 use super::follow::{Subject, follow};
 use super::merge::{Log, merge};
+use super::selection::{Containers, Selection};
 use super::source::{Extent, Missing, Reader, Source};
 use crate::context::Api;
 use crate::http::instant::seconds;
@@ -35,6 +36,8 @@ const SEARCHED: usize = 10;
 pub struct LogLine {
     /// The task that the line belongs to.
     pub task: TaskId,
+    /// The container's name if the task has several, or else empty.
+    pub container: String,
     pub at: Timestamp,
     pub text: String,
     /// Whether this is a notice about missing logs instead of the task's output.
@@ -45,6 +48,10 @@ pub struct LogLine {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LogQuery {
     pub whose: Vec<Subject>,
+    /// Only the containers of this name. Empty for all.
+    pub container: String,
+    /// Selects the containers that the last restart in place replaced.
+    pub previous: bool,
     /// Text that lines must contain, ignoring case.
     pub text: String,
     /// Maximum total number of lines.
@@ -53,15 +60,15 @@ pub struct LogQuery {
 
 /// Returns the last matching lines in time order.
 pub(crate) async fn last_lines(api: &Api, want: &LogQuery) -> Vec<LogLine> {
-    let tasks = newest(&api.control.local_state(), &want.whose);
+    let sources = sources(api, want);
     let search = Search {
-        reader: reader(api),
+        reader: reader(api, want),
         text: want.text.to_lowercase(),
         most: want.most,
-        is_alone: tasks.len() == 1,
+        is_alone: sources.len() == 1,
         deadline: Instant::now() + DEADLINE,
     };
-    let ends = stream::iter(sources(api, &tasks))
+    let ends = stream::iter(sources)
         .map(|source| search.end_of(source))
         .buffer_unordered(AT_ONCE);
     // Keep only the requested number of lines, regardless of the number of logs.
@@ -80,7 +87,10 @@ pub(crate) fn follow_lines(
     want: &LogQuery,
     since: Timestamp,
 ) -> BoxStream<'static, LogLine> {
-    let reader = reader(api);
+    if want.previous {
+        return stream::empty().boxed();
+    }
+    let reader = reader(api, want);
     let extent = Extent {
         since: Some(seconds(since)),
         // Limit the backlog, in case the start time is long ago.
@@ -88,7 +98,7 @@ pub(crate) fn follow_lines(
         follow: true,
         ..Extent::default()
     };
-    let logs = followed(&api.control.local_state(), &want.whose).into_iter();
+    let logs = followed(&api.local_state(), &want.whose).into_iter();
     let logs = logs.map(|subject| {
         let (reader, extent) = (reader.clone(), extent.clone());
         follow(subject, MAX_TASKS, reader, extent).boxed()
@@ -96,7 +106,7 @@ pub(crate) fn follow_lines(
     let (control, text) = (api.control.clone(), want.text.to_lowercase());
     let written = stream::select_all(logs.collect::<Vec<_>>());
     let lines = written.filter_map(move |written| {
-        let line = line(written.source.task.id, &written.entry, control.now());
+        let line = line(written.source.task.id, &written.entry, control.now()).of(&written.source);
         std::future::ready(line.has(&text).then_some(line))
     });
     lines.boxed()
@@ -104,9 +114,12 @@ pub(crate) fn follow_lines(
 
 /// Streams all retained lines as `TIME NAME TEXT`.
 pub(crate) async fn all_lines(api: &Api, whose: &[Subject]) -> BoxStream<'static, Bytes> {
-    let reader = reader(api);
-    let tasks = newest(&api.control.local_state(), whose);
-    let opened = stream::iter(sources(api, &tasks)).map(|source| {
+    let want = &LogQuery {
+        whose: whose.to_vec(),
+        ..LogQuery::default()
+    };
+    let reader = reader(api, want);
+    let opened = stream::iter(sources(api, want)).map(|source| {
         let reader = reader.clone();
         async move {
             let opened = reader.open(&source, &Extent::default()).await;
@@ -129,13 +142,28 @@ pub(crate) async fn all_lines(api: &Api, whose: &[Subject]) -> BoxStream<'static
     merge(logs, style, missing).await.boxed()
 }
 
-fn reader(api: &Api) -> Reader {
-    Reader::new(api, &Query::parse(Some("stdout=1&stderr=1")))
+fn selection(want: &LogQuery) -> Selection {
+    Selection {
+        containers: match want.container.as_str() {
+            "" => Containers::All,
+            name => Containers::Named(name.to_owned()),
+        },
+        previous: want.previous,
+    }
 }
 
-fn sources(api: &Api, tasks: &[Arc<Task>]) -> Vec<Source> {
-    let state = api.control.local_state();
-    tasks.iter().map(|task| Source::new(&state, task)).collect()
+fn reader(api: &Api, want: &LogQuery) -> Reader {
+    let streams = Query::parse(Some("stdout=1&stderr=1"));
+    Reader::new(api, &streams, selection(want))
+}
+
+fn sources(api: &Api, want: &LogQuery) -> Vec<Source> {
+    let state = api.local_state();
+    let tasks = newest(&state, &want.whose).into_iter();
+    let selection = selection(want);
+    tasks
+        .flat_map(|task| Source::of_task(&state, &task, &selection))
+        .collect()
 }
 
 /// Returns the subjects' newest tasks, without duplicates, up to the limit.
@@ -185,6 +213,7 @@ impl Search {
         };
         let missing = |why: &str| LogLine {
             task,
+            container: source.label.clone(),
             at: now,
             text: why.to_owned(),
             is_missing: true,
@@ -207,7 +236,7 @@ impl Search {
             let mut before = Timestamp(0);
             while let Some(entry) = entries.next().await {
                 let line = match entry {
-                    Ok(entry) => line(task, &entry, before),
+                    Ok(entry) => line(task, &entry, before).of(&source),
                     Err(why) => missing(&why),
                 };
                 before = line.at;
@@ -232,6 +261,7 @@ fn line(task: TaskId, entry: &Entry, before: Timestamp) -> LogLine {
     let at = std::str::from_utf8(&entry.at).ok();
     LogLine {
         task,
+        container: String::new(),
         at: at.and_then(|at| at.parse().ok()).unwrap_or(before),
         text: readable(&String::from_utf8_lossy(&entry.text)),
         is_missing: entry.origin == Origin::Daemon,
@@ -239,6 +269,13 @@ fn line(task: TaskId, entry: &Entry, before: Timestamp) -> LogLine {
 }
 
 impl LogLine {
+    fn of(self, source: &Source) -> Self {
+        Self {
+            container: source.label.clone(),
+            ..self
+        }
+    }
+
     /// Returns whether the line contains `text`, which must be in lower case.
     fn has(&self, text: &str) -> bool {
         text.is_empty() || self.is_missing || self.text.to_lowercase().contains(text)

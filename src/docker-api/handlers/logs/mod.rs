@@ -6,6 +6,7 @@ mod follow;
 pub(crate) mod fuzzing;
 mod lines;
 mod merge;
+mod selection;
 mod source;
 
 use bytes::Bytes;
@@ -20,6 +21,7 @@ pub use self::follow::Subject;
 pub use self::lines::{LogLine, LogQuery};
 pub(crate) use self::lines::{all_lines, follow_lines, last_lines};
 use self::merge::Log;
+use self::selection::{Containers, Selection, spec_of};
 use self::source::{Extent, Missing, Reader, Source};
 use crate::context::Api;
 use crate::http::error::ApiError;
@@ -36,12 +38,19 @@ pub(crate) async fn of_service(api: &Api, req: &BufferedRequest, name: &str) -> 
     check_streams(&req.query)?;
     let state = api.read().await?;
     let service = state.find_service(name)?;
-    let tasks = state.tasks_of(service.id);
-    let sources = tasks
-        .filter(|task| task.status.container.is_some())
-        .map(|task| Source::new(&state, task))
-        .collect();
-    let request = LogRequest::read(api, req, sources);
+    let (selection, subject) = (
+        Selection::read(&req.query)?,
+        format!("service {}", service.name()),
+    );
+    let tasks = || state.tasks_of(service.id);
+    let specs = tasks().filter_map(|task| spec_of(&state, task));
+    selection.check(&subject, specs.chain([&*service.spec]))?;
+    let sources = tasks().flat_map(|task| Source::of_task(&state, task, &selection));
+    let sources: Vec<Source> = sources.collect();
+    if selection.previous && sources.is_empty() {
+        return Err(no_previous(&subject));
+    }
+    let request = LogRequest::read(api, req, sources, selection);
     if request.extent.follow {
         return Ok(request.follow(api, Subject::Service(service.id)));
     }
@@ -59,17 +68,26 @@ pub(crate) async fn of_task(api: &Api, req: &BufferedRequest, name: &str) -> Han
     check_streams(&req.query)?;
     let state = api.read().await?;
     let task = state.find_task(name)?;
-    if task.status.container.is_none() {
-        return Err(ApiError::new(
-            StatusCode::NOT_FOUND,
-            format!("task {} has no container yet, so it has no log", task.id),
-        ));
+    let (selection, subject) = (Selection::read(&req.query)?, format!("task {}", task.id));
+    selection.check(&subject, spec_of(&state, task).into_iter())?;
+    let sources = Source::of_task(&state, task, &selection);
+    if sources.is_empty() {
+        let which = match &selection.containers {
+            _ if selection.previous => return Err(no_previous(&subject)),
+            Containers::Named(name) => format!("container {name}"),
+            Containers::Main if task.status.container.is_some() => "main container".to_owned(),
+            Containers::Main | Containers::All => "container".to_owned(),
+        };
+        let why = format!("{subject} has no {which} yet, so it has no log");
+        return Err(ApiError::new(StatusCode::NOT_FOUND, why));
     }
-    let request = LogRequest::read(api, req, vec![Source::new(&state, task)]);
+    let request = LogRequest::read(api, req, sources, selection);
     if request.extent.follow {
         return Ok(request.follow(api, Subject::Task(task.id)));
     }
-    let (logs, missing) = request.open().await;
+    let (logs, mut missing) = request.open().await;
+    // The logs of the other containers remain if that of an init container was removed.
+    missing.retain(|(_, why)| logs.is_empty() || *why != Missing::Gone);
     match missing.into_iter().next() {
         Some((name, Missing::Gone)) => Err(ApiError::new(
             StatusCode::NOT_FOUND,
@@ -83,6 +101,13 @@ pub(crate) async fn of_task(api: &Api, req: &BufferedRequest, name: &str) -> Han
             Ok(request.answer(api, merged))
         }
     }
+}
+
+fn no_previous(subject: &str) -> ApiError {
+    let why = format!(
+        "{subject} has no previous container: only a container that has restarted in place has one"
+    );
+    ApiError::new(StatusCode::NOT_FOUND, why)
 }
 
 fn check_streams(query: &Query) -> Result<(), ApiError> {
@@ -105,17 +130,20 @@ struct LogRequest {
 }
 
 impl LogRequest {
-    fn read(api: &Api, req: &BufferedRequest, sources: Vec<Source>) -> Self {
+    fn read(api: &Api, req: &BufferedRequest, sources: Vec<Source>, selection: Selection) -> Self {
         let query = &req.query;
         let text = |name: &str| query.get(name).map(str::to_owned);
-        let is_raw = sources.iter().any(|source| source.is_raw);
+        // The lines of all containers are framed, because only their details tell them apart.
+        let is_raw = selection.containers != Containers::All && sources.iter().any(|it| it.is_raw);
+        // A previous container writes nothing more.
+        let follow = query.loose_flag("follow") && !selection.previous;
         Self {
-            reader: Reader::new(api, query),
+            reader: Reader::new(api, query, selection),
             extent: Extent {
                 since: text("since"),
                 until: text("until"),
                 tail: text("tail"),
-                follow: query.loose_flag("follow"),
+                follow,
             },
             style: Style {
                 timestamps: query.loose_flag("timestamps"),

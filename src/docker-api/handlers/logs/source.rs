@@ -1,4 +1,4 @@
-//! Reads one task's log from the engine of its node.
+//! Reads one container's log from the engine of its node.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -10,13 +10,17 @@ use http_body_util::{BodyExt as _, Limited};
 use hyper::StatusCode;
 use hyper::body::Incoming;
 use swarmr_api_types as wire;
+use swarmr_api_types::task_detail::CONTAINER_DETAIL;
 use swarmr_api_types::uri::encode;
 use swarmr_control::daemon::Control;
 use swarmr_control::status::name;
 use swarmr_spec::NodeId;
+use swarmr_spec::namespace::NamespaceRoles;
+use swarmr_state::objects::container::ContainerId;
 use swarmr_state::{State, Task};
 
 use super::entry::{Entry, EntryDecoder, Origin};
+use super::selection::{Containers, Selected, Selection, spec_of};
 use crate::context::Api;
 use crate::engine::Engine;
 use crate::http::query::Query;
@@ -46,15 +50,18 @@ pub(super) struct Extent {
     pub(super) follow: bool,
 }
 
-/// A task, with the details that identify its entries.
+/// A container of a task, with the details that identify its entries.
 #[derive(Debug, Clone)]
 pub(super) struct Source {
     pub(super) task: Arc<Task>,
-    /// The task's name, as in `web.1.ID`.
+    pub(super) container: ContainerId,
+    /// The container's name if the task has several, or else empty.
+    pub(super) label: String,
+    /// The task's name, as in `web.1.ID`, or `web.1.ID/CONTAINER`.
     pub(super) name: String,
     /// The prefix that identifies the task in an entry: `com.docker.swarm.node.id=…,…`.
     pub(super) details: String,
-    /// Whether the task has a TTY.
+    /// Whether the container has a TTY.
     pub(super) is_raw: bool,
     /// Whether the task's log options make the engine store attributes with each entry.
     has_attributes: bool,
@@ -68,19 +75,44 @@ pub(super) struct Written {
 }
 
 impl Source {
-    pub(super) fn new(state: &State, task: &Arc<Task>) -> Self {
-        let service = state.service(task.service);
-        let spec = service.and_then(|service| service.spec_at(task.spec_version));
+    /// Returns the logs of a task's selected containers.
+    pub(super) fn of_task(state: &State, task: &Arc<Task>, selection: &Selection) -> Vec<Self> {
+        let selected = selection.of(state, task).into_iter();
+        selected
+            .map(|container| Self::new(state, task, container, selection))
+            .collect()
+    }
+
+    pub(super) fn new(
+        state: &State,
+        task: &Arc<Task>,
+        container: Selected<'_>,
+        selection: &Selection,
+    ) -> Self {
+        let spec = spec_of(state, task);
         let node = task.node.map(|node| node.to_string()).unwrap_or_default();
         let driver = spec.and_then(|spec| spec.task_template.log_driver.as_ref());
         let has_option = |name: &&str| driver.is_some_and(|it| it.options.contains_key(*name));
+        let mut name = wire::task::name(task, state);
+        let mut details = format!(
+            "com.docker.swarm.node.id={node},com.docker.swarm.service.id={},com.docker.swarm.task.id={}",
+            task.service, task.id
+        );
+        if selection.containers == Containers::All {
+            details.push_str(&format!(",{CONTAINER_DETAIL}={}", encode(container.name)));
+        }
+        let mut containers = spec.into_iter().flat_map(|spec| spec.containers());
+        let is_one_of_several = containers.clone().nth(1).is_some();
+        let label = Some(container.name).filter(|_| is_one_of_several);
+        if let Some(label) = label {
+            name.push_str(&format!("/{label}"));
+        }
         Self {
-            name: wire::task::name(task, state),
-            details: format!(
-                "com.docker.swarm.node.id={node},com.docker.swarm.service.id={},com.docker.swarm.task.id={}",
-                task.service, task.id
-            ),
-            is_raw: spec.is_some_and(|spec| spec.task_template.container_spec.tty),
+            name,
+            details,
+            container: container.id.clone(),
+            label: label.unwrap_or_default().to_owned(),
+            is_raw: containers.any(|it| it.name == container.name && it.spec.tty),
             has_attributes: ATTRIBUTE_OPTIONS.iter().any(has_option),
             task: task.clone(),
         }
@@ -95,23 +127,35 @@ pub(super) struct Reader {
     here: Option<NodeId>,
     /// The query parameters that select the streams.
     streams: String,
+    pub(super) selection: Selection,
+    /// The caller's namespaces, unless it may read everything.
+    namespaces: Option<NamespaceRoles>,
 }
 
 impl Reader {
-    pub(super) fn new(api: &Api, query: &Query) -> Self {
+    pub(super) fn new(api: &Api, query: &Query, selection: Selection) -> Self {
         let flag = |name: &str| format!("{name}={}", u8::from(query.loose_flag(name)));
         Self {
             engine: api.engine.clone(),
             control: api.control.clone(),
             here: api.here(),
             streams: format!("{}&{}", flag("stdout"), flag("stderr")),
+            selection,
+            namespaces: api.caller.namespaces().cloned(),
         }
+    }
+
+    /// Returns whether the caller may read a task's logs. `state` is that of the whole cluster.
+    pub(super) fn may_read(&self, state: &State, task: &Task) -> bool {
+        self.namespaces.as_ref().is_none_or(|roles| {
+            let namespace = state.namespace_of_service(task.service);
+            roles.role_in(namespace).is_some()
+        })
     }
 
     /// Opens a task's log.
     pub(super) async fn open(&self, source: &Source, extent: &Extent) -> Result<Entries, Missing> {
-        let container = source.task.status.container.as_ref();
-        let container = container.ok_or(Missing::Gone)?.id.to_string();
+        let container = source.container.to_string();
         let engine = self.engine_of(source)?;
         let mut path = format!(
             "/containers/{}/logs?{}&timestamps=1&follow={}",

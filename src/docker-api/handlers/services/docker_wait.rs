@@ -2,12 +2,14 @@
 //!
 //! The CLI polls the service until all tasks run or `UpdateStatus` is `completed` or `paused`, so
 //! the response to the poll gets a synthetic `UpdateStatus`. `docker service inspect` still shows
-//! the real status: it sets `insertDefaults`, and the poll does not.
+//! the real status: it sets `insertDefaults`, and the poll does not. The CLI also knows nothing about
+//! readiness, which it is therefore shown in Docker's own fields.
 
 use hyper::header::{HeaderMap, USER_AGENT};
-use swarmr_api_types::Service;
 use swarmr_api_types::service::{Settled, UpdateStatus};
+use swarmr_api_types::{Service, Task};
 use swarmr_state::objects::service::RolloutState;
+use swarmr_state::objects::task::TaskState;
 
 pub(crate) fn is_docker_cli(headers: &HeaderMap) -> bool {
     let agent = headers.get(USER_AGENT);
@@ -34,4 +36,21 @@ pub(crate) fn end(service: &mut Service, settled: Option<Settled>) {
         completed_at: None,
         message: message.to_owned(),
     });
+}
+
+/// Shows why a running task is not ready as its error. While the CLI waits for a service, which
+/// `is_waiting` indicates, such a task is `starting`, so that it does not count as converged.
+pub(crate) fn show_readiness(task: &mut Task, is_waiting: bool) {
+    if task.status.state != TaskState::Running || task.is_ready() {
+        return;
+    }
+    if is_waiting {
+        task.status.state = TaskState::Starting;
+    }
+    if task.status.err.is_empty() {
+        task.status.err = match task.not_ready_reason() {
+            Some(reason) => format!("not ready: {reason}"),
+            None => "not ready".to_owned(),
+        };
+    }
 }

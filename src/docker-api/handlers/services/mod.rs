@@ -1,9 +1,11 @@
 //! Handlers for services.
 
 pub(crate) mod actions;
-mod docker_wait;
+pub(crate) mod docker_wait;
 mod mounts;
 mod names;
+mod namespace;
+mod planning;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +17,6 @@ use hyper::{Method, StatusCode};
 use swarmr_api_types as wire;
 use swarmr_api_types::uri::encode;
 use swarmr_api_types::{Created, RunStarted, ServiceUpdated};
-use swarmr_control::request::RequestContext;
 use swarmr_control::{admission, compute};
 use swarmr_spec::network::is_nodes_own;
 use swarmr_spec::secret::SecretPayload;
@@ -24,6 +25,7 @@ use swarmr_state::command::ServiceChange;
 use swarmr_state::objects::job::Cause;
 use swarmr_state::{FindError, Op, RegistryAuth, Rejected, Service, State};
 
+pub(crate) use self::planning::{explain, explanation, plan};
 use super::images::{REGISTRY_AUTH, resolve_forced_update};
 use super::volumes;
 use crate::context::Api;
@@ -54,12 +56,10 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
 pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let (id, spec) = new_service(api, req).await?;
     let login = login(&req.headers, &spec.task_template.container_spec.image);
-    let mut warnings = mistakes(api, req, &spec)?;
-    warnings.extend(volumes::warnings(&api.control.local_state(), id, &spec));
-    warnings.extend(
-        api.image_warnings
-            .take(&spec.task_template.container_spec.image),
-    );
+    let state = api.local_state();
+    let mut warnings = mistakes(&state, req, &spec)?;
+    warnings.extend(volumes::warnings(&state, id, &spec));
+    warnings.extend(image_warnings(api, &spec));
     let missing = mounts::missing(api, &spec);
     let created = api.propose(Op::CreateService { id, spec, login });
     // Only a caller who is allowed to mount a path may learn whether it exists.
@@ -75,97 +75,21 @@ async fn new_service(
     api: &Api,
     req: &BufferedRequest,
 ) -> Result<(ServiceId, Box<ServiceSpec>), ApiError> {
-    let mut spec = admit::service(
-        admit::with_name(&req.body, || names::generated(api.control.fresh_id()))?,
-        None,
-    )?;
+    let mut body = lenient::parse(&req.body)?;
+    let state = api.control.local_state();
+    admit::with_name(&mut body, || {
+        namespace::generated_name(&api.caller, &state, api.control.fresh_id())
+    })?;
+    let mut spec = admit::service(body, None)?;
+    if state.has_namespaces() {
+        // A change of the namespace that another manager has just acknowledged must apply.
+        namespace::admit(&*api.read().await?, &mut spec, None)?;
+    }
     admission::autoscale::scale_new(&mut spec)?;
     resolve_networks(api, &mut spec).await?;
     admission::ports::check_reserved(&spec, &api.control.local_state())?;
     let id = ServiceId::from_bits(api.control.fresh_id());
     Ok((id, Box::new(spec)))
-}
-
-/// Explains why a service's tasks are pending.
-pub(crate) async fn explain(api: &Api, name: &str) -> HandlerResult {
-    let state = api.read().await?;
-    let service = state.find_service(name)?;
-    let mut explanation = compute::run(|| api.control.explain(&state, service)).await;
-    explanation.scaling = api.control.scaling(&state, service).await;
-    reply::ok(&explanation)
-}
-
-/// Performs a dry run of an update or, without a name, of a creation.
-pub(crate) async fn plan(api: &Api, req: &BufferedRequest, name: Option<&str>) -> HandlerResult {
-    let state = api.read().await?;
-    let mut image_warnings = Vec::new();
-    let (id, name, missing, op) = match name {
-        None => {
-            let (id, spec) = new_service(api, req).await?;
-            let name = spec.name.clone();
-            let missing = mounts::missing(api, &spec);
-            let login = None;
-            (id, name, missing, Op::CreateService { id, spec, login })
-        }
-        Some(name) => {
-            let service = state.find_service(name)?.clone();
-            let (missing, op) = match req.query.get("steer") {
-                Some(verb) => {
-                    let op = actions::change(&state, &service, steer_verb(verb)?, &req.query)?;
-                    (mounts::missing(api, &service.spec), op)
-                }
-                None => {
-                    let mut change = change(api, req, &service).await?;
-                    image_warnings =
-                        resolve_forced_update(api, req, &service.spec, &mut change).await?;
-                    let missing = mounts::missing(api, spec_after(&service, &change));
-                    let op = Op::UpdateService {
-                        id: service.id,
-                        version: service.meta.version,
-                        change: Box::new(change),
-                        login: None,
-                    };
-                    (missing, op)
-                }
-            };
-            (service.id, service.name().to_owned(), missing, op)
-        }
-    };
-    RequestContext::admit(&op, &state)?;
-    let may_mount = api.authorize(&op).is_ok();
-    let written = match &op {
-        Op::CreateService { spec, .. } => Some(&**spec),
-        Op::UpdateService { change, .. } => match &**change {
-            ServiceChange::Spec(spec) => Some(spec),
-            ServiceChange::RollBack => None,
-        },
-        _ => None,
-    };
-    let mut of_spec = Vec::new();
-    if let Some(spec) = written {
-        of_spec = mistakes(api, req, spec)?;
-        of_spec.extend(volumes::warnings(&state, id, spec));
-    }
-    let mut rehearsal = compute::dry_run(|| api.control.rehearse(&state, op, (id, &name))).await?;
-    if may_mount {
-        rehearsal.warnings = missing.await;
-    }
-    rehearsal.warnings.extend(of_spec);
-    rehearsal.warnings.extend(image_warnings);
-    reply::ok(&rehearsal)
-}
-
-fn steer_verb(word: &str) -> Result<swarmr_api_types::route::service_action::Verb, ApiError> {
-    swarmr_api_types::route::service_action::Verb::parse(word).ok_or_else(|| {
-        let words: Vec<&str> = swarmr_api_types::route::service_action::Verb::ALL
-            .iter()
-            .map(|(word, _)| *word)
-            .collect();
-        ApiError::bad_request(format!(
-            "invalid steer: got {word:?}, expected {}",
-            words.join(", ")
-        ))
-    })
 }
 
 pub(crate) async fn inspect(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
@@ -208,14 +132,11 @@ pub(crate) async fn update(api: &Api, req: &BufferedRequest, name: &str) -> Hand
         .image;
     let login = login(&req.headers, image);
     let next = spec_after(&service, &change);
-    warnings.extend(volumes::warnings(
-        &api.control.local_state(),
-        service.id,
-        next,
-    ));
-    warnings.extend(api.image_warnings.take(image));
+    let state = api.local_state();
+    warnings.extend(volumes::warnings(&state, service.id, next));
+    warnings.extend(image_warnings(api, next));
     if matches!(change, ServiceChange::Spec(_)) {
-        warnings.extend(mistakes(api, req, next)?);
+        warnings.extend(mistakes(&state, req, next)?);
         warnings.extend(admission::autoscale::replica_notice(
             &service, next, version,
         ));
@@ -232,11 +153,25 @@ pub(crate) async fn update(api: &Api, req: &BufferedRequest, name: &str) -> Hand
     reply::ok(&ServiceUpdated { warnings })
 }
 
+/// Returns the warnings from resolving the tags of a spec's images.
+fn image_warnings(api: &Api, spec: &ServiceSpec) -> Vec<String> {
+    let images = spec.containers().map(|it| &it.spec.image);
+    images.flat_map(|it| api.image_warnings.take(it)).collect()
+}
+
 /// Returns warnings about probable mistakes in a request. `spec` is the request's body after
 /// admission.
-fn mistakes(api: &Api, req: &BufferedRequest, spec: &ServiceSpec) -> Result<Vec<String>, ApiError> {
+fn mistakes(
+    state: &State,
+    req: &BufferedRequest,
+    spec: &ServiceSpec,
+) -> Result<Vec<String>, ApiError> {
     let mut warnings = admit::service_warnings(&req.body)?;
-    let state = api.control.local_state();
+    for reference in swarmr_control::status::missing_references(state, spec) {
+        warnings.push(format!(
+            "{reference} does not exist yet: the service's tasks wait until it is created"
+        ));
+    }
     for attachment in spec
         .networks()
         .iter()
@@ -282,6 +217,7 @@ async fn change(
         spec.swarmr = Some(own);
     }
     admission::autoscale::scale_changed(&mut spec, service, knows_ours)?;
+    namespace::admit(&api.local_state(), &mut spec, Some(&service.spec))?;
     Ok(ServiceChange::Spec(spec))
 }
 

@@ -27,13 +27,21 @@ pub(crate) fn missing<'a>(
     api: &'a Api,
     spec: &ServiceSpec,
 ) -> impl Future<Output = Vec<String>> + use<'a> {
-    let sources = sources(spec);
+    // A client of a namespace learns nothing about the hosts' file systems.
+    let sources = match api.caller.namespaces() {
+        Some(_) => Vec::new(),
+        None => sources(spec),
+    };
     let state = api.control.local_state();
     let nodes = state
         .nodes()
         .filter(|node| !sources.is_empty() && may_run(spec, node));
     let nodes: Vec<Arc<Node>> = nodes.cloned().collect();
-    let mut warnings = bare_engine_warnings(spec, api.control.is_alongside_swarm());
+    let is_alongside_swarm = api.control.is_alongside_swarm();
+    let mut warnings: Vec<String> = spec
+        .containers()
+        .flat_map(|it| bare_engine_warnings(&it.spec.mounts, is_alongside_swarm))
+        .collect();
     check_nodes(api, sources, nodes).map(move |missing| {
         warnings.extend(missing);
         warnings
@@ -42,8 +50,7 @@ pub(crate) fn missing<'a>(
 
 /// Returns warnings for mounts through which a task reaches the Docker engine instead of the
 /// cluster's API, unless they have the `bare-engine` option.
-fn bare_engine_warnings(spec: &ServiceSpec, is_alongside_swarm: bool) -> Vec<String> {
-    let mounts = &spec.task_template.container_spec.mounts;
+fn bare_engine_warnings(mounts: &[Mount], is_alongside_swarm: bool) -> Vec<String> {
     let has_socket = mounts.iter().any(Mount::binds_engine_socket);
     let unintended = mounts.iter().filter(|mount| !mount.is_bare_engine());
     let warnings = unintended.filter_map(|mount| {
@@ -99,8 +106,7 @@ async fn check_nodes(api: &Api, sources: Vec<String>, nodes: Vec<Arc<Node>>) -> 
 
 /// Returns the bind mount sources that the engine does not create.
 fn sources(spec: &ServiceSpec) -> Vec<String> {
-    let mounts = spec.task_template.container_spec.mounts.iter();
-    let binds = mounts.filter(|mount| {
+    let binds = spec.mounts().filter(|mount| {
         let makes = mount
             .options
             .get("BindOptions")

@@ -114,9 +114,12 @@ const PORT: Shape = Partial(&[
     ("PublishMode", Word(&["ingress", "host"])),
 ]);
 
+const TASK_CONTAINER: Shape = Partial(&[("ContainerSpec", CONTAINER)]);
+
 pub(crate) const SERVICE: Shape = Partial(&[
     ("TaskTemplate", Partial(&[("ContainerSpec", CONTAINER)])),
     ("EndpointSpec", Partial(&[("Ports", List(&PORT))])),
+    ("Swarmr", Partial(&[("Containers", List(&TASK_CONTAINER))])),
 ]);
 
 pub(crate) const CLUSTER: Shape = Partial(&[

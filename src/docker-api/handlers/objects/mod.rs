@@ -1,0 +1,142 @@
+//! Handlers for namespaces, selector services and network policies.
+
+mod kinds;
+
+use hyper::StatusCode;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use swarmr_api_types::Created;
+use swarmr_api_types::route::object::{ObjectAction, ObjectKind};
+use swarmr_control::compute;
+use swarmr_spec::namespace::NamespaceSpec;
+use swarmr_spec::network_policy::NetworkPolicySpec;
+use swarmr_spec::selector::SelectorServiceSpec;
+use swarmr_spec::service::Labels;
+use swarmr_spec::validate::Problem;
+use swarmr_state::{Op, State};
+
+use crate::HandlerResult;
+use crate::context::Api;
+use crate::http::error::ApiError;
+use crate::http::filters::Filters;
+use crate::http::request::BufferedRequest;
+use crate::http::{lenient, reply};
+
+pub(crate) const FILTERS: [&str; 2] = ["label", "name"];
+
+/// The spec of an object that is addressed by its name.
+trait ObjectSpec: DeserializeOwned + Send + Sync {
+    const KIND: ObjectKind;
+    /// The object as the API returns it.
+    type Shown: Serialize + Send;
+
+    fn name(&self) -> &str;
+
+    fn labels(&self) -> &Labels;
+
+    fn validate(&self) -> Vec<Problem>;
+
+    fn exists(state: &State, name: &str) -> bool;
+
+    /// Converts the objects whose specs `is_wanted` accepts.
+    fn render(state: &State, is_wanted: impl Fn(&Self) -> bool) -> Vec<Self::Shown>;
+
+    /// Resolves the names in the spec. Returns warnings about probable mistakes.
+    fn resolve(&mut self, state: &State) -> Result<Vec<String>, ApiError>;
+
+    fn write(self, version: Option<u64>) -> Op;
+
+    fn remove(name: String) -> Op;
+}
+
+pub(crate) async fn handle(
+    api: &Api,
+    req: &BufferedRequest,
+    kind: ObjectKind,
+    action: ObjectAction,
+) -> HandlerResult {
+    match kind {
+        ObjectKind::Namespace => perform::<NamespaceSpec>(api, req, action).await,
+        ObjectKind::SelectorService => perform::<SelectorServiceSpec>(api, req, action).await,
+        ObjectKind::NetworkPolicy => perform::<NetworkPolicySpec>(api, req, action).await,
+    }
+}
+
+async fn perform<S: ObjectSpec>(
+    api: &Api,
+    req: &BufferedRequest,
+    action: ObjectAction,
+) -> HandlerResult {
+    match action {
+        ObjectAction::List => {
+            let filters = Filters::parse(req.query.get("filters"), &FILTERS)?;
+            let state = api.read().await?;
+            let fits = |spec: &S| {
+                filters.fits_part("name", spec.name())
+                    && filters.fits_labels("label", spec.labels())
+            };
+            compute::run(|| reply::ok(&S::render(&state, fits))).await
+        }
+        ObjectAction::Inspect(name) => {
+            let state = api.read().await?;
+            let found = compute::run(|| S::render(&state, |spec| spec.name() == name).pop()).await;
+            reply::ok(&found.ok_or_else(|| not_found::<S>(&name))?)
+        }
+        ObjectAction::Create => {
+            let spec: S = decode(&req.body)?;
+            let state = api.read().await?;
+            reply::json(StatusCode::CREATED, &write(api, &state, spec, None).await?)
+        }
+        ObjectAction::Update(name) => {
+            let version = req.query.version(S::KIND.noun())?;
+            let spec: S = decode(&req.body)?;
+            let state = api.read().await?;
+            require::<S>(&state, &name)?;
+            if spec.name() != name {
+                return Err(ApiError::bad_request(format!(
+                    "{} {name} cannot be renamed to {}: create another one instead",
+                    S::KIND.noun(),
+                    spec.name()
+                )));
+            }
+            reply::ok(&write(api, &state, spec, Some(version)).await?)
+        }
+        ObjectAction::Remove(name) => {
+            require::<S>(&*api.read().await?, &name)?;
+            api.propose(S::remove(name)).await?;
+            reply::empty(StatusCode::NO_CONTENT)
+        }
+    }
+}
+
+fn decode<S: ObjectSpec>(body: &[u8]) -> Result<S, ApiError> {
+    let spec: S = lenient::read(body)?;
+    match spec.validate() {
+        problems if problems.is_empty() => Ok(spec),
+        problems => Err(ApiError::invalid(S::KIND.noun(), problems)),
+    }
+}
+
+async fn write<S: ObjectSpec>(
+    api: &Api,
+    state: &State,
+    mut spec: S,
+    version: Option<u64>,
+) -> Result<Created, ApiError> {
+    let warnings = spec.resolve(state)?;
+    let id = spec.name().to_owned();
+    api.propose(spec.write(version)).await?;
+    Ok(Created { id, warnings })
+}
+
+fn require<S: ObjectSpec>(state: &State, name: &str) -> Result<(), ApiError> {
+    match S::exists(state, name) {
+        true => Ok(()),
+        false => Err(not_found::<S>(name)),
+    }
+}
+
+fn not_found<S: ObjectSpec>(name: &str) -> ApiError {
+    let why = format!("{} {name} not found", S::KIND.noun());
+    ApiError::new(StatusCode::NOT_FOUND, why)
+}

@@ -1,0 +1,137 @@
+//! Explanations of waiting tasks, and dry runs. Both need the whole cluster, so their results are
+//! stripped of the names of objects that the caller may not see.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use swarmr_api_types::planning::{DryRun, Explanation};
+use swarmr_api_types::route::service_action::Verb;
+use swarmr_control::compute;
+use swarmr_control::request::RequestContext;
+use swarmr_state::command::ServiceChange;
+use swarmr_state::{Op, Service, State};
+
+use super::{actions, change, mistakes, mounts, new_service, spec_after};
+use crate::HandlerResult;
+use crate::context::Api;
+use crate::handlers::images::resolve_forced_update;
+use crate::handlers::volumes;
+use crate::http::error::ApiError;
+use crate::http::reply;
+use crate::http::request::BufferedRequest;
+
+/// Explains why a service's tasks are pending.
+pub(crate) async fn explain(api: &Api, name: &str) -> HandlerResult {
+    let whole = api.read_unrestricted().await?;
+    let service = api.restrict(whole.clone()).find_service(name)?.clone();
+    reply::ok(&explanation(api, &whole, &service).await)
+}
+
+/// Explains a service that the caller may see, in the state of the `whole` cluster.
+pub(crate) async fn explanation(api: &Api, whole: &State, service: &Service) -> Explanation {
+    let service = whole.service(service.id).map_or(service, |it| &**it);
+    let mut explanation = compute::run(|| api.control.explain(whole, service)).await;
+    explanation.scaling = api.control.scaling(whole, service).await;
+    let waiting = explanation.waiting.iter_mut().flat_map(|waiting| {
+        let failures = waiting.nodes.iter_mut().flat_map(|it| &mut it.obstacles);
+        let reasons = failures.map(|it| &mut it.reason);
+        reasons
+            .chain(&mut waiting.remedies)
+            .chain([&mut waiting.reason])
+    });
+    let others = explanation.rollout.iter_mut();
+    conceal(api, waiting.chain(others).chain(&mut explanation.scaling));
+    explanation
+}
+
+/// Performs a dry run of an update or, without a name, of a creation.
+pub(crate) async fn plan(api: &Api, req: &BufferedRequest, name: Option<&str>) -> HandlerResult {
+    let whole = api.read_unrestricted().await?;
+    let state = api.restrict(Arc::clone(&whole));
+    let mut image_warnings = Vec::new();
+    let (id, name, missing, op) = match name {
+        None => {
+            let (id, spec) = new_service(api, req).await?;
+            let name = spec.name.clone();
+            let missing = mounts::missing(api, &spec);
+            let login = None;
+            (id, name, missing, Op::CreateService { id, spec, login })
+        }
+        Some(name) => {
+            let service = state.find_service(name)?.clone();
+            let (missing, op) = match req.query.get("steer") {
+                Some(verb) => {
+                    let op = actions::change(&state, &service, steer_verb(verb)?, &req.query)?;
+                    (mounts::missing(api, &service.spec), op)
+                }
+                None => {
+                    let mut change = change(api, req, &service).await?;
+                    image_warnings =
+                        resolve_forced_update(api, req, &service.spec, &mut change).await?;
+                    let missing = mounts::missing(api, spec_after(&service, &change));
+                    let op = Op::UpdateService {
+                        id: service.id,
+                        version: service.meta.version,
+                        change: Box::new(change),
+                        login: None,
+                    };
+                    (missing, op)
+                }
+            };
+            (service.id, service.name().to_owned(), missing, op)
+        }
+    };
+    api.authorize_unrestricted(&op, &whole)?;
+    RequestContext::admit(&op, &whole)?;
+    let may_mount = api.authorize(&op).is_ok();
+    let written = match &op {
+        Op::CreateService { spec, .. } => Some(&**spec),
+        Op::UpdateService { change, .. } => match &**change {
+            ServiceChange::Spec(spec) => Some(spec),
+            ServiceChange::RollBack => None,
+        },
+        _ => None,
+    };
+    let mut of_spec = Vec::new();
+    if let Some(spec) = written {
+        of_spec = mistakes(&state, req, spec)?;
+        of_spec.extend(volumes::warnings(&state, id, spec));
+    }
+    let rehearsal = compute::dry_run(|| api.control.rehearse(&whole, op, (id, &name))).await;
+    let mut rehearsal = rehearsal.map_err(|rejected| api.conceal_rejection(rejected))?;
+    conceal_dry_run(api, &mut rehearsal);
+    if may_mount {
+        rehearsal.warnings.extend(missing.await);
+    }
+    rehearsal.warnings.extend(of_spec);
+    rehearsal.warnings.extend(image_warnings);
+    reply::ok(&rehearsal)
+}
+
+fn steer_verb(word: &str) -> Result<Verb, ApiError> {
+    Verb::parse(word).ok_or_else(|| {
+        let words: Vec<&str> = Verb::ALL.iter().map(|(word, _)| *word).collect();
+        ApiError::bad_request(format!(
+            "invalid steer: got {word:?}, expected {}",
+            words.join(", ")
+        ))
+    })
+}
+
+fn conceal_dry_run(api: &Api, dry_run: &mut DryRun) {
+    let steps = dry_run.steps.iter_mut().map(|step| &mut step.message);
+    let waiting = dry_run.waiting.iter_mut().map(|task| &mut task.reason);
+    conceal(api, steps.chain(waiting).chain(&mut dry_run.warnings));
+}
+
+fn conceal<'a>(api: &Api, texts: impl Iterator<Item = &'a mut String>) {
+    if api.caller.namespaces().is_none() {
+        return;
+    }
+    // Most nodes have the same reason, and concealing one scans the cluster's names.
+    let mut concealed: BTreeMap<String, String> = BTreeMap::new();
+    for text in texts {
+        let entry = concealed.entry(std::mem::take(text));
+        text.clone_from(entry.or_insert_with_key(|text| api.conceal(text)));
+    }
+}
