@@ -55,6 +55,22 @@ metrics! {
             "Desired number of tasks of a service."
         SERVICE_TASKS_RUNNING Gauge "swarmr_service_tasks_running" [service]
             "Number of running tasks of a service."
+        SERVICE_TASKS_NOT_READY Gauge "swarmr_service_tasks_not_ready" [service]
+            "Number of a service's running tasks that are not ready, and so do not count as running. Only for services with probes or several containers."
+        CONTAINER_RESTARTS Gauge "swarmr_container_restarts" [service container]
+            "Restarts in place of a container, summed over the current tasks of its service. Drops when a task is replaced."
+        SELECTOR_MEMBERS Gauge "swarmr_selector_service_members" [name state]
+            "Number of members of a selector service, by state: ready or not-ready."
+        NAMESPACE_USED Gauge "swarmr_namespace_used" [namespace resource]
+            "A namespace's use of a resource that a quota can limit: CPUs in cores, memory in bytes, or a count. Absent until a namespace is created."
+        NAMESPACE_QUOTA Gauge "swarmr_namespace_quota" [namespace resource]
+            "A namespace's quota for a resource, in the same unit. Absent if it is unlimited."
+        NAMESPACE_SHARE Gauge "swarmr_namespace_dominant_share" [namespace]
+            "The largest fraction of one of the cluster's resources that a namespace reserves, from 0 to 1."
+        NAMESPACE_WEIGHT Gauge "swarmr_namespace_weight" [namespace]
+            "A namespace's weight in fair sharing."
+        NAMESPACE_TASKS_WAITING Gauge "swarmr_namespace_tasks_waiting" [namespace]
+            "Number of a namespace's tasks that wait for a node or for the quota."
         TASKS Gauge "swarmr_tasks" [state]
             "Number of tasks, including terminated tasks in the task history."
         TASKS_WAITING Gauge "swarmr_tasks_waiting" [reason]
@@ -107,6 +123,8 @@ metrics! {
             "Total updates of this node's network tables."
         NETWORK_MENDED Counter "swarmr_network_mended_total" [part]
             "Total automatic repairs of drift in this node's network configuration."
+        NETWORK_POLICY_DROPS Counter "swarmr_network_policy_drops_total" [direction]
+            "Total packets that network policies dropped on this node, by direction: ingress or egress."
         TUNNEL_PEERS Gauge "swarmr_tunnel_peers" []
             "Number of nodes that share an encrypted network with this node."
         TUNNEL_BYTES Counter "swarmr_tunnel_bytes_total" [direction]
@@ -139,6 +157,10 @@ metrics! {
             "Network throughput of the tasks on this node, averaged over the last few seconds."
         TASK_CONNECTIONS Gauge "swarmr_task_connections" [service task]
             "Number of open TCP connections of the tasks on this node."
+        CONTAINER_CORES_USED Gauge "swarmr_container_cores_used" [service task container]
+            "CPU usage in cores of each container of the tasks with several containers on this node."
+        CONTAINER_MEMORY_USED Gauge "swarmr_container_memory_used_bytes" [service task container]
+            "Memory usage in bytes of each container of the tasks with several containers on this node."
         ROUTE_REQUESTS Counter "swarmr_route_requests_total" [host path service]
             "Total requests that this node's proxy handled for a route."
         ROUTE_ERRORS Counter "swarmr_route_errors_total" [host path service]

@@ -8,15 +8,15 @@ use swarmr_api_types::status::StatusReport;
 use swarmr_metrics::Page;
 use swarmr_metrics::manager::ManagerMetrics;
 use swarmr_metrics::table::{
-    ALERT, BACKUP, NODES, RAFT_ELECTION_TIMEOUT, RAFT_FLUSH, RAFT_INDEX, RAFT_LEADER,
-    RAFT_LOG_WRITTEN, RAFT_PROPOSAL, RAFT_PROPOSALS_FAILED, RAFT_TERM, RAFT_VOTERS, ROLLOUTS,
-    SCHEDULER_CHANGES, SCHEDULER_STAGE, SERVICE_TASKS_RUNNING, SERVICE_TASKS_WANTED, SERVICES,
-    TASKS, TASKS_WAITING,
+    ALERT, BACKUP, CONTAINER_RESTARTS, NODES, RAFT_ELECTION_TIMEOUT, RAFT_FLUSH, RAFT_INDEX,
+    RAFT_LEADER, RAFT_LOG_WRITTEN, RAFT_PROPOSAL, RAFT_PROPOSALS_FAILED, RAFT_TERM, RAFT_VOTERS,
+    ROLLOUTS, SCHEDULER_CHANGES, SCHEDULER_STAGE, SERVICE_TASKS_NOT_READY, SERVICE_TASKS_RUNNING,
+    SERVICE_TASKS_WANTED, SERVICES, TASKS, TASKS_WAITING,
 };
 use swarmr_protocol::status::Consensus;
 use swarmr_spec::{Mode, NodeId};
-use swarmr_state::State;
 use swarmr_state::objects::task::{TaskState, Waiting};
+use swarmr_state::{Service, State};
 
 /// A count for each combination of labels.
 type Counts<const LABELS: usize> = BTreeMap<[String; LABELS], u64>;
@@ -36,6 +36,7 @@ pub fn collect(state: &State, report: &StatusReport, page: &mut Page) {
     }
     collect_services(state, page);
     collect_tasks(state, page);
+    super::namespaces::collect(state, page);
     super::routes::collect_certificates(state, page);
     for alert in &report.alerts {
         let labels = [&*alert.id, alert.severity.word(), &*alert.about];
@@ -63,12 +64,32 @@ fn collect_services(state: &State, page: &mut Page) {
         let (name, counts) = (service.name(), service::status(service, state));
         page.add(SERVICE_TASKS_WANTED, &[name], counts.desired_tasks);
         page.add(SERVICE_TASKS_RUNNING, &[name], counts.running_tasks);
+        collect_containers(state, service, page);
     }
     for ([mode], count) in &modes {
         page.add(SERVICES, &[mode], count);
     }
     for ([state], count) in &rollouts {
         page.add(ROLLOUTS, &[state], count);
+    }
+}
+
+fn collect_containers(state: &State, service: &Service, page: &mut Page) {
+    if !service.spec.uses_pod_features() {
+        return;
+    }
+    let mut restarts: BTreeMap<&str, u64> = BTreeMap::new();
+    let mut not_ready = 0;
+    let tasks = state.tasks_of(service.id);
+    for task in tasks.filter(|task| task.is_wanted() && !task.has_ended()) {
+        not_ready += u64::from(task.status.state == TaskState::Running && !task.is_ready());
+        for container in task.detail().into_iter().flat_map(|it| &it.containers) {
+            *restarts.entry(&container.name).or_default() += u64::from(container.restarts);
+        }
+    }
+    page.add(SERVICE_TASKS_NOT_READY, &[service.name()], not_ready);
+    for (container, count) in restarts {
+        page.add(CONTAINER_RESTARTS, &[service.name(), container], count);
     }
 }
 
@@ -102,6 +123,10 @@ const fn reason(waiting: &Waiting) -> &'static str {
         Waiting::Fence(_) => "fence",
         Waiting::Volume(_) => "volume",
         Waiting::NodeDown(_) => "node-down",
+        Waiting::Quota(_) => "quota",
+        Waiting::Ordered(_) => "ordered",
+        Waiting::Recreate => "recreate",
+        Waiting::Preempting { .. } => "preempting",
     }
 }
 

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use swarmr_metrics::table::{
-    BUILD, DNS_QUESTIONS, GOSSIP_FALSE_ALARMS, GOSSIP_MEMBERS, NETWORK_BACKENDS, NETWORK_CHANGES,
-    NETWORK_MENDED, NODE_CORES, NODE_CORES_USED, NODE_DISK, NODE_DISK_USED, NODE_MEMORY,
-    NODE_MEMORY_USED, NODE_TRAFFIC, TASK_CONNECTIONS, TASK_CORES_USED, TASK_COUNT,
-    TASK_MEMORY_USED, TASK_TRAFFIC, TUNNEL_BYTES, TUNNEL_PEERS,
+    BUILD, CONTAINER_CORES_USED, CONTAINER_MEMORY_USED, DNS_QUESTIONS, GOSSIP_FALSE_ALARMS,
+    GOSSIP_MEMBERS, NETWORK_BACKENDS, NETWORK_CHANGES, NETWORK_MENDED, NETWORK_POLICY_DROPS,
+    NODE_CORES, NODE_CORES_USED, NODE_DISK, NODE_DISK_USED, NODE_MEMORY, NODE_MEMORY_USED,
+    NODE_TRAFFIC, TASK_CONNECTIONS, TASK_CORES_USED, TASK_COUNT, TASK_MEMORY_USED, TASK_TRAFFIC,
+    TUNNEL_BYTES, TUNNEL_PEERS,
 };
 use swarmr_metrics::{Metric, Page};
 use swarmr_net::datapath;
@@ -47,6 +48,10 @@ fn collect_network(network: &datapath::Stats, page: &mut Page) {
         ] {
             page.add(DNS_QUESTIONS, &[answer], count);
         }
+    }
+    if let Some(drops) = &network.policy_drops {
+        page.add(NETWORK_POLICY_DROPS, &["ingress"], drops.ingress);
+        page.add(NETWORK_POLICY_DROPS, &["egress"], drops.egress);
     }
     if let Some(tunnel) = network.tunnel {
         page.add(TUNNEL_PEERS, &[], tunnel.peers);
@@ -90,6 +95,7 @@ fn collect_load(load: &NodeLoad, page: &mut Page) {
 fn collect_tasks(tasks: &[TaskMetrics], by_task: bool, page: &mut Page) {
     let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
     let mut usages: BTreeMap<(&str, &str), Usage> = BTreeMap::new();
+    let mut containers: BTreeMap<[&str; 3], Usage> = BTreeMap::new();
     for figures in tasks {
         let service = figures.service.as_str();
         let task = if by_task { figures.task.as_str() } else { "" };
@@ -98,6 +104,22 @@ fn collect_tasks(tasks: &[TaskMetrics], by_task: bool, page: &mut Page) {
             .entry((service, task))
             .or_default()
             .add(&figures.usage);
+        for container in &figures.usage.containers {
+            let sum = containers.entry([service, task, &container.name]);
+            sum.or_default().add(&Usage {
+                cores: container.cores,
+                memory_bytes: container.memory_bytes,
+                ..Usage::default()
+            });
+        }
+    }
+    for (labels, usage) in &containers {
+        if let Some(cores) = usage.cores {
+            page.add(CONTAINER_CORES_USED, labels, cores);
+        }
+        if let Some(bytes) = usage.memory_bytes {
+            page.add(CONTAINER_MEMORY_USED, labels, bytes);
+        }
     }
     for (service, count) in counts {
         page.add(TASK_COUNT, &[service], count);

@@ -5,22 +5,27 @@
 use std::path::Path;
 use std::time::Duration;
 
+use serde_json::{from_value, json};
 use swarmr_metrics::manager::ManagerMetrics;
 use swarmr_metrics::{Distribution, METRICS, Page};
+use swarmr_net::balance::PolicyDrops;
 use swarmr_net::datapath::{self, Part};
 use swarmr_net::dns::Answered;
 use swarmr_net::tunnel::Traffic;
-use swarmr_protocol::load::{DiskLoad, NodeLoad, RouteLoad, TrafficTotals, Usage};
+use swarmr_protocol::load::{ContainerUsage, DiskLoad, NodeLoad, RouteLoad, TrafficTotals, Usage};
 use swarmr_protocol::status::{Consensus, LocalNodeState};
+use swarmr_spec::namespace::Quota;
 use swarmr_spec::routing::CertificateSource;
-use swarmr_spec::{ClusterId, NodeId, Role, ServiceId, ServiceSpec, TaskId, Timestamp};
-use swarmr_state::command::{NewTask, NodeObservation};
+use swarmr_spec::{ClusterId, NetworkId, NodeId, Role, ServiceId, ServiceSpec, TaskId, Timestamp};
+use swarmr_state::command::{NewTask, NodeObservation, TaskReport};
 use swarmr_state::encoding::rare::DefaultBox;
 use swarmr_state::objects::alert::{Alert, Severity};
 use swarmr_state::objects::node::NodeState;
-use swarmr_state::objects::task::{DesiredState, Slot, Waiting};
+use swarmr_state::objects::task::{
+    ContainerReport, ContainerStatus, DesiredState, Slot, TaskDetail, TaskState, Waiting,
+};
 use swarmr_state::testing::{add_node, begun_by};
-use swarmr_state::{Change, ClusterVersion, Command, Op, State};
+use swarmr_state::{Change, ClusterVersion, Command, Op, Reply, State};
 
 use super::{cluster, node, routes};
 use crate::certificates::testing;
@@ -139,6 +144,10 @@ fn figures() -> NodeMetrics {
                 forwarded: 1,
                 ..Answered::default()
             }),
+            policy_drops: Some(PolicyDrops {
+                ingress: 5,
+                egress: 6,
+            }),
             tunnel: Some(Traffic {
                 peers: 1,
                 received_bytes: 10,
@@ -253,6 +262,110 @@ fn routes_have_counters_a_histogram_and_a_certificate_expiry() {
     );
 }
 
+/// The metrics of a cluster with a namespace, a selector service and a task of several containers.
+fn namespace_page() -> String {
+    let mut state = testing::cluster();
+    let (network, service) = (NetworkId::from_bits(20), ServiceId::from_bits(21));
+    let team = json!({"Name": "team", "Weight": 2, "Quota": Quota { nano_cpus: Some(1_500_000_000), ..Quota::default() }});
+    let shop = json!({"Name": "shop", "Network": network, "Selector": {"MatchLabels": {"a": "b"}}});
+    let pod = json!({"Name": "pod", "Swarmr": {"Restart": {"InPlace": true}}});
+    let apply = |state: &mut State, op| {
+        let reply = state.apply(state.index() + 1, Command::new(state.clock(), op));
+        assert!(!matches!(reply, Reply::Rejected(_)), "{reply:?}");
+    };
+    for op in [
+        Op::WriteNamespace {
+            version: None,
+            spec: from_value(team).unwrap(),
+        },
+        Op::CreateNetwork {
+            id: network,
+            spec: from_value(json!({"Name": "net"})).unwrap(),
+        },
+        Op::WriteSelectorService {
+            version: None,
+            spec: from_value(shop).unwrap(),
+        },
+        Op::CreateService {
+            id: service,
+            spec: from_value(pod).unwrap(),
+            login: None,
+        },
+    ] {
+        apply(&mut state, op);
+    }
+    let (task, node) = (TaskId::of(service, 1), state.nodes().next().unwrap().id);
+    let created = Change::CreateTask(NewTask {
+        id: task,
+        service,
+        slot: Slot::Replica(1),
+        spec_version: state.index(),
+        node: Some(node),
+        desired: DesiredState::Running,
+        gate: DefaultBox::default(),
+        in_rollout: false,
+        in_move: false,
+        taken_at: None,
+        restarts: DefaultBox::default(),
+    });
+    apply(&mut state, Op::Plan(vec![created]));
+    let main = ContainerReport {
+        name: "main".to_owned(),
+        restarts: 4,
+        ..ContainerReport::default()
+    };
+    let detail = TaskDetail {
+        sequence: 1,
+        containers: vec![main],
+        ..TaskDetail::default()
+    };
+    let report = TaskReport {
+        node,
+        task,
+        state: TaskState::Running,
+        at: state.clock(),
+        message: String::new(),
+        err: String::new(),
+        container: Some(ContainerStatus {
+            detail: Some(Box::new(detail)),
+            ..ContainerStatus::default()
+        }),
+    };
+    apply(&mut state, Op::Report(vec![report]));
+    let mut figures = figures();
+    for task in &mut figures.tasks {
+        task.usage.containers = vec![ContainerUsage {
+            name: "proxy".to_owned(),
+            cores: Some(0.125),
+            memory_bytes: Some(16),
+        }];
+    }
+    let mut page = Page::default();
+    node::collect(&figures, false, &mut page);
+    cluster::collect(&state, &Default::default(), &mut page);
+    page.finish()
+}
+
+#[test]
+fn namespaces_selector_services_and_containers_have_metrics() {
+    let text = namespace_page();
+    for line in [
+        r#"swarmr_namespace_quota{namespace="team",resource="cpu"} 1.5"#,
+        r#"swarmr_namespace_used{namespace="default",resource="tasks"} 1"#,
+        r#"swarmr_namespace_weight{namespace="team"} 2"#,
+        r#"swarmr_selector_service_members{name="shop",state="ready"} 0"#,
+        r#"swarmr_service_tasks_not_ready{service="pod"} 1"#,
+        r#"swarmr_container_restarts{service="pod",container="main"} 4"#,
+        r#"swarmr_container_cores_used{service="web",container="proxy"} 0.25"#,
+        r#"swarmr_container_memory_used_bytes{service="web",container="proxy"} 32"#,
+    ] {
+        assert!(
+            text.lines().any(|it| it == line),
+            "{line} is not in\n{text}"
+        );
+    }
+}
+
 #[test]
 fn a_page_is_as_it_always_was() {
     let program = format!(
@@ -272,7 +385,7 @@ fn a_page_is_as_it_always_was() {
 
 #[test]
 fn every_metric_of_the_list_can_be_seen() {
-    let text = page() + &route_page();
+    let text = page() + &route_page() + &namespace_page();
     // Only the server counts requests, and the test state has no rollout.
     let elsewhere = [
         "swarmr_api_requests_total",

@@ -6,7 +6,9 @@ mod certificates;
 pub mod conditions;
 mod engines;
 mod loops;
+mod namespaces;
 mod nodes;
+mod readiness;
 mod routes;
 mod services;
 mod volumes;
@@ -23,6 +25,7 @@ use tokio::time::timeout;
 use crate::compute;
 use crate::request::RequestContext;
 use nodes::{blocked_drains, describe_nodes, missing_managers, missing_workers};
+pub use readiness::missing_references;
 use services::describe_service;
 
 /// Maximum number of problems of one kind that are listed. The rest are only counted.
@@ -31,10 +34,19 @@ const MAX_PROBLEMS: usize = 20;
 /// Deadline for a quorum read, after which the report shows that there is no quorum.
 const QUORUM_READ_DEADLINE: Duration = Duration::from_secs(2);
 
+/// The extent of a report.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    Cluster,
+    /// The objects in a restricted state, and the availability of nodes. The other findings are for
+    /// those who run the cluster, and their texts can name the objects of any namespace.
+    Namespaces,
+}
+
 /// Returns the current report, with the firing alerts.
 pub async fn now(context: &RequestContext) -> StatusReport {
     let report = findings(context).await;
-    let alerts = alerts::standing(&context.control.local_state(), &report.alerts);
+    let alerts = alerts::standing(&context.local_state(), &report.alerts);
     StatusReport { alerts, ..report }
 }
 
@@ -49,12 +61,16 @@ pub async fn findings(context: &RequestContext) -> StatusReport {
             consensus.leader = None;
         }
     }
-    let state = context.control.local_state();
+    let state = context.local_state();
+    let scope = match context.caller.namespaces() {
+        Some(_) => Scope::Namespaces,
+        None => Scope::Cluster,
+    };
     let standing = context.control.standing();
     let now = context.control.cluster_time(&state);
-    let mut report = compute::run(|| examine(&state, &consensus, &standing, now)).await;
+    let mut report = compute::run(|| examine_in(scope, &state, &consensus, &standing, now)).await;
     report.at = now;
-    if report.has_quorum {
+    if report.has_quorum && scope == Scope::Cluster {
         report.autopilot = context.control.autopilot(&state);
         loops::describe(&state, &context.control.failing_loops(), &mut report);
     }
@@ -89,6 +105,16 @@ pub(crate) fn examine(
     standing: &LocalNodeState,
     now: Timestamp,
 ) -> StatusReport {
+    examine_in(Scope::Cluster, state, consensus, standing, now)
+}
+
+fn examine_in(
+    scope: Scope,
+    state: &State,
+    consensus: &Consensus,
+    standing: &LocalNodeState,
+    now: Timestamp,
+) -> StatusReport {
     let LocalNodeState::Member {
         node,
         cluster,
@@ -115,16 +141,24 @@ pub(crate) fn examine(
     report.leader = consensus.leader.map(|leader| name_of(state, leader));
     describe_nodes(state, consensus, &mut report);
     blocked_drains(state, &mut report);
-    certificates::describe(state, now, &mut report);
-    conditions::describe(state, consensus, &mut report);
+    if scope == Scope::Cluster {
+        certificates::describe(state, now, &mut report);
+        conditions::describe(state, consensus, &mut report);
+    }
     missing_managers(state, consensus, now, &mut report);
     missing_workers(state, now, &mut report);
     for service in state.services() {
         describe_service(state, service, &mut report);
+        readiness::describe(state, service, &mut report);
     }
     routes::describe(state, &mut report);
     volumes::describe_volumes(state, &mut report);
-    warnings::add(state, consensus, &mut report);
+    namespaces::describe_quotas(state, &mut report);
+    namespaces::describe_selectors(state, &mut report);
+    warnings::of_services(state, &mut report);
+    if scope == Scope::Cluster {
+        warnings::of_cluster(state, consensus, &mut report);
+    }
     report
 }
 

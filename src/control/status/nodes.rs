@@ -2,9 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use swarmr_api_types::node::is_blocked;
 use swarmr_api_types::status::{StatusNode, StatusProblem, StatusReport};
 use swarmr_protocol::status::Consensus;
 use swarmr_spec::{NodeId, Timestamp};
+use swarmr_state::objects::drain_blocker::DrainBlocker;
 use swarmr_state::objects::node::NodeState;
 use swarmr_state::objects::task::Waiting;
 use swarmr_state::{Node, State};
@@ -156,13 +158,14 @@ pub(super) fn missing_workers(state: &State, now: Timestamp, report: &mut Status
     }
 }
 
-/// Reports nodes that cannot be drained because no other node can take their tasks.
+/// Reports nodes that cannot be drained because no other node can take their tasks, or because of a
+/// disruption budget.
 pub(super) fn blocked_drains(state: &State, report: &mut StatusReport) {
     for node in state.nodes().filter(|node| node.is_drained()) {
         let blocked: Vec<_> = state
             .tasks_on(node.id)
             .filter_map(|task| match task.waiting.as_deref() {
-                Some(Waiting::Leaving(stay)) if stay.is_blocked() => Some(stay),
+                Some(Waiting::Leaving(stay)) if is_blocked(task, stay, state) => Some(stay),
                 _ => None,
             })
             .collect();
@@ -171,13 +174,17 @@ pub(super) fn blocked_drains(state: &State, report: &mut StatusReport) {
         };
         let (name, count) = (name(node), blocked.len());
         let tasks = if count == 1 { "task" } else { "tasks" };
+        let remedy = match first {
+            DrainBlocker::Budget { .. } => {
+                "make more tasks of that service ready, relax its disruption budget"
+            }
+            _ => "free up capacity on other nodes",
+        };
         report.problem(
             DRAIN_BLOCKED,
             (name, None),
             format!("node {name} is not drained: {count} {tasks} left: {first}"),
-            format!(
-                "free up capacity on other nodes, or stop the remaining tasks with swarmr node drain --force {name}"
-            ),
+            format!("{remedy}, or stop the remaining tasks with swarmr node drain --force {name}"),
         );
     }
 }

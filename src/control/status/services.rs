@@ -12,7 +12,7 @@ use swarmr_state::objects::task::{DesiredState, Slot, TaskState, Waiting};
 use swarmr_state::{Job, Service, State, Task};
 
 use super::MAX_PROBLEMS;
-use super::alerts::{CRASH_LOOP, JOB_FAILED, Kind, ROLLOUT_STUCK, TASKS_PENDING};
+use super::alerts::{CRASH_LOOP, JOB_FAILED, Kind, QUOTA_REACHED, ROLLOUT_STUCK, TASKS_PENDING};
 
 pub(super) fn describe_service(state: &State, service: &Service, report: &mut StatusReport) {
     if let Some(job) = &service.job {
@@ -143,6 +143,10 @@ fn stuck_tasks(state: &State, service: &Service, report: &mut StatusReport) {
         };
         let what = format!("{count} {tasks} of {name} {verb} not running: {reason}");
         let next = match service.spec.mode {
+            _ if kind == QUOTA_REACHED => format!(
+                "scale down other services, or have an admin raise the quota: swarmr namespace update --quota LIST {}",
+                state.namespace_of(name)
+            ),
             Mode::Global(_) | Mode::GlobalJob(_) => {
                 format!("swarmr service ps {name} shows the affected nodes")
             }
@@ -161,6 +165,9 @@ fn stuck(task: &Task) -> Option<(&'static Kind, String)> {
     match task.waiting.as_deref() {
         // These are transient.
         Some(Waiting::RestartDelay(_) | Waiting::Predecessor(_)) => None,
+        // These wait for other tasks, which are reported if they are stuck.
+        Some(Waiting::Ordered(_) | Waiting::Recreate | Waiting::Preempting { .. }) => None,
+        Some(waiting @ Waiting::Quota(_)) => Some((QUOTA_REACHED, waiting.to_string())),
         // The task is running. A blocked drain is reported for its node.
         Some(Waiting::Leaving(_)) => None,
         // Omit the restart times, so that tasks with the same error are grouped.

@@ -27,12 +27,14 @@ const TASKS_PER_FAILURE: usize = 50;
 /// Maximum age of the last backup.
 const BACKED_UP_WITHIN: Nanos = Nanos::from_secs(7 * 24 * 3600);
 
-/// Adds all warnings to `report`.
-pub(crate) fn add(state: &State, consensus: &Consensus, report: &mut StatusReport) {
+pub(super) fn of_services(state: &State, report: &mut StatusReport) {
     for service in state.services() {
         warn_of_weights(state, service, report);
         warn_of_failures(state, service, report);
     }
+}
+
+pub(super) fn of_cluster(state: &State, consensus: &Consensus, report: &mut StatusReport) {
     warn_of_nodes(state, consensus, report);
     warn_of_versions(state, report);
     report.warnings.extend(super::engines::warnings(state));

@@ -23,6 +23,9 @@ const OF_NODES: &[&Kind] = &[
 ];
 const OF_SERVICES: &[&Kind] = &[
     TASKS_PENDING,
+    TASKS_NOT_READY,
+    REFERENCE_MISSING,
+    QUOTA_REACHED,
     CRASH_LOOP,
     SERVICE_FLAPPING,
     ROLLOUT_STUCK,
@@ -62,6 +65,8 @@ pub(super) fn existed(state: &State, kind: &str, about: &str, by: Timestamp) -> 
         CERTIFICATE_EXPIRED,
     ]) {
         return !state.routes_for_host(about).is_empty();
+    } else if is_among(&[SELECTOR_EMPTY]) {
+        state.selector_service(about).map(|it| it.meta)
     } else if is_among(&[WEBHOOK_FAILING]) {
         state.webhook(about).map(|it| it.meta)
     } else {
