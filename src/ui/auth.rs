@@ -8,6 +8,7 @@ use sha2::{Digest as _, Sha256};
 use swarmr_api_types::format::short_id;
 use swarmr_control::request::caller::Invitation;
 use swarmr_docker_api::{InProcessClient, UiRequest, is_of_another_page};
+use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{Nanos, Timestamp};
 
 use crate::sign_in::Attempts;
@@ -49,6 +50,16 @@ pub(crate) struct UiUser {
     pub(crate) token: String,
     /// Whether the user has a session, and so can sign out.
     pub(crate) has_session: bool,
+}
+
+impl UiUser {
+    /// Returns the user's role for the object of this name.
+    pub(crate) fn role_for(&self, name: &str) -> ClientRole {
+        let role = self
+            .insider
+            .role_in(self.insider.state().namespace_of(name));
+        role.unwrap_or(ClientRole::Viewer)
+    }
 }
 
 impl Authenticator {
@@ -213,6 +224,7 @@ mod tests {
 
     fn invitation() -> Invitation {
         Invitation {
+            namespaces: Default::default(),
             by: "uid:0".to_owned(),
             client: None,
             role: ClientRole::Viewer,

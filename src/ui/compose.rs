@@ -22,7 +22,7 @@ use tokio::task::spawn_blocking;
 
 use crate::asset::COMPOSE;
 use crate::auth::UiUser;
-use crate::layout::Layout;
+use crate::layout::{Layout, naming_hint};
 use crate::parts::{Tone, count, path, state};
 use crate::reply;
 
@@ -271,6 +271,7 @@ fn render(
         (done(verdict))
         p { a href=(path(&["stacks"])) { "Back to stacks" } }
     };
+    let body = html! { (naming_hint(visitor)) (body) };
     Layout::of(visitor, "Deploy a stack").answer(status, body)
 }
 

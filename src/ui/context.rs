@@ -12,9 +12,10 @@ use swarmr_api_types::volume::VolumeList;
 use swarmr_client::target;
 use swarmr_docker_api::{InProcessClient, LogLine, Query, Refusal};
 use swarmr_protocol::status::Consensus;
+use swarmr_spec::namespace::NamespaceRoles;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{Nanos, Timestamp};
-use swarmr_state::{Service, State};
+use swarmr_state::{Service, State, Task};
 use tokio::time::Instant;
 
 use crate::feed::Feed;
@@ -39,7 +40,10 @@ pub(crate) struct ViewContext {
     pub(crate) state: Arc<State>,
     pub(crate) consensus: Consensus,
     pub(crate) now: Timestamp,
+    /// The user's highest role. [`Self::role_for`] gives that for one object.
     pub(crate) role: ClientRole,
+    /// Set if the user's role is limited to namespaces. The state then has only their objects.
+    pub(crate) namespaces: Option<NamespaceRoles>,
     /// List parameters: search text, sort order and page.
     pub(crate) query: Query,
     pub(crate) data: ViewData,
@@ -107,6 +111,29 @@ impl QuerySchedule {
 }
 
 impl ViewContext {
+    /// Returns the user's role for the object of this name.
+    pub(crate) fn role_for(&self, name: &str) -> ClientRole {
+        self.role_in(self.state.namespace_of(name))
+    }
+
+    pub(crate) fn role_for_task(&self, task: &Task) -> ClientRole {
+        self.role_in(self.state.namespace_of_service(task.service))
+    }
+
+    /// Returns the user's role for what belongs to no namespace, such as nodes.
+    pub(crate) const fn cluster_role(&self) -> ClientRole {
+        match self.namespaces {
+            Some(_) => ClientRole::Viewer,
+            None => self.role,
+        }
+    }
+
+    fn role_in(&self, namespace: &str) -> ClientRole {
+        let roles = self.namespaces.as_ref();
+        let role = roles.map_or(Some(self.role), |roles| roles.role_in(namespace));
+        role.unwrap_or(ClientRole::Viewer)
+    }
+
     /// Captures the current context. `memory` is the subscriber's cache.
     pub(crate) async fn now(
         insider: &InProcessClient,
@@ -136,6 +163,7 @@ impl ViewContext {
             },
             now: insider.now(),
             role: insider.role(),
+            namespaces: insider.namespaces().cloned(),
             query: query.clone(),
             state,
         }
@@ -183,7 +211,7 @@ impl UsageCache {
             let report = client.get(&target(&["swarmr", "v1", "load"], &query)).await;
             self.load = Some(Arc::new(report.map_err(why)));
         }
-        if *view == View::Images {
+        if *view == View::Images && insider.namespaces().is_none() {
             let images = client.get(&target(&["swarmr", "v1", "images"], &[])).await;
             self.images = Some(Arc::new(images.map_err(why)));
         }

@@ -2,7 +2,9 @@
 
 use hyper::{Response, StatusCode};
 use maud::{DOCTYPE, Markup, html};
+use swarmr_api_types::format::namespace::grants;
 use swarmr_docker_api::{Body, PAGE, UiRequest};
+use swarmr_spec::namespace::DEFAULT;
 
 use crate::asset::{FEED, ICON, SCRIPT, STYLE};
 use crate::auth::UiUser;
@@ -95,7 +97,7 @@ impl<'a> Layout<'a> {
                 // On narrow screens, the elements below are hidden until this is opened.
                 details { summary { "Menu" } }
                 nav aria-label="Views" {
-                    @for (words, parts, view) in View::MAIN {
+                    @for (words, parts, view) in View::main(visitor.insider.namespaces().is_some()) {
                         a.apart[APART.contains(&view)] href=(path(parts)) aria-current=[self.mark(&view)] {
                             (words)
                         }
@@ -108,6 +110,7 @@ impl<'a> Layout<'a> {
                             Some(name) => { (name) " (" (visitor.insider.role()) ")" }
                             None => (visitor.insider.role()),
                         }
+                        @if let Some(roles) = visitor.insider.namespaces() { " in " (grants(roles)) }
                     }
                     @if visitor.has_session {
                         form method="post" action=(path(&["logout"])) {
@@ -130,6 +133,7 @@ impl<'a> Layout<'a> {
             View::Route(_) => View::Routes,
             View::Volume(_) => View::Volumes,
             View::Network(_) => View::Networks,
+            View::Object(kind, _) => View::Objects(*kind),
             View::Secret(_) | View::Config(_) => View::Files,
             _ => return (shown == view).then_some("page"),
         };
@@ -164,6 +168,25 @@ pub(crate) fn show(
 
 pub(crate) fn parts(rendered: &RenderedView) -> Markup {
     html! { @for part in &rendered.parts { (part.markup) } }
+}
+
+/// Tells a user of namespaces how to name a new object.
+pub(crate) fn naming_hint(visitor: &UiUser) -> Markup {
+    let roles = visitor.insider.namespaces();
+    let names = roles.into_iter().flat_map(|roles| roles.0.keys());
+    let prefixes: Vec<&String> = names.filter(|name| *name != DEFAULT).collect();
+    html! {
+        @if !prefixes.is_empty() {
+            p {
+                "The names of the services, stacks, volumes and other objects of your namespaces start with "
+                @for (place, name) in prefixes.iter().enumerate() {
+                    @if place > 0 { " or " }
+                    code { (name) "_" }
+                }
+                "."
+            }
+        }
+    }
 }
 
 /// Redirects to the start page.

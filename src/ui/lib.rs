@@ -45,7 +45,7 @@ use swarmr_state::FindError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use self::auth::{Authenticator, UiUser};
-use self::change::{Change as _, VolumeChange, form};
+use self::change::{Change as _, VolumeChange, form, object};
 use self::context::ViewContext;
 use self::feed::Feed;
 use self::layout::Layout;
@@ -145,6 +145,9 @@ impl WebUi {
             ["find"] => return search::answer(visitor, &visit.query),
             _ => {}
         }
+        if let Some(form) = object::parse(parts) {
+            return object::respond(visitor, form, None).await;
+        }
         if let Some(view) = View::parse(parts) {
             let ctx = ViewContext::begin(&visitor.insider, (&view, &visit.query)).await;
             return match compute::run(|| view.render(&ctx)).await {
@@ -184,6 +187,9 @@ impl WebUi {
                 };
             }
             _ => {}
+        }
+        if let Some(form) = object::parse(parts) {
+            return object::respond(visitor, form, Some(&visit.form)).await;
         }
         match pending_change(visitor, &visit.form, parts) {
             Ok(Some(plan)) => change::apply(visitor, visit, plan).await,
@@ -235,7 +241,7 @@ impl WebUi {
             Err(error) => return missing(visitor, &error.to_string()),
         };
         match (rest, acquire(&self.shells, visitor.insider.role())) {
-            ([], _) => shell::show(visitor, task),
+            ([], _) => shell::show(visitor, task, &visit.query),
             (["stream"], Some(place)) => {
                 shell::open(self.gate.clone(), visitor, visit, task, place)
             }

@@ -4,6 +4,7 @@
 use hyper::{Response, StatusCode};
 use maud::html;
 use swarmr_api_types::format::age;
+use swarmr_api_types::format::namespace::grants;
 use swarmr_docker_api::{Body, UiRequest, is_of_another_page};
 
 use crate::auth::{Authenticator, LINK_LIFETIME, cookie_name};
@@ -22,6 +23,9 @@ pub(crate) fn confirm(gate: &Authenticator, visit: &UiRequest) -> Response<Body>
     let lifetime = age::in_words(invitation.lifetime).to_lowercase();
     let body = html! {
         p { "This link signs you in as " strong { (invitation.role) } " for " (lifetime) "." }
+        @if !invitation.namespaces.is_cluster_wide() {
+            p { "It is limited to these namespaces: " (grants(&invitation.namespaces)) "." }
+        }
         form method="post" action=(path(&["login"])) {
             input type="hidden" name="code" value=(code);
             button.main autofocus { "Sign in" }

@@ -3,11 +3,14 @@
 use std::sync::Arc;
 
 use maud::{Markup, html};
+use swarmr_api_types::format::task::readiness;
 use swarmr_api_types::format::{age, short_id, word};
+use swarmr_api_types::route::object::ObjectKind;
 use swarmr_api_types::uri::encode;
 use swarmr_compose::NAMESPACE;
 use swarmr_docker_api::PAGE;
 use swarmr_spec::Timestamp;
+use swarmr_spec::service::Labels;
 use swarmr_state::objects::rejected::Kind;
 use swarmr_state::objects::task::TaskState;
 use swarmr_state::{FindError, Named as _, Network, Node, Service, State, Task};
@@ -123,7 +126,53 @@ pub(crate) fn state(tone: Tone, words: &str) -> Markup {
 
 /// Renders a task's state.
 pub(crate) fn task_state(task: &Task) -> Markup {
-    state(Tone::of(task.status.state), &word(&task.status.state))
+    match is_unready(task) {
+        true => state(Tone::Busy, "running, not ready"),
+        false => state(Tone::of(task.status.state), &word(&task.status.state)),
+    }
+}
+
+/// Returns whether a task runs, but gets no traffic because it is not ready.
+pub(crate) fn is_unready(task: &Task) -> bool {
+    task.status.state == TaskState::Running && !task.is_ready()
+}
+
+/// Renders why a task is not ready, how often its containers have restarted, and its preemption.
+pub(crate) fn task_remarks(task: &Task, state: &State) -> Markup {
+    if task.preempted_by.is_none() && task.detail().is_none() {
+        return Markup::default();
+    }
+    let shown = swarmr_api_types::task::render(task, state);
+    let preempted = shown.swarmr.as_ref().filter(|it| it.preempted);
+    let restarts = usize::try_from(shown.restarts()).unwrap_or(usize::MAX);
+    html! {
+        @if let Some(reason) = shown.not_ready_reason() { p.next { "Not ready: " (reason) } }
+        @if shown.containers().len() > 1 && !task.has_ended() {
+            p.next { (readiness(&shown)) " containers ready" }
+        }
+        @if restarts > 0 { p.next { (count(restarts, "restart")) " in place" } }
+        @if let Some(it) = preempted {
+            p.next {
+                "Preempted by "
+                @if it.preempted_by.is_empty() { "a task of higher priority" } @else { (service_link(&it.preempted_by)) }
+            }
+        }
+    }
+}
+
+/// Renders a link to the namespace of the object `name`, if the cluster has namespaces.
+pub(crate) fn namespace_link(state: &State, name: &str) -> Markup {
+    let namespace = state.has_namespaces().then(|| state.namespace_of(name));
+    links(namespace, ObjectKind::Namespace.path())
+}
+
+pub(crate) fn not_found(kind: ObjectKind, name: &str) -> String {
+    format!("{} {name} not found", kind.noun())
+}
+
+pub(crate) fn labels(labels: &Labels) -> Markup {
+    let labels = labels.iter().map(|(key, value)| format!("{key}={value}"));
+    html! { (labels.collect::<Vec<_>>().join(", ")) }
 }
 
 /// Renders how long ago a time was.

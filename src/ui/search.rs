@@ -1,11 +1,12 @@
 //! Substring search in the names of services, stacks, nodes, tasks, routes, networks, volumes,
-//! secrets, configs and the UI's views.
+//! secrets, configs, namespaces, selector services, network policies and the UI's views.
 
 use std::collections::BTreeSet;
 
 use hyper::{Response, StatusCode};
 use maud::{Markup, html};
 use swarmr_api_types::format::natural;
+use swarmr_api_types::route::object::ObjectKind;
 use swarmr_api_types::uri::encode;
 use swarmr_docker_api::{Body, Query};
 use swarmr_state::{Named as _, State};
@@ -17,7 +18,7 @@ use crate::reply;
 use crate::view::View;
 
 /// Maximum number of results.
-const MAX_RESULTS: usize = 12;
+const MAX_RESULTS: usize = 15;
 
 /// A search result.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,7 +32,7 @@ struct Hit {
 /// the page's script sends, it returns only the list.
 pub(crate) fn answer(visitor: &UiUser, query: &Query) -> Response<Body> {
     let (state, text) = (visitor.insider.state(), query.get("q").unwrap_or_default());
-    let hits = hits(&state, text.trim());
+    let hits = hits(&state, text.trim(), visitor.insider.namespaces().is_some());
     if query.get("list").is_some() {
         return reply::html(StatusCode::OK, list(&hits));
     }
@@ -52,7 +53,7 @@ fn list(hits: &[Hit]) -> Markup {
 }
 
 /// Returns the matches, best first: exact names, then prefixes.
-fn hits(state: &State, text: &str) -> Vec<Hit> {
+fn hits(state: &State, text: &str, is_namespaced: bool) -> Vec<Hit> {
     if text.is_empty() {
         return Vec::new();
     }
@@ -65,7 +66,7 @@ fn hits(state: &State, text: &str) -> Vec<Hit> {
             found.push((rank, Hit { kind, name, href }));
         }
     };
-    for (words, parts, _) in View::MAIN {
+    for (words, parts, _) in View::main(is_namespaced) {
         consider("view", words, &|| path(parts));
     }
     let mut stacks: Vec<&str> = state.services().map(|it| stack_of(it)).collect();
@@ -101,6 +102,21 @@ fn hits(state: &State, text: &str) -> Vec<Hit> {
     for config in state.configs() {
         let name = &config.spec.name;
         consider("config", name, &|| path(&["configs", name]));
+    }
+    let namespaces = state.namespaces().filter(|_| state.has_namespaces());
+    let objects = (namespaces.map(|it| (ObjectKind::Namespace, &it.spec.name)))
+        .chain(
+            state
+                .selector_services()
+                .map(|it| (ObjectKind::SelectorService, &it.spec.name)),
+        )
+        .chain(
+            state
+                .network_policies()
+                .map(|it| (ObjectKind::NetworkPolicy, &it.spec.name)),
+        );
+    for (kind, name) in objects {
+        consider(kind.noun(), name, &|| path(&[kind.path(), name]));
     }
     // Tasks are too many to scan, so they match only by exact name.
     let task = find_task_by_slot(state, original);

@@ -14,9 +14,11 @@ use hyper_util::rt::TokioIo;
 use maud::html;
 use serde::Deserialize;
 use serde_json::json;
+use swarmr_api_types::uri::encode;
 use swarmr_client::{Client, ClientError, Upgraded, target};
-use swarmr_docker_api::{Body, UiRequest, is_of_another_page, whole};
+use swarmr_docker_api::{Body, Query, UiRequest, is_of_another_page, whole};
 use swarmr_state::Task;
+use swarmr_state::objects::container::ContainerId;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf, split};
 use tokio::sync::{Mutex, OwnedSemaphorePermit};
 use tokio::time::{sleep, timeout};
@@ -49,18 +51,30 @@ const EOF_DEADLINE: Duration = Duration::from_secs(1);
 /// Number of attempts to resize the terminal. Resizing works only once the command is running.
 const RESIZE_TRIES: u32 = 10;
 const RESIZE_PAUSE: Duration = Duration::from_millis(20);
+/// The query parameter that names a container other than the main one.
+const CONTAINER: &str = "container";
 const CHUNK_BYTES: usize = 16 << 10;
 
 /// Renders the terminal page.
-pub(crate) fn show(visitor: &UiUser, task: &Task) -> Response<Body> {
+pub(crate) fn show(visitor: &UiUser, task: &Task, query: &Query) -> Response<Body> {
     let name = task_name(task, &visitor.insider.state());
     let id = task.id.to_string();
+    let mut stream = path(&["tasks", &id, "shell", "stream"]);
+    let (mut title, mut option) = (format!("Shell in {name}"), String::new());
+    if let Some(container) = query.get(CONTAINER) {
+        if let Err(why) = find_container(task, Some(container)) {
+            return crate::missing(visitor, &why);
+        }
+        stream = format!("{stream}?{CONTAINER}={}", encode(container));
+        title = format!("Shell in container {container} of {name}");
+        option = format!("--container {container} ");
+    }
     let nonce = format!("{:032x}", rand::random::<u128>());
     let body = html! {
         link rel="stylesheet" href=(TERMINAL_STYLE.href());
         div #terminal data-terminal=(TERMINAL.href()) data-nonce=(nonce)
-            data-stream=(path(&["tasks", &id, "shell", "stream"])) {}
-        noscript { p { "The terminal requires JavaScript. Use " code { "swarmr service exec -it " (name) " sh" } " instead." } }
+            data-stream=(stream) {}
+        noscript { p { "The terminal requires JavaScript. Use " code { "swarmr service exec -it " (option) (name) " sh" } " instead." } }
         p #said role="status" {}
         p {
             a #back href=(path(&["tasks", &id])) { "Back to the task" }
@@ -68,7 +82,26 @@ pub(crate) fn show(visitor: &UiUser, task: &Task) -> Response<Body> {
         }
         script type="module" src=(SHELL.href()) {}
     };
-    Layout::of(visitor, &format!("Shell in {name}")).answer_with_styles(body, &nonce)
+    Layout::of(visitor, &title).answer_with_styles(body, &nonce)
+}
+
+/// Returns the engine's ID of the named container of a task, or of its main container.
+fn find_container(task: &Task, name: Option<&str>) -> Result<String, String> {
+    let id = match name {
+        None => task.status.container.as_ref().map(|it| &it.id),
+        Some(name) => {
+            let mut containers = task.detail().into_iter().flat_map(|it| &it.containers);
+            let found = containers.find(|it| it.name == name);
+            Some(
+                &found
+                    .ok_or_else(|| format!("This task has no container {name}."))?
+                    .id,
+            )
+        }
+    };
+    let id = id.filter(|id| **id != ContainerId::default());
+    id.map(ToString::to_string)
+        .ok_or_else(|| "This task has no container yet.".to_owned())
 }
 
 /// Upgrades the connection to a shell. `permit` is held while the shell is open.
@@ -92,10 +125,9 @@ pub(crate) fn open(
     response.headers_mut().extend(headers);
     let (by, id) = (visitor.insider.name(), task.id);
     tracing::info!(target: "swarmr::audit", by, task = %id, "shell requested in the web UI");
-    let container = task.status.container.as_ref();
     let shell = Shell {
         client: visitor.insider.client(),
-        container: container.map(|it| it.id.to_string()),
+        container: find_container(task, visit.query.get(CONTAINER)),
         gate,
         visit,
     };
@@ -110,7 +142,8 @@ pub(crate) fn open(
 
 struct Shell {
     client: Client,
-    container: Option<String>,
+    /// The ID of the container, or why there is none.
+    container: Result<String, String>,
     gate: Arc<Authenticator>,
     visit: UiRequest,
 }
@@ -138,8 +171,8 @@ impl Shell {
         let (browser, input) = wrap(TokioIo::new(socket)).await.split();
         let browser = Mutex::new(browser);
         let started = match &self.container {
-            None => Err("This task has no container yet.".to_owned()),
-            Some(container) => {
+            Err(why) => Err(why.clone()),
+            Ok(container) => {
                 let started = self.start(container).await;
                 started.map_err(|error| error.to_string())
             }

@@ -4,6 +4,7 @@
 mod confirm;
 pub(crate) mod form;
 mod node;
+pub(crate) mod object;
 mod removal;
 mod rotation;
 mod service;

@@ -1,6 +1,7 @@
 //! Actions that remove an object.
 
 use hyper::Method;
+use swarmr_api_types::route::object::ObjectKind;
 use swarmr_client::target;
 use swarmr_spec::remote::ClientRole;
 use swarmr_state::{FindError, Named, State};
@@ -18,6 +19,7 @@ pub(crate) enum Removal {
     Image,
     Token,
     Client,
+    Object(ObjectKind),
 }
 
 impl Change for Removal {
@@ -31,6 +33,7 @@ impl Change for Removal {
             Self::Image => "images",
             Self::Token => "tokens",
             Self::Client => "clients",
+            Self::Object(kind) => kind.path(),
         }
     }
 
@@ -53,7 +56,7 @@ impl Change for Removal {
 const WORD: &str = "remove";
 
 impl Removal {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 11] = [
         Self::Service,
         Self::Node,
         Self::Network,
@@ -62,6 +65,9 @@ impl Removal {
         Self::Image,
         Self::Token,
         Self::Client,
+        Self::Object(ObjectKind::Namespace),
+        Self::Object(ObjectKind::SelectorService),
+        Self::Object(ObjectKind::NetworkPolicy),
     ];
 
     /// Parses a removal from the object type and the action's path segment.
@@ -73,7 +79,9 @@ impl Removal {
     /// Returns the path of the API request.
     fn request<'a>(&self, id: &'a str) -> Vec<&'a str> {
         match self {
-            Self::Image | Self::Token | Self::Client => vec!["swarmr", "v1", self.of(), id],
+            Self::Image | Self::Token | Self::Client | Self::Object(_) => {
+                vec!["swarmr", "v1", self.of(), id]
+            }
             _ => vec![self.of(), id],
         }
     }
@@ -96,6 +104,15 @@ impl Removal {
                 "The token will be revoked. Nodes that have already joined are not affected."
             }
             Self::Client => "The client's certificate will be revoked immediately.",
+            Self::Object(ObjectKind::Namespace) => {
+                "A namespace can be removed only if it has no objects, and no client or user has a role in it."
+            }
+            Self::Object(ObjectKind::SelectorService) => {
+                "Its name, address and published ports will stop working. Its members keep running."
+            }
+            Self::Object(ObjectKind::NetworkPolicy) => {
+                "Tasks that no other policy selects will no longer be restricted. Others lose what it allowed."
+            }
         }
     }
 
@@ -117,6 +134,8 @@ impl Removal {
             Self::Client => found(&**state.find_client(text)?),
             // Images are not in the state, so the name cannot be resolved here.
             Self::Image => (text.to_owned(), text.to_owned()),
+            // Their names are their IDs.
+            Self::Object(_) => (text.to_owned(), text.to_owned()),
         })
     }
 
@@ -128,9 +147,13 @@ impl Removal {
             _ => self.of(),
         };
         let has_page = !matches!(self, Self::Image | Self::Token | Self::Client);
+        let noun = match self {
+            Self::Object(kind) => kind.noun(),
+            _ => self.of().trim_end_matches('s'),
+        };
         let after = path(&[list]);
         Ok(PendingChange {
-            title: format!("Remove {} {name}", self.of().trim_end_matches('s')),
+            title: format!("Remove {noun} {name}"),
             effect: self.effect().to_owned(),
             method: Method::DELETE,
             target: target(&self.request(&id), &[]),
@@ -155,7 +178,10 @@ mod tests {
     fn removal_requires_the_same_role_as_the_api() {
         for removal in Removal::ALL {
             let wanted = match removal {
-                Removal::Node | Removal::Token | Removal::Client => ClientRole::Admin,
+                Removal::Node
+                | Removal::Token
+                | Removal::Client
+                | Removal::Object(ObjectKind::Namespace) => ClientRole::Admin,
                 _ => ClientRole::Operator,
             };
             assert_eq!(removal.needs(), wanted, "{removal:?}");

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 /// Selectable event types and their labels. Every manager has the cluster's events; container
 /// events are fetched from each node.
-pub(crate) const KINDS: [(&str, &str); 9] = [
+pub(crate) const KINDS: [(&str, &str); 12] = [
     ("", "cluster"),
     ("alert", "alerts"),
     ("service", "services"),
@@ -22,6 +22,9 @@ pub(crate) const KINDS: [(&str, &str); 9] = [
     ("network", "networks"),
     ("secret", "secrets"),
     ("config", "configs"),
+    ("namespace", "namespaces"),
+    ("selector-service", "selector services"),
+    ("network-policy", "network policies"),
     ("container", "containers"),
 ];
 /// Deadline for fetching past events.

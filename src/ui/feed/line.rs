@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 use swarmr_api_types::Event;
+use swarmr_api_types::route::object::ObjectKind;
 use swarmr_docker_api::LogLine;
 use swarmr_spec::Timestamp;
 use swarmr_state::{Named as _, State, Task};
@@ -30,7 +31,12 @@ pub(crate) fn of_log(line: &LogLine, state: &State) -> Markup {
         false => Level::of(&line.text),
     };
     let whose = match state.task(line.task) {
-        Some(task) => html! { b.(colour(task)) { (task_link(task, &called(task, state))) } },
+        Some(task) => html! {
+            b.(colour(task)) {
+                (task_link(task, &called(task, state)))
+                @if !line.container.is_empty() { "/" (line.container) }
+            }
+        },
         None => html! { b { (line.task) } },
     };
     item(line.at, level, &whose, &line.text)
@@ -62,6 +68,9 @@ pub(crate) fn of_event(event: &Event) -> Markup {
         "service" | "task" | "node" | "network" | "secret" | "config" => {
             Some(path(&[&format!("{}s", event.kind), &event.actor.id]))
         }
+        "namespace" => Some(path(&[ObjectKind::Namespace.path(), name])),
+        "selector-service" => Some(path(&[ObjectKind::SelectorService.path(), name])),
+        "network-policy" => Some(path(&[ObjectKind::NetworkPolicy.path(), name])),
         _ => None,
     };
     let whose = html! {
@@ -90,7 +99,9 @@ fn summarize(event: &Event) -> String {
     });
     let reasons = [
         "node",
+        "container",
         "exitCode",
+        "preemptedBy",
         "reason",
         "replicas.reason",
         "error",
@@ -100,6 +111,8 @@ fn summarize(event: &Event) -> String {
         let found = attributes.get(key)?;
         Some(match key {
             "node" => format!("on {found}"),
+            "container" => format!("container {found}"),
+            "preemptedBy" => format!("by {found}"),
             "exitCode" => format!("exit code {found}"),
             _ => found.clone(),
         })

@@ -63,8 +63,13 @@ impl Feed {
     pub(crate) fn of(view: &View, state: &State, query: &Query) -> Option<Self> {
         let text = query.get("q").unwrap_or_default().trim().to_owned();
         let log = |whose, text| {
-            let most = LINES;
-            Self::Log(LogQuery { whose, text, most })
+            Self::Log(LogQuery {
+                whose,
+                container: query.get("container").unwrap_or_default().trim().to_owned(),
+                previous: query.get("previous").is_some(),
+                text,
+                most: LINES,
+            })
         };
         Some(match view {
             View::Task(name) => {

@@ -116,9 +116,7 @@ pub(super) fn cluster() -> State {
         container: Some(ContainerStatus {
             id: "c1".into(),
             pid: 42,
-            exit_code: 0,
-            takes_ipv6: false,
-            open_ports: Vec::new(),
+            ..ContainerStatus::default()
         }),
     };
     apply(Op::Report(vec![running(WEB, first), running(DB, second)]));
@@ -187,6 +185,7 @@ pub(super) fn furnished() -> State {
         id: ClientId::from_bits(23),
         name: "alice".to_owned(),
         role: ClientRole::Viewer,
+        namespaces: Default::default(),
         expires_at: Timestamp(90 * 24 * 3600 * SECOND),
     });
     apply(Op::CreateToken(Box::new(JoinToken {

@@ -38,6 +38,7 @@ fn ctx(state: State) -> ViewContext {
     };
     let line = |second, is_missing, text: &str| LogLine {
         task: TaskId::of(WEB, 1),
+        container: String::new(),
         at: Timestamp(second * SECOND),
         text: text.to_owned(),
         is_missing,
@@ -51,6 +52,7 @@ fn ctx(state: State) -> ViewContext {
         },
         now: NOW,
         role: ClientRole::Operator,
+        namespaces: None,
         query: Query::default(),
         data: ViewData {
             report: StatusReport {

@@ -3,7 +3,9 @@
 use maud::{Markup, html};
 use swarmr_api_types::certificate::expires_at;
 use swarmr_api_types::format::age;
+use swarmr_api_types::format::namespace::grants;
 use swarmr_spec::Role;
+use swarmr_spec::namespace::NamespaceRoles;
 use swarmr_spec::remote::ClientRole;
 use swarmr_state::objects::token::JoinToken;
 use swarmr_state::{Client, Cluster, Node};
@@ -18,6 +20,16 @@ use crate::parts::{
 const ROWS: usize = 50;
 
 pub(super) fn render(ctx: &ViewContext) -> RenderedView {
+    if let Some(roles) = &ctx.namespaces {
+        let body = html! {
+            p { "Your roles are limited to namespaces: " (grants(roles)) "." }
+            p.next { "Only users of the whole cluster can see its certificates, join tokens and clients." }
+        };
+        return RenderedView::new(
+            "Access",
+            vec![Part::section("grants", "Your roles", Some(body))],
+        );
+    }
     let cluster = ctx.state.cluster();
     let root = cluster.map(|cluster| root(ctx, cluster));
     let mut parts = vec![
@@ -144,6 +156,11 @@ fn token_row(ctx: &ViewContext, token: &JoinToken) -> Markup {
     }
 }
 
+/// Renders a role in the whole cluster, or the roles in namespaces.
+fn role(role: ClientRole, namespaces: &NamespaceRoles) -> Markup {
+    html! { @if namespaces.is_cluster_wide() { (role) } @else { (grants(namespaces)) } }
+}
+
 fn users(ctx: &ViewContext) -> Part {
     let body = html! {
         @if ctx.state.users().len() == 0 { (none_yet(&["swarmr user create"])) } @else {
@@ -151,7 +168,7 @@ fn users(ctx: &ViewContext) -> Part {
                 (head(&["User", "Role", "Created"]))
                 tbody {
                     @for user in ctx.state.users() {
-                        tr { th scope="row" { (user.name) } td { (user.role) } td { (ago(user.meta.created_at, ctx.now)) } }
+                        tr { th scope="row" { (user.name) } td { (role(user.role, &user.namespaces)) } td { (ago(user.meta.created_at, ctx.now)) } }
                     }
                 }
             }
@@ -177,7 +194,7 @@ fn client_row(ctx: &ViewContext, client: &Client) -> Markup {
     html! {
         tr {
             th scope="row" { (client.name) }
-            td { (client.role) }
+            td { (role(client.role, &client.namespaces)) }
             td { (until(client.expires_at, ctx.now)) }
             td { (ago(client.meta.created_at, ctx.now)) }
             td { (button(ctx.role, &Removal::Client, &client.id.to_string())) }

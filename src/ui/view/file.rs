@@ -60,7 +60,7 @@ fn summary(
             ("Created", ago(meta.created_at, ctx.now)),
             ("Updated", ago(meta.updated_at, ctx.now)),
         ]))
-        p.buttons { (button(ctx.role, &removal, name)) }
+        p.buttons { (button(ctx.role_for(name), &removal, name)) }
     };
     Part::section("summary", "Summary", Some(body))
 }

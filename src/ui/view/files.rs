@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use maud::{Markup, html};
 use swarmr_api_types::format::natural;
-use swarmr_spec::Timestamp;
 use swarmr_spec::file::FileKind;
+use swarmr_spec::{ServiceSpec, Timestamp};
 use swarmr_state::State;
 
 use crate::context::ViewContext;
@@ -14,6 +14,15 @@ use crate::parts::{Part, RenderedView, ago, count, links, none_yet, paginate, pa
 
 /// Rows per page.
 const ROWS: usize = 50;
+
+/// Returns the secrets and configs that a spec's containers use, as files or as values.
+pub(super) fn files_of(spec: &ServiceSpec) -> BTreeSet<(FileKind, String)> {
+    let values = spec.value_refs().map(|it| (it.kind, it.name.clone()));
+    spec.files()
+        .map(|it| (it.kind, it.name))
+        .chain(values)
+        .collect()
+}
 
 /// The names of the services that use each file, by the file's kind and name.
 #[derive(Debug, Default)]
@@ -23,8 +32,8 @@ impl<'a> Users<'a> {
     pub(super) fn of(state: &'a State) -> Self {
         let mut users = Self::default();
         for service in state.services() {
-            for file in service.spec.task_template.container_spec.files() {
-                let users = users.0.entry((file.kind.word(), file.name)).or_default();
+            for (kind, name) in files_of(&service.spec) {
+                let users = users.0.entry((kind.word(), name)).or_default();
                 users.insert(service.name());
             }
         }

@@ -15,6 +15,10 @@ const ROWS: usize = 50;
 const MAX_LISTED: usize = 5;
 
 pub(super) fn render(ctx: &ViewContext) -> RenderedView {
+    if ctx.namespaces.is_some() {
+        let why = "they belong to the nodes, and your role is limited to namespaces";
+        return RenderedView::new("Images", vec![unknown(why)]);
+    }
     let part = match ctx.data.images.as_deref() {
         Some(Ok(images)) => list(ctx, images),
         Some(Err(why)) => unknown(why),

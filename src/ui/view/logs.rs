@@ -27,11 +27,19 @@ pub(super) fn render(ctx: &ViewContext) -> RenderedView {
 
 fn tools(ctx: &ViewContext, whose: &LogSources) -> Markup {
     let param = |name: &str| ctx.query.get(name).unwrap_or_default();
+    let has_containers = ctx.state.services().any(|it| it.spec.needs_sandbox());
     html! {
         form.search role="search" aria-label="Logs" action=(path(&["logs"])) {
             label {
                 "Source "
                 input name="of" size="30" value=(param("of")) placeholder="services, stacks, nodes, tasks";
+            }
+            @if has_containers {
+                label { "Container " input name="container" size="12" value=(param("container")) placeholder="all"; }
+                label {
+                    input type="checkbox" name="previous" value="1" checked[ctx.query.get("previous").is_some()];
+                    "Before the last restart"
+                }
             }
             label { "Contains " input type="search" name="q" value=(param("q")); }
             button { "Show" }

@@ -9,25 +9,33 @@ mod files;
 mod images;
 mod load;
 mod logs;
+mod namespaces;
 mod network;
 mod networks;
 mod node;
 mod nodes;
 mod overview;
+mod policies;
 mod route;
 mod routes;
 mod scaling;
+mod selectors;
 mod service;
 mod services;
 mod stacks;
 mod task;
+mod task_containers;
 mod traffic;
 mod volume;
 mod volumes;
 mod waiting;
 
+use swarmr_api_types::route::object::ObjectKind::{
+    self, Namespace, NetworkPolicy, SelectorService,
+};
+
 use crate::context::ViewContext;
-use crate::parts::{RenderedView, find_volume};
+use crate::parts::{RenderedView, find_volume, not_found};
 
 /// Why the object of a view does not exist.
 pub(crate) type NotFound = Box<dyn std::error::Error + Send + Sync>;
@@ -50,6 +58,9 @@ pub(crate) enum View {
     Events,
     /// Certificates, join tokens and clients.
     Access,
+    /// The list of namespaces, selector services or network policies.
+    Objects(ObjectKind),
+    Object(ObjectKind, String),
     Service(String),
     Task(String),
     Node(String),
@@ -63,13 +74,24 @@ pub(crate) enum View {
 
 impl View {
     /// The views in the navigation.
-    pub(crate) const MAIN: [(&'static str, &'static [&'static str], Self); 12] = [
+    const MAIN: [(&'static str, &'static [&'static str], Self); 15] = [
         ("Cluster", &[], Self::Overview),
         ("Services", &["services"], Self::Services),
         ("Routes", &["routes"], Self::Routes),
         ("Stacks", &["stacks"], Self::Stacks),
+        ("Namespaces", &[Namespace.path()], Self::Objects(Namespace)),
         ("Nodes", &["nodes"], Self::Board),
         ("Networks", &["networks"], Self::Networks),
+        (
+            "Selector services",
+            &[SelectorService.path()],
+            Self::Objects(SelectorService),
+        ),
+        (
+            "Network policies",
+            &[NetworkPolicy.path()],
+            Self::Objects(NetworkPolicy),
+        ),
         ("Secrets and configs", &["files"], Self::Files),
         ("Volumes", &["volumes"], Self::Volumes),
         ("Images", &["images"], Self::Images),
@@ -77,6 +99,15 @@ impl View {
         ("Events", &["events"], Self::Events),
         ("Access", &["access"], Self::Access),
     ];
+
+    /// Returns the views in the navigation. Images belong to nodes, so a user who `is_namespaced`
+    /// cannot list them.
+    pub(crate) fn main(
+        is_namespaced: bool,
+    ) -> impl Iterator<Item = (&'static str, &'static [&'static str], Self)> {
+        let all = Self::MAIN.into_iter();
+        all.filter(move |(.., view)| !is_namespaced || *view != Self::Images)
+    }
 
     /// Parses a view from the path segments after the web UI's prefix.
     pub(crate) fn parse(parts: &[&str]) -> Option<Self> {
@@ -95,6 +126,7 @@ impl View {
             ["volumes", volume] => Self::Volume(name(volume)),
             ["secrets", secret] => Self::Secret(name(secret)),
             ["configs", config] => Self::Config(name(config)),
+            [kind, object] => Self::Object(ObjectKind::parse(kind)?, name(object)),
             _ => return None,
         })
     }
@@ -115,6 +147,21 @@ impl View {
             Self::Logs => logs::render(ctx),
             Self::Events => events::render(ctx),
             Self::Access => access::render(ctx),
+            Self::Objects(Namespace) => namespaces::list(ctx),
+            Self::Objects(SelectorService) => selectors::list(ctx),
+            Self::Objects(NetworkPolicy) => policies::list(ctx),
+            Self::Object(kind, name) => {
+                let rendered = match kind {
+                    Namespace => state.namespace(name).map(|it| namespaces::render(ctx, it)),
+                    SelectorService => state
+                        .selector_service(name)
+                        .map(|it| selectors::render(ctx, it)),
+                    NetworkPolicy => state
+                        .network_policy(name)
+                        .map(|it| policies::render(ctx, it)),
+                };
+                rendered.ok_or_else(|| not_found(*kind, name))?
+            }
             Self::Service(name) => service::render(ctx, state.find_service(name)?),
             Self::Task(name) => task::render(ctx, state.find_task(name)?),
             Self::Node(name) => node::render(ctx, state.find_node(name)?),

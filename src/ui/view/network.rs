@@ -41,7 +41,7 @@ fn summary(ctx: &ViewContext, network: &Network) -> Part {
             ("Options", html! { (options.join(", ")) }),
             ("Created", ago(network.meta.created_at, ctx.now)),
         ]))
-        p.buttons { (button(ctx.role, &Removal::Network, network.name())) }
+        p.buttons { (button(ctx.role_for(network.name()), &Removal::Network, network.name())) }
     };
     Part::section("summary", "Summary", Some(body))
 }

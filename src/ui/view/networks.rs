@@ -15,7 +15,7 @@ pub(super) fn render(ctx: &ViewContext) -> RenderedView {
     networks.sort_by(|one, other| natural::compare(one.name(), other.name()));
     let (shown, pages) = paginate(&networks, ROWS, ctx);
     let body = html! {
-        @if let Some(cluster) = ctx.state.cluster() { p { (pools(cluster, &networks)) } }
+        @if let Some(cluster) = ctx.state.cluster().filter(|_| ctx.namespaces.is_none()) { p { (pools(cluster, &networks)) } }
         @if shown.is_empty() { (none_yet(&["swarmr network create"])) } @else {
             table {
                 thead { tr { @for name in ["Name", "Subnet", "Addresses in use", "Kind"] { th scope="col" { (name) } } } }

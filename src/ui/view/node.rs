@@ -11,8 +11,8 @@ use super::nodes::{condition, in_use};
 use crate::change::{NodeChange, Removal, button, buttons};
 use crate::context::ViewContext;
 use crate::parts::{
-    Part, RenderedView, ago, count, facts, paginate, path, short_list, task_link, task_name,
-    task_state,
+    Part, RenderedView, ago, count, facts, labels, paginate, path, short_list, task_link,
+    task_name, task_state,
 };
 
 /// Tasks per page.
@@ -33,10 +33,13 @@ pub(super) fn render(ctx: &ViewContext, node: &Node) -> RenderedView {
 
 fn summary(ctx: &ViewContext, node: &Node, shown: &wire::Node) -> Part {
     let machine = &node.description;
-    let labels = node.spec.labels.iter();
-    let labels: Vec<String> = labels
-        .map(|(key, value)| format!("{key}={value}"))
-        .collect();
+    let mut others = node.spec.labels.clone();
+    let taints = node.spec.taints().map(|taint| {
+        others.remove(&taint.label().0);
+        taint.to_string()
+    });
+    let taints: Vec<String> = taints.collect();
+    let role = ctx.cluster_role();
     let id = node.id.to_string();
     let release = machine.release.as_ref().map(|it| it.version.as_str());
     let body = html! {
@@ -50,14 +53,15 @@ fn summary(ctx: &ViewContext, node: &Node, shown: &wire::Node) -> Part {
             ("Platform", html! { (format!("{} {}", machine.os, machine.architecture).trim()) }),
             ("Engine", html! { (machine.engine_version) }),
             ("swarmr", html! { (release.unwrap_or_default()) }),
-            ("Labels", html! { (labels.join(", ")) }),
+            ("Labels", labels(&others)),
+            ("Taints", html! { (taints.join(", ")) }),
             ("ID", html! { (node.id) }),
             ("Joined", ago(node.meta.created_at, ctx.now)),
         ]))
         p.buttons {
             a.button href={ (path(&["logs"])) "?of=" (id) } { "Logs" }
-            (buttons(ctx.role, &NodeChange::that_fit(node), &id))
-            @if node.is_down() { (button(ctx.role, &Removal::Node, &id)) }
+            (buttons(role, &NodeChange::that_fit(node), &id))
+            @if node.is_down() { (button(role, &Removal::Node, &id)) }
         }
     };
     Part::section("summary", "Summary", Some(body))

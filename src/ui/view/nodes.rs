@@ -10,7 +10,7 @@ use swarmr_state::{Named as _, Node, Task};
 
 use crate::context::ViewContext;
 use crate::parts::{
-    Part, RenderedView, Tone, count, node_link, paginate, state, task_link, task_name,
+    Part, RenderedView, Tone, count, is_unready, node_link, paginate, state, task_link, task_name,
 };
 
 /// Nodes per page.
@@ -104,7 +104,8 @@ fn chips(ctx: &ViewContext, tasks: &[&Task]) -> Markup {
     html! {
         ul.tasks {
             @for task in tasks.iter().take(TASKS) {
-                li.(Tone::of(task.status.state).class()) { (task_link(task, &chip(ctx, task))) }
+                @let tone = if is_unready(task) { Tone::Busy } else { Tone::of(task.status.state) };
+                li.(tone.class()) { (task_link(task, &chip(ctx, task))) }
             }
             @if left > 0 { li { "and " (left) " more" } }
         }
@@ -114,6 +115,7 @@ fn chips(ctx: &ViewContext, tasks: &[&Task]) -> Markup {
 fn chip(ctx: &ViewContext, task: &Task) -> String {
     let name = task_name(task, &ctx.state);
     match (task.status.state, task.desired) {
+        (_, DesiredState::Running) if is_unready(task) => format!("{name} not ready"),
         (TaskState::Running, DesiredState::Running) => name,
         (TaskState::Running, _) => format!("{name} stopping"),
         (state, _) => format!("{name} {}", word(&state)),

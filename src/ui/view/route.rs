@@ -59,7 +59,7 @@ fn row(ctx: &ViewContext, target: &RouteTarget) -> Markup {
         tr {
             th scope="row" {
                 (service_link(&target.service_name))
-                p.detail { (edit_button(ctx.role, &target.service_name)) }
+                p.detail { (edit_button(ctx.role_for(&target.service_name), &target.service_name)) }
             }
             td { "port " (settings.replace(',', ", ")) }
             td {

@@ -63,7 +63,7 @@ fn row(ctx: &ViewContext, name: &str, services: &[&Service]) -> Markup {
             td { (state(tone, &format!("{running}/{wanted}"))) }
             td {
                 a href={ (path(&["logs"])) "?of=" (of) } { "Logs" }
-                @if ctx.role >= ClientRole::Operator {
+                @if ctx.role_for(&format!("{name}_")) >= ClientRole::Operator {
                     " · " a href={ (path(&["stacks", "deploy"])) "?stack=" (of) } { "Redeploy" }
                 }
             }

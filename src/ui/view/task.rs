@@ -5,25 +5,24 @@ use maud::{Markup, html};
 use swarmr_api_types::format::{short_id, size};
 use swarmr_spec::Timestamp;
 use swarmr_spec::remote::ClientRole;
-use swarmr_state::objects::task::ContainerStatus;
+use swarmr_state::objects::task::{ContainerStatus, DesiredState, TaskState};
 use swarmr_state::{Service, Task};
 
-use super::load;
 use super::service::place;
+use super::{load, task_containers};
 use crate::context::ViewContext;
 use crate::feed::line;
 use crate::parts::{
-    Part, RenderedView, ago, facts, feed_list, path, service_link, task_name, task_state,
+    Part, RenderedView, ago, facts, feed_list, path, service_link, task_name, task_remarks,
+    task_state,
 };
 
 pub(super) fn render(ctx: &ViewContext, task: &Task) -> RenderedView {
     let service = ctx.state.service(task.service);
     let service = service.map(|service| &**service);
-    let parts = vec![
-        course(ctx, task),
-        container(ctx, task, service),
-        load::part(ctx),
-    ];
+    let mut parts = vec![course(ctx, task)];
+    parts.extend(task_containers::part(ctx, task));
+    parts.extend([container(ctx, task, service), load::part(ctx)]);
     let lines = ctx.data.log.iter();
     let lines = lines.map(|it| line::of_log(it, &ctx.state));
     let log = html! {
@@ -39,6 +38,7 @@ pub(super) fn render(ctx: &ViewContext, task: &Task) -> RenderedView {
 /// Renders the task's known history, oldest first.
 fn course(ctx: &ViewContext, task: &Task) -> Part {
     let step = |at: Timestamp, what: Markup| html! { li { (what) " " (ago(at, ctx.now)) } };
+    let runs = task.desired == DesiredState::Running && task.status.state == TaskState::Running;
     let body = html! {
         ol.course {
             (step(task.meta.created_at, html! { "created" }))
@@ -48,7 +48,8 @@ fn course(ctx: &ViewContext, task: &Task) -> Part {
         @if !task.status.err.is_empty() { p.refusal { (task.status.err) } }
         @if let Some(waiting) = &task.waiting { p { "Waiting: " (waiting) } }
         @if task.restarts.count > 0 { p { "Previous attempts: " (task.restarts.count) } }
-        @if task.is_serving() && ctx.role >= ClientRole::Operator {
+        (task_remarks(task, &ctx.state))
+        @if runs && ctx.role_for_task(task) >= ClientRole::Operator {
             p.buttons {
                 a.button href=(path(&["tasks", &task.id.to_string(), "shell"])) { "Open a shell" }
             }

@@ -37,7 +37,11 @@ fn summary(ctx: &ViewContext, volume: &Volume) -> Part {
             " " (ago(last.ended_at, ctx.now))
         }
     };
-    let actions = buttons(ctx.role, &VolumeChange::that_fit(volume), &volume.name);
+    let actions = buttons(
+        ctx.role_for(&volume.name),
+        &VolumeChange::that_fit(volume),
+        &volume.name,
+    );
     let body = html! {
         (facts(&[
             ("Bound to", bound.map_or_else(|| html! { "no node" }, |copy| node_of(ctx, copy))),

@@ -5,6 +5,7 @@ use swarmr_spec::parse::{self, ParseError};
 use swarmr_spec::service::{Replicated, Resources};
 use swarmr_spec::{Mode, ServiceSpec};
 
+use super::extension::{self, edit_budget, edit_options, optional};
 use super::lists;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -17,15 +18,21 @@ pub(super) enum Field {
     Routes,
     Ports,
     Volumes,
+    StartupProbe,
+    ReadinessProbe,
+    LivenessProbe,
     CpuLimit,
     MemoryLimit,
     CpuReservation,
     MemoryReservation,
+    MinAvailable,
+    MaxUnavailable,
+    Priority,
 }
 
 impl Field {
     /// The fields of a new service.
-    pub(super) const ALL: [Self; 12] = [
+    pub(super) const ALL: [Self; 18] = [
         Self::Name,
         Self::Image,
         Self::Replicas,
@@ -34,20 +41,32 @@ impl Field {
         Self::Routes,
         Self::Ports,
         Self::Volumes,
+        Self::StartupProbe,
+        Self::ReadinessProbe,
+        Self::LivenessProbe,
         Self::CpuLimit,
         Self::MemoryLimit,
         Self::CpuReservation,
         Self::MemoryReservation,
+        Self::MinAvailable,
+        Self::MaxUnavailable,
+        Self::Priority,
     ];
     /// The fields of an existing service.
-    pub(super) const EDITABLE: [Self; 7] = [
+    pub(super) const EDITABLE: [Self; 13] = [
         Self::Image,
         Self::Environment,
         Self::Routes,
+        Self::StartupProbe,
+        Self::ReadinessProbe,
+        Self::LivenessProbe,
         Self::CpuLimit,
         Self::MemoryLimit,
         Self::CpuReservation,
         Self::MemoryReservation,
+        Self::MinAvailable,
+        Self::MaxUnavailable,
+        Self::Priority,
     ];
 
     /// Returns the name in the submitted form.
@@ -65,6 +84,12 @@ impl Field {
             Self::MemoryLimit => "memory-limit",
             Self::CpuReservation => "cpu-reservation",
             Self::MemoryReservation => "memory-reservation",
+            Self::StartupProbe => "startup-probe",
+            Self::ReadinessProbe => "readiness-probe",
+            Self::LivenessProbe => "liveness-probe",
+            Self::MinAvailable => "min-available",
+            Self::MaxUnavailable => "max-unavailable",
+            Self::Priority => "priority",
         }
     }
 
@@ -88,6 +113,12 @@ impl Field {
             Self::MemoryLimit => "Memory limit",
             Self::CpuReservation => "CPU reservation",
             Self::MemoryReservation => "Memory reservation",
+            Self::StartupProbe => "Startup probe",
+            Self::ReadinessProbe => "Readiness probe",
+            Self::LivenessProbe => "Liveness probe",
+            Self::MinAvailable => "Minimum available",
+            Self::MaxUnavailable => "Maximum unavailable",
+            Self::Priority => "Priority",
         }
     }
 
@@ -106,6 +137,21 @@ impl Field {
             Self::Volumes => ("One NAME:PATH[:ro] per line", "data:/var/lib/data"),
             Self::CpuLimit | Self::CpuReservation => ("In cores", "0.5"),
             Self::MemoryLimit | Self::MemoryReservation => ("With a unit", "512MiB"),
+            Self::StartupProbe => (
+                "Delays the other probes until it passes",
+                "tcp=8080,failures=30",
+            ),
+            Self::ReadinessProbe => (
+                "The task gets traffic only while it passes",
+                "http=8080/ready",
+            ),
+            Self::LivenessProbe => (
+                "The container is restarted when it fails",
+                "cmd=test -e /run/alive",
+            ),
+            Self::MinAvailable => ("Tasks that drains and preemption leave running", "2"),
+            Self::MaxUnavailable => ("Instead of a minimum", "25%"),
+            Self::Priority => ("Higher ones may preempt lower ones", "100"),
         })
     }
 
@@ -117,7 +163,8 @@ impl Field {
         )
     }
 
-    pub(super) fn is_resource(self) -> bool {
+    /// Returns whether the field takes half a row.
+    pub(super) fn is_short(self) -> bool {
         self >= Self::CpuLimit
     }
 
@@ -132,7 +179,20 @@ impl Field {
         let resources = spec.task_template.resources.clone().unwrap_or_default();
         let limits = resources.limits.unwrap_or_default();
         let reservations = resources.reservations.unwrap_or_default();
+        let (options, budget) = (extension::options(spec), spec.disruption_budget());
         match self {
+            Self::StartupProbe => extension::text(options.and_then(|it| it.startup_probe.as_ref())),
+            Self::ReadinessProbe => {
+                extension::text(options.and_then(|it| it.readiness_probe.as_ref()))
+            }
+            Self::LivenessProbe => {
+                extension::text(options.and_then(|it| it.liveness_probe.as_ref()))
+            }
+            Self::MinAvailable => extension::text(budget.and_then(|it| it.min_available.as_ref())),
+            Self::MaxUnavailable => {
+                extension::text(budget.and_then(|it| it.max_unavailable.as_ref()))
+            }
+            Self::Priority => extension::text(Some(&spec.priority()).filter(|it| **it != 0)),
             Self::Name | Self::Command | Self::Ports | Self::Volumes => String::new(),
             Self::Replicas => "1".to_owned(),
             // With the digest in the field, editing only the tag would keep the old image.
@@ -173,6 +233,22 @@ impl Field {
             Self::MemoryLimit => limits(spec).memory_bytes = amount(parse::bytes)?,
             Self::CpuReservation => reservations(spec).nano_cpus = amount(parse::cpus)?,
             Self::MemoryReservation => reservations(spec).memory_bytes = amount(parse::bytes)?,
+            Self::StartupProbe => {
+                optional(value).map(|probe| edit_options(spec, |it| it.startup_probe = probe))?
+            }
+            Self::ReadinessProbe => {
+                optional(value).map(|probe| edit_options(spec, |it| it.readiness_probe = probe))?
+            }
+            Self::LivenessProbe => {
+                optional(value).map(|probe| edit_options(spec, |it| it.liveness_probe = probe))?
+            }
+            Self::MinAvailable => {
+                optional(value).map(|least| edit_budget(spec, |it| it.min_available = least))?
+            }
+            Self::MaxUnavailable => {
+                optional(value).map(|most| edit_budget(spec, |it| it.max_unavailable = most))?
+            }
+            Self::Priority => extension::set_priority(spec, value)?,
         }
         Ok(())
     }

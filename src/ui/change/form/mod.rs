@@ -5,6 +5,7 @@
 //! from the current spec is the one that the user previewed.
 
 mod difference;
+mod extension;
 mod field;
 mod lists;
 mod page;
@@ -96,6 +97,13 @@ impl<'a> Draft<'a> {
         }
     }
 
+    fn role(&self, visitor: &UiUser) -> ClientRole {
+        match self.service {
+            Some(service) => visitor.role_for(service.name()),
+            None => visitor.insider.role(),
+        }
+    }
+
     fn text(&self, field: Field) -> String {
         let edited = self.edited.get(&field).cloned();
         edited.unwrap_or_else(|| field.read(&self.base))
@@ -131,7 +139,8 @@ impl<'a> Draft<'a> {
             warnings.push(text.to_owned());
         };
         match pin(&api.client(), &mut pinned, warn).await {
-            Ok(()) => *spec = pinned,
+            // The form does not show the images of the other containers, so they stay as they are.
+            Ok(()) => spec.task_template = pinned.task_template,
             Err(why) if is_new => warn(&unpinned_warning(&why)),
             Err(why) => warn(&format!("warning: {why}; the service keeps {current}")),
         }
@@ -168,7 +177,7 @@ impl Outcome {
 /// what they entered themselves.
 pub(crate) fn show(visitor: &UiUser, service: Option<&Service>) -> Response<Body> {
     let draft = Draft::read(service, &Query::default());
-    match visitor.insider.role() >= ROLE {
+    match draft.role(visitor) >= ROLE {
         true => page::render(visitor, &draft, &Outcome::default()),
         false => page::forbidden(visitor, &draft),
     }
@@ -181,7 +190,7 @@ pub(crate) async fn submit(
     form: &Query,
 ) -> Response<Body> {
     let (api, draft) = (&visitor.insider, Draft::read(service, form));
-    if api.role() < ROLE {
+    if draft.role(visitor) < ROLE {
         return page::forbidden(visitor, &draft);
     }
     let mut outcome = Outcome::default();

@@ -9,7 +9,7 @@ use super::lists::label_routes;
 use super::{Difference, Draft, Field, Outcome, ROLE};
 use crate::auth::UiUser;
 use crate::change::confirm::planned_steps;
-use crate::layout::Layout;
+use crate::layout::{Layout, naming_hint};
 use crate::live::digest;
 use crate::parts::{Tone, path, state};
 
@@ -24,7 +24,7 @@ fn title(draft: &Draft<'_>) -> String {
 }
 
 pub(super) fn forbidden(visitor: &UiUser, draft: &Draft<'_>) -> Response<Body> {
-    let role = visitor.insider.role();
+    let role = draft.role(visitor);
     let body = html! {
         p.refusal role="alert" { "You are signed in as " (role) ", but this requires the " (ROLE) " role." }
     };
@@ -36,7 +36,11 @@ pub(super) fn render(visitor: &UiUser, draft: &Draft<'_>, outcome: &Outcome) -> 
         input type="hidden" name="token" value=(visitor.token);
         input type="hidden" name="key" value=(visitor.insider.fresh_key());
     };
-    Layout::of(visitor, &title(draft)).answer(outcome.status(), form(draft, outcome, &hidden))
+    let body = html! {
+        @if draft.service.is_none() { (naming_hint(visitor)) }
+        (form(draft, outcome, &hidden))
+    };
+    Layout::of(visitor, &title(draft)).answer(outcome.status(), body)
 }
 
 pub(super) fn form(draft: &Draft<'_>, outcome: &Outcome, hidden: &Markup) -> Markup {
@@ -49,13 +53,13 @@ pub(super) fn form(draft: &Draft<'_>, outcome: &Outcome, hidden: &Markup) -> Mar
         None => (path(&["new", "service"]), path(&["services"])),
     };
     let fields = draft.fields().iter().copied();
-    let (resources, others): (Vec<Field>, Vec<Field>) = fields.partition(|it| it.is_resource());
+    let (short, others): (Vec<Field>, Vec<Field>) = fields.partition(|it| it.is_short());
     html! {
         form.editor method="post" action=(action) {
             (hidden)
             div.fields.card {
                 @for field in others { (input(draft, outcome, field)) }
-                div.pairs { @for field in resources { (input(draft, outcome, field)) } }
+                div.pairs { @for field in short { (input(draft, outcome, field)) } }
                 // The first button is the one that the Enter key presses.
                 div.buttons {
                     button name="do" value="preview" formaction={ (action) "#preview" } { "Preview" }
@@ -81,7 +85,8 @@ fn input(draft: &Draft<'_>, outcome: &Outcome, field: Field) -> Markup {
     html! {
         div.field {
             label for=(name) { (field.label()) }
-            @if field.is_list() {
+            // An input element would drop the line breaks of a probe's script.
+            @if field.is_list() || text.contains('\n') {
                 @let rows = (text.lines().count() + 1).clamp(2, MAX_ROWS);
                 // Browsers drop the first line break of a text area.
                 textarea id=(name) name=(name) rows=(rows) spellcheck="false" aria-invalid=[invalid]

@@ -88,3 +88,20 @@ fn input_stays_text_in_fields_errors_and_differences() {
     assert!(page.contains(&format!("<ins>+ {escaped}</ins>")), "{page}");
     assert!(page.contains(&format!("\n{escaped}</textarea>")), "{page}");
 }
+
+#[test]
+fn empty_fields_add_no_extension_and_clearing_keeps_an_empty_one() {
+    for (field, text) in [
+        (Field::ReadinessProbe, "tcp=80"),
+        (Field::MaxUnavailable, "25%"),
+        (Field::Priority, "-5"),
+    ] {
+        let plain = written(ServiceSpec::default(), field, "").unwrap();
+        assert_eq!(plain.swarmr, None);
+        let set = written(plain, field, text).unwrap();
+        assert_eq!(field.read(&set), text);
+        let cleared = written(set, field, " ").unwrap();
+        assert_eq!(cleared.swarmr, Some(Default::default()));
+        assert!(written(cleared, field, "soon").is_err(), "{field:?}");
+    }
+}

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use maud::{Markup, html};
 use swarmr_api_types as wire;
 use swarmr_api_types::format::capitalised;
+use swarmr_api_types::route::object::ObjectKind;
 use swarmr_api_types::status::{StatusProblem, StatusReport};
 use swarmr_protocol::status::Consensus;
 use swarmr_state::objects::alert::Severity;
@@ -18,11 +19,12 @@ use swarmr_state::{Alert, Service};
 use super::failure_points::failure_points;
 use crate::context::ViewContext;
 use crate::parts::{
-    Part, RenderedView, Tone, ago, count, facts, node_link, path, service_link, short_list, state,
+    Part, RenderedView, Tone, ago, count, facts, links, node_link, path, service_link, short_list,
+    state,
 };
 
 /// IDs of the alerts about tasks that are not running.
-const WAITING: [&str; 2] = ["tasks-pending", "crash-loop"];
+const WAITING: [&str; 3] = ["tasks-pending", "crash-loop", "quota-reached"];
 /// Maximum number of services listed per node.
 const MAX_LISTED: usize = 5;
 
@@ -200,6 +202,9 @@ fn subject(ctx: &ViewContext, alert: &Alert) -> Markup {
     // Match by exact name, because a node's name may be a prefix of a service's ID.
     if let Some(service) = ctx.state.find_service_named(&alert.about) {
         return service_link(service.name());
+    }
+    if ctx.state.selector_service(&alert.about).is_some() {
+        return links([alert.about.as_str()], ObjectKind::SelectorService.path());
     }
     let node = ctx.state.find_node(&alert.about);
     node.map_or_else(|_| Markup::default(), |node| node_link(node))

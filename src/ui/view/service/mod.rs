@@ -1,5 +1,6 @@
 //! The view of one service: its tasks, routes, settings, resource usage and revisions.
 
+mod containers;
 mod settings;
 
 use std::cmp::Reverse;
@@ -12,21 +13,25 @@ use swarmr_api_types::format::service::mode;
 use swarmr_api_types::format::{familiar_image, ports, word};
 use swarmr_api_types::planning::Explanation;
 use swarmr_api_types::revision::Revision;
+use swarmr_api_types::route::object::ObjectKind;
 use swarmr_api_types::uri::encode;
 use swarmr_spec::ServiceSpec;
-use swarmr_spec::file::{FileKind, FileReference};
+use swarmr_spec::file::FileKind;
 use swarmr_spec::service::PublishMode;
 use swarmr_state::objects::task::Slot;
 use swarmr_state::{AnyNetwork, Service, Task};
 
+pub(super) use self::settings::amounts;
+use super::files::files_of;
 use super::overview::progress;
 use super::services::tasks_state;
 use super::{load, routes, scaling};
 use crate::change::{Removal, ServiceChange, button, buttons, edit_button};
 use crate::context::ViewContext;
 use crate::parts::{
-    Part, RenderedView, Tone, ago, facts, links, network_link, node_link, paginate, path,
-    short_digests, short_list, stack_of, state, task_link, task_state, unbroken,
+    Part, RenderedView, Tone, ago, facts, links, namespace_link, network_link, node_link, paginate,
+    path, short_digests, short_list, stack_of, state, task_link, task_remarks, task_state,
+    unbroken,
 };
 
 /// Slots per page.
@@ -37,11 +42,14 @@ const FORMER: usize = 5;
 const ROUTES: usize = 20;
 
 pub(super) fn render(ctx: &ViewContext, service: &Service) -> RenderedView {
-    let parts = vec![
+    let mut parts = vec![
         actions(ctx, service),
         slots(ctx, service),
         waits(ctx),
         routed(ctx, service),
+    ];
+    parts.extend(containers::part(&service.spec));
+    parts.extend([
         settings::volumes(ctx, service),
         settings::environment(&service.spec),
         settings::health_check(&service.spec),
@@ -51,7 +59,7 @@ pub(super) fn render(ctx: &ViewContext, service: &Service) -> RenderedView {
         load::part(ctx),
         rollout(ctx, service),
         revisions(ctx, service),
-    ];
+    ]);
     RenderedView {
         shape: "columns",
         ..RenderedView::new(format!("Service {}", service.name()), parts)
@@ -59,12 +67,13 @@ pub(super) fn render(ctx: &ViewContext, service: &Service) -> RenderedView {
 }
 
 fn actions(ctx: &ViewContext, service: &Service) -> Part {
+    let role = ctx.role_for(service.name());
     let body = html! {
         p.buttons {
-            (edit_button(ctx.role, service.name()))
+            (edit_button(role, service.name()))
             a.button href={ (path(&["logs"])) "?of=" (encode(service.name())) } { "Logs" }
-            (buttons(ctx.role, &ServiceChange::that_fit(service), service.name()))
-            (button(ctx.role, &Removal::Service, service.name()))
+            (buttons(role, &ServiceChange::that_fit(service), service.name()))
+            (button(role, &Removal::Service, service.name()))
         }
     };
     Part::plain("actions", body)
@@ -92,17 +101,39 @@ fn summary(ctx: &ViewContext, service: &Service) -> Part {
         let text = ports::published(ports, way, |port| spec.host_ips(port));
         unbroken(&text)
     };
-    let files: Vec<FileReference> = spec.task_template.container_spec.files().collect();
+    let files = files_of(spec);
     let files = |kind: FileKind| {
-        let of_kind = files.iter().filter(move |file| file.kind == kind);
-        of_kind.map(|file| file.name.as_str())
+        let of_kind = files.iter().filter(move |(other, _)| *other == kind);
+        of_kind.map(|(_, name)| name.as_str())
     };
+    let selectors = ctx.state.selector_services().filter(|selector| {
+        let mut tasks = ctx.state.tasks_of(service.id);
+        ctx.state.namespace_of(&selector.spec.name) == ctx.state.namespace_of(service.name())
+            && spec
+                .networks()
+                .iter()
+                .any(|it| it.target == selector.spec.network)
+            && tasks
+                .any(|task| task.is_wanted() && ctx.state.selects(&selector.spec.selector, task))
+    });
+    let selectors = selectors.map(|it| it.spec.name.as_str());
+    let policies = ctx.state.policies_of(service.id).into_iter();
+    let policies = policies.map(|it| it.spec.name.as_str());
     let body = facts(&[
         ("Image", html! { (spec.task_template.container_spec.image) }),
         ("Ports", published(PublishMode::Ingress)),
         ("Host ports", published(PublishMode::Host)),
         ("Stack", html! { (stack_of(service)) }),
+        ("Namespace", namespace_link(&ctx.state, service.name())),
         ("Networks", networks(ctx, spec)),
+        (
+            "Selector services",
+            links(selectors, ObjectKind::SelectorService.path()),
+        ),
+        (
+            "Network policies",
+            links(policies, ObjectKind::NetworkPolicy.path()),
+        ),
         ("Secrets", links(files(FileKind::Secret), "secrets")),
         ("Configs", links(files(FileKind::Config), "configs")),
         ("Created", ago(service.meta.created_at, ctx.now)),
@@ -207,6 +238,7 @@ fn slot(ctx: &ViewContext, tasks: &[&Task]) -> Markup {
             td {
                 (attempt(ctx, newest))
                 @if let Some(waiting) = &newest.waiting { p.next { (waiting) } }
+                (task_remarks(newest, &ctx.state))
             }
             td { (place(ctx, newest)) }
             td {
@@ -225,6 +257,7 @@ fn attempt(ctx: &ViewContext, task: &Task) -> Markup {
     html! {
         (task_state(task)) " " (ago(task.status.at, ctx.now))
         @if !task.status.err.is_empty() { ": " (task.status.err) }
+        @else if task.preempted_by.is_some() { ": preempted" }
     }
 }
 
@@ -251,7 +284,7 @@ fn way_back(ctx: &ViewContext, service: &Service, revision: &Revision) -> Markup
     html! {
         @if revision.current { (state(Tone::Good, "current")) }
         @else {
-            (button(ctx.role, &ServiceChange::Rollback(revision.revision), service.name()))
+            (button(ctx.role_for(service.name()), &ServiceChange::Rollback(revision.revision), service.name()))
         }
     }
 }

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use maud::{Markup, html};
 use swarmr_api_types::format::{escape_controls, size, word};
 use swarmr_spec::container::{Healthcheck, Mount};
+use swarmr_spec::extension::RollingExtension;
 use swarmr_spec::service::Resources;
 use swarmr_spec::{Nanos, ServiceSpec};
 use swarmr_state::Service;
@@ -14,14 +15,14 @@ use crate::context::ViewContext;
 use crate::parts::{Part, facts, find_volume, node_link, short_list, volume_link};
 
 pub(super) fn volumes(ctx: &ViewContext, service: &Service) -> Part {
-    let mounts = &service.spec.task_template.container_spec.mounts;
+    let mounts: Vec<&Mount> = service.spec.mounts().collect();
     // The volumes whose names come from a template, such as `data-{{.Task.Slot}}`.
     let uses = ctx.state.slot_volumes(service.id, &service.spec);
     let mut expanded: BTreeSet<String> = uses.into_iter().flatten().map(|it| it.name).collect();
     expanded.retain(|name| mounts.iter().all(|mount| mount.source != *name));
     let expanded = short_list(&Vec::from_iter(expanded), |name| volume(ctx, name));
     let body = html! {
-        @match short_list(mounts, |it| mount(ctx, it)) {
+        @match short_list(&mounts, |it| mount(ctx, it)) {
             Some(mounts) => (mounts),
             None => p.next { "No mounts. Files that a task writes are lost when it is replaced." },
         }
@@ -34,6 +35,7 @@ fn mount(ctx: &ViewContext, mount: &Mount) -> Markup {
     html! {
         code { (mount.target) } ": " (mount.kind.as_deref().unwrap_or("volume")) " "
         @if mount.is_named_volume() { (volume(ctx, &mount.source)) } @else { (mount.source) }
+        @if let Some(below) = mount.sub_path() { ", subpath " (below) }
         @if mount.read_only { ", read-only" }
     }
 }
@@ -81,11 +83,12 @@ pub(super) fn health_check(spec: &ServiceSpec) -> Part {
     Part::section("health-check", "Health check", Some(body))
 }
 
+pub(super) fn joined(items: impl IntoIterator<Item = impl ToString>) -> Markup {
+    let items: Vec<String> = items.into_iter().map(|it| it.to_string()).collect();
+    html! { (items.join(", ")) }
+}
+
 pub(super) fn placement(spec: &ServiceSpec) -> Part {
-    fn joined(items: impl IntoIterator<Item = impl ToString>) -> Markup {
-        let items: Vec<String> = items.into_iter().map(|it| it.to_string()).collect();
-        html! { (items.join(", ")) }
-    }
     let (placement, extension) = (spec.task_template.placement(), spec.extension());
     let resources = spec.task_template.resources.clone().unwrap_or_default();
     let preferences = placement.preferences.iter();
@@ -104,13 +107,55 @@ pub(super) fn placement(spec: &ServiceSpec) -> Part {
         ("Most tasks per node", joined(most)),
         ("Platforms", joined(platforms)),
         ("Replaced after", joined(extension.replace_after)),
+        ("Tolerations", joined(spec.tolerations())),
+        ("Priority", priority(spec)),
+        ("Disruption budget", budget(spec)),
+        ("Order", order(spec)),
+        ("Updates", updates(extension.update.as_ref())),
+        ("Rollbacks", updates(extension.rollback.as_ref())),
         ("Reservations", amounts(resources.reservations)),
         ("Limits", amounts(resources.limits)),
     ]);
     Part::section("placement", "Placement and resources", Some(body))
 }
 
-fn amounts(resources: Option<Resources>) -> Markup {
+fn priority(spec: &ServiceSpec) -> Markup {
+    html! {
+        @if spec.priority() != 0 || !spec.preempts() { (spec.priority()) }
+        @if !spec.preempts() { ", never preempts" }
+    }
+}
+
+fn budget(spec: &ServiceSpec) -> Markup {
+    let budget = spec.disruption_budget();
+    html! {
+        @if let Some(least) = budget.and_then(|it| it.min_available.as_ref()) { "at least " (least) " available" }
+        @if let Some(most) = budget.and_then(|it| it.max_unavailable.as_ref()) { "at most " (most) " unavailable" }
+    }
+}
+
+fn order(spec: &ServiceSpec) -> Markup {
+    html! {
+        @if let Some(ordered) = spec.ordered() {
+            @if ordered.parallel_start { "slots start together" } @else { "slots start upwards" }
+            ", and are updated downwards"
+            @if ordered.partition > 0 { "; those up to " (ordered.partition) " keep their spec" }
+        }
+    }
+}
+
+fn updates(rolling: Option<&RollingExtension>) -> Markup {
+    let settings = rolling.into_iter().flat_map(|it| {
+        [
+            it.recreate.then(|| "all tasks stop first".to_owned()),
+            it.max_surge.map(|most| format!("surge of {most}")),
+            it.max_unavailable.map(|most| format!("{most} unavailable")),
+        ]
+    });
+    joined(settings.flatten())
+}
+
+pub(in crate::view) fn amounts(resources: Option<Resources>) -> Markup {
     let resources = resources.unwrap_or_default();
     let (cpus, memory) = (resources.nano_cpus, resources.memory_bytes);
     let amounts = [

@@ -1,0 +1,245 @@
+//! The forms that create and edit namespaces, selector services and network policies.
+//!
+//! An edit writes only the changed fields into the current spec, and applies only to the version of
+//! the object that the form showed.
+
+mod fields;
+
+use std::collections::BTreeMap;
+
+use hyper::{Method, Response, StatusCode};
+use maud::{Markup, html};
+use swarmr_api_types::route::object::ObjectKind;
+use swarmr_client::target;
+use swarmr_docker_api::{Body, Query, Refusal};
+use swarmr_spec::namespace::NamespaceSpec;
+use swarmr_spec::network_policy::NetworkPolicySpec;
+use swarmr_spec::remote::ClientRole;
+use swarmr_spec::selector::SelectorServiceSpec;
+
+use self::fields::{Editable, Field, Input};
+use crate::auth::UiUser;
+use crate::context::ViewContext;
+use crate::layout::{Layout, naming_hint};
+use crate::parts::{not_found, path};
+use crate::reply;
+
+/// Returns the role that the API requires to write an object.
+const fn needs(kind: ObjectKind) -> ClientRole {
+    match kind {
+        ObjectKind::Namespace => ClientRole::Admin,
+        ObjectKind::SelectorService | ObjectKind::NetworkPolicy => ClientRole::Operator,
+    }
+}
+
+pub(crate) fn create_button(ctx: &ViewContext, kind: ObjectKind) -> Markup {
+    html! {
+        @if ctx.role >= needs(kind) {
+            p.buttons { a.button.main href=(path(&["new", kind.path()])) { "Create " (kind.noun()) } }
+        }
+    }
+}
+
+pub(crate) fn edit_button(role: ClientRole, kind: ObjectKind, name: &str) -> Markup {
+    html! { @if role >= needs(kind) { a.button href=(path(&[kind.path(), name, "edit"])) { "Edit" } } }
+}
+
+/// Parses the path of a form. The name is `None` for a new object.
+pub(crate) fn parse<'a>(parts: &[&'a str]) -> Option<(ObjectKind, Option<&'a str>)> {
+    match *parts {
+        ["new", kind] => Some((ObjectKind::parse(kind)?, None)),
+        [kind, name, "edit"] => Some((ObjectKind::parse(kind)?, Some(name))),
+        _ => None,
+    }
+}
+
+/// Renders the form or, if it was `submitted`, previews or applies it.
+pub(crate) async fn respond(
+    visitor: &UiUser,
+    (kind, name): (ObjectKind, Option<&str>),
+    submitted: Option<&Query>,
+) -> Response<Body> {
+    match kind {
+        ObjectKind::Namespace => handle::<NamespaceSpec>(visitor, name, submitted).await,
+        ObjectKind::SelectorService => {
+            handle::<SelectorServiceSpec>(visitor, name, submitted).await
+        }
+        ObjectKind::NetworkPolicy => handle::<NetworkPolicySpec>(visitor, name, submitted).await,
+    }
+}
+
+/// The state of a form.
+struct Draft<'a, S> {
+    /// The object that is edited. `None` for a new one.
+    name: Option<&'a str>,
+    version: String,
+    base: S,
+    /// The text of the fields that differ from `base`, by their names.
+    edited: BTreeMap<&'static str, String>,
+    errors: BTreeMap<&'static str, String>,
+    preview: Option<String>,
+    refusal: Option<Refusal>,
+}
+
+async fn handle<S: Editable>(
+    visitor: &UiUser,
+    name: Option<&str>,
+    submitted: Option<&Query>,
+) -> Response<Body> {
+    let state = visitor.insider.state();
+    let (base, version) = match name.map(|name| (name, S::find(&state, name))) {
+        None => (S::default(), 0),
+        Some((_, Some(found))) => found,
+        Some((name, None)) => return crate::missing(visitor, &not_found(S::KIND, name)),
+    };
+    let mut draft = Draft {
+        name,
+        version: version.to_string(),
+        base,
+        edited: BTreeMap::new(),
+        errors: BTreeMap::new(),
+        preview: None,
+        refusal: None,
+    };
+    let role = match name {
+        Some(name) => visitor.role_for(name),
+        None => visitor.insider.role(),
+    };
+    if role < needs(S::KIND) {
+        let body = html! {
+            p.refusal role="alert" { "Your role is " (role) ", but this requires the " (needs(S::KIND)) " role." }
+        };
+        return Layout::of(visitor, &draft.title()).answer(StatusCode::FORBIDDEN, body);
+    }
+    if let Some(form) = submitted
+        && let Some(spec) = draft.read(form)
+    {
+        if form.get("do") == Some("apply") {
+            let body = serde_json::to_vec(&spec).unwrap_or_default();
+            let (api, request) = (&visitor.insider, draft.request());
+            match api
+                .change(Method::POST, &request, body, form.get("key"))
+                .await
+            {
+                Ok(_) => return reply::redirect(&path(&[S::KIND.path(), spec.name()])),
+                Err(refusal) => draft.refusal = Some(refusal),
+            }
+        } else {
+            draft.preview = spec.preview(&state);
+        }
+    }
+    let status = match &draft.refusal {
+        Some(refusal) => refusal.status,
+        None if !draft.errors.is_empty() => StatusCode::BAD_REQUEST,
+        None => StatusCode::OK,
+    };
+    Layout::of(visitor, &draft.title()).answer(status, draft.render(visitor))
+}
+
+impl<S: Editable> Draft<'_, S> {
+    fn fields(&self) -> impl Iterator<Item = &'static Field<S>> + use<S> {
+        let is_new = self.name.is_none();
+        S::FIELDS.iter().filter(move |it| is_new || !it.is_fixed)
+    }
+
+    /// Takes the submitted input. Returns the new spec unless a field is invalid.
+    fn read(&mut self, form: &Query) -> Option<S> {
+        form.get("version")
+            .unwrap_or_default()
+            .clone_into(&mut self.version);
+        let mut spec = self.base.clone();
+        for field in self.fields() {
+            // Browsers submit line breaks as CRLF, and nothing for a box that is not checked.
+            let text = form
+                .get(field.name)
+                .unwrap_or_default()
+                .replace("\r\n", "\n");
+            if text == (field.read)(&self.base) {
+                continue;
+            }
+            if let Err(error) = (field.write)(&mut spec, text.trim()) {
+                self.errors.insert(field.name, error);
+            }
+            self.edited.insert(field.name, text);
+        }
+        self.errors.is_empty().then_some(spec)
+    }
+
+    fn request(&self) -> String {
+        let kind = S::KIND.path();
+        match self.name {
+            None => target(&["swarmr", "v1", kind, "create"], &[]),
+            Some(name) => {
+                let version = [("version", self.version.as_str())];
+                target(&["swarmr", "v1", kind, name, "update"], &version)
+            }
+        }
+    }
+
+    fn title(&self) -> String {
+        match self.name {
+            Some(name) => format!("Edit {} {name}", S::KIND.noun()),
+            None => format!("Create a {}", S::KIND.noun()),
+        }
+    }
+
+    fn render(&self, visitor: &UiUser) -> Markup {
+        let back = match self.name {
+            Some(name) => path(&[S::KIND.path(), name]),
+            None => path(&[S::KIND.path()]),
+        };
+        html! {
+            @if self.name.is_none() { (naming_hint(visitor)) }
+            form.fields.card method="post" {
+                input type="hidden" name="token" value=(visitor.token);
+                input type="hidden" name="key" value=(visitor.insider.fresh_key());
+                input type="hidden" name="version" value=(self.version);
+                @if let Some(refusal) = &self.refusal { p.refusal role="alert" { (refusal.message) } }
+                @for field in self.fields() { (self.input(field)) }
+                @if let Some(preview) = &self.preview { p role="status" { (preview) } }
+                // The first button is the one that the Enter key presses.
+                div.buttons {
+                    @if S::HAS_PREVIEW { button name="do" value="preview" { "Preview" } }
+                    button.main name="do" value="apply" {
+                        @if self.name.is_some() { "Apply changes" } @else { "Create " (S::KIND.noun()) }
+                    }
+                    a.button href=(back) { "Cancel" }
+                }
+            }
+        }
+    }
+
+    fn input(&self, field: &Field<S>) -> Markup {
+        let (name, error) = (field.name, self.errors.get(field.name));
+        let text = self.edited.get(name).cloned();
+        let text = text.unwrap_or_else(|| (field.read)(&self.base));
+        let (note, invalid) = (format!("{name}-note"), error.map(|_| "true"));
+        html! {
+            div.field {
+                @match field.input {
+                    Input::Flag => {
+                        label {
+                            input type="checkbox" name=(name) value="1" checked[!text.is_empty()]
+                                aria-describedby=(note);
+                            (field.label)
+                        }
+                    }
+                    Input::Lines => {
+                        label for=(name) { (field.label) }
+                        textarea id=(name) name=(name) rows="4" spellcheck="false" aria-invalid=[invalid]
+                            aria-describedby=(note) { "\n" (text) }
+                    }
+                    Input::Line => {
+                        label for=(name) { (field.label) }
+                        input id=(name) name=(name) value=(text) autocomplete="off" autocapitalize="none"
+                            spellcheck="false" aria-invalid=[invalid] aria-describedby=(note);
+                    }
+                }
+                div id=(note) {
+                    @if let Some(error) = error { p.refusal role="alert" { (error) } }
+                    p.hint { (field.hint) }
+                }
+            }
+        }
+    }
+}

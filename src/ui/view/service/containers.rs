@@ -1,0 +1,81 @@
+//! The part of a service's view that shows its containers, with their probes and hooks.
+
+use maud::{Markup, html};
+use swarmr_api_types::format::{familiar_image, size, word};
+use swarmr_spec::ServiceSpec;
+use swarmr_spec::extension::{ContainerRef, ContainerRole, TaskVolume, ValueRef};
+
+use super::settings::{amounts, joined};
+use crate::parts::{Part, facts, short_list};
+
+pub(super) fn part(spec: &ServiceSpec) -> Option<Part> {
+    let extension = spec.swarmr.as_ref().filter(|_| spec.uses_pod_features())?;
+    let body = html! {
+        @if spec.restarts_in_place() { p { "A container that exits is restarted in place, in the same task." } }
+        @for it in spec.containers() { (container(it)) }
+        @if let Some(volumes) = short_list(&extension.task_volumes, task_volume) {
+            h3 { "Task volumes" }
+            (volumes)
+        }
+        @if let Some(group) = extension.fs_group { p { "Volumes belong to group " (group) "." } }
+    };
+    Some(Part::section("containers", "Containers", Some(body)))
+}
+
+fn container(container: ContainerRef<'_>) -> Markup {
+    let (spec, options) = (container.spec, container.options);
+    let variables = options.env_from.iter();
+    let variables = variables.map(|it| format!("{} from {}", it.name, source(&it.from)));
+    let mounts = options.volume_mounts.iter().map(|it| {
+        let access = if it.read_only { " (read-only)" } else { "" };
+        let below = if it.sub_path.is_empty() { "" } else { "/" };
+        format!("{}{below}{} at {}{access}", it.name, it.sub_path, it.target)
+    });
+    let ports = options.ports.iter();
+    let ports = ports.map(|it| format!("{}={}/{}", it.name, it.port, it.protocol));
+    // The other parts of the view show these for the main container.
+    let is_other = container.role != ContainerRole::Main;
+    let resources = container.resources.filter(|_| is_other);
+    let command = [&spec.command[..], &spec.args[..]].concat().join(" ");
+    html! {
+        h3 { (container.name) @if is_other { " (" (word(&container.role)) ")" } }
+        (facts(&[
+            ("Image", html! { (familiar_image(&spec.image)) }),
+            ("Command", html! { (command) }),
+            ("Startup probe", joined(&options.startup_probe)),
+            ("Readiness probe", joined(&options.readiness_probe)),
+            ("Liveness probe", joined(&options.liveness_probe)),
+            ("After start", joined(&options.post_start)),
+            ("Before stop", joined(&options.pre_stop)),
+            ("Environment", joined(spec.env.iter().filter(|_| is_other))),
+            ("Variables", joined(variables)),
+            ("Task volumes", joined(mounts)),
+            ("Named ports", joined(ports)),
+            ("Reservations", html! { @if let Some(it) = resources { (amounts(it.reservations.clone())) } }),
+            ("Limits", html! { @if let Some(it) = resources { (amounts(it.limits.clone())) } }),
+        ]))
+    }
+}
+
+/// Names where a value comes from, never the value.
+fn source(from: &ValueRef) -> String {
+    let key = match from.key.as_str() {
+        "" => String::new(),
+        key => format!("key {key} of "),
+    };
+    let optional = if from.optional { " (optional)" } else { "" };
+    format!("{key}{} {}{optional}", from.kind.word(), from.name)
+}
+
+fn task_volume(volume: &TaskVolume) -> Markup {
+    let files = volume.files.iter();
+    let files = files.map(|it| format!("{} from {}", it.path, source(&it.from)));
+    let limit = volume.size_bytes.and_then(|it| i64::try_from(it).ok());
+    html! {
+        code { (volume.name) } ": "
+        @if !volume.files.is_empty() { (joined(files)) }
+        @else if volume.memory { "scratch space in memory" }
+        @else { "scratch space on disk" }
+        @if let Some(limit) = limit { ", at most " (size(limit)) }
+    }
+}
