@@ -5,6 +5,8 @@
 use serde_json::{Map, Value};
 use swarmr_spec::nullable::is_trivial;
 
+use crate::Denied;
+
 /// Checks each key of an object and collects the reasons for denial. `check` returns `None` for an
 /// unknown key, or else the verdict on its value. An unknown key is removed if it has a zero value
 /// (null, false, 0 or empty), and denied otherwise.
@@ -47,6 +49,33 @@ pub(crate) fn within(
 /// The result of authorizing a value for an operator. The error is the reason why the value
 /// requires the admin role.
 pub(crate) type Verdict = Result<(), String>;
+
+/// The reasons for denying a spec, each with its place.
+#[derive(Default)]
+pub(crate) struct Reasons(Vec<String>);
+
+impl Reasons {
+    pub(crate) fn note(&mut self, place: &str, verdict: Verdict) {
+        if let Err(why) = verdict {
+            self.0.push(format!("{place}: {why}"));
+        }
+    }
+
+    /// Adds the reasons for a part of the spec.
+    pub(crate) fn nest(&mut self, part: &str, reasons: Self) {
+        for why in reasons.0 {
+            self.note(part, Err(why));
+        }
+    }
+
+    /// Returns one denial with all the reasons, or `Ok` if there are none.
+    pub(crate) fn into_result(self) -> Result<(), Denied> {
+        match self.0.is_empty() {
+            true => Ok(()),
+            false => Err(Denied::unless_admin(self.0.join("; "))),
+        }
+    }
+}
 
 /// Denies anything but a zero value.
 pub(crate) fn unless_trivial(value: &Value, why: &str) -> Verdict {

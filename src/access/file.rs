@@ -11,21 +11,30 @@ impl Policy<'_> {
     /// Authorizes changing a secret, or using it in a route.
     pub(crate) fn secret(&self, name: &str) -> Result<(), Denied> {
         if let Some(webhook) = self.state.webhooks_using(name).first() {
-            let why = format!("it is used by webhook {}", webhook.name);
+            let why = match self.namespaces {
+                Some(_) => "it is used by a webhook".to_owned(),
+                None => format!("it is used by webhook {}", webhook.name),
+            };
             return Err(Denied::unless_admin(why));
         }
         self.file_users(&self.state.secret_users(name), self.state.uses_secret(name))
     }
 
+    /// Authorizes changing a config.
+    pub(crate) fn config(&self, name: &str) -> Result<(), Denied> {
+        self.file_users(&self.state.config_users(name), self.state.uses_config(name))
+    }
+
     /// Authorizes a change to a secret or config. The operator must be allowed to create every spec
     /// that `uses` any version of the file, including rollback targets. Otherwise it could replace a
     /// script that runs as root on the node.
-    pub(crate) fn file_users(
+    fn file_users(
         &self,
         services: &[&Arc<Service>],
         uses: impl Fn(&ServiceSpec) -> bool,
     ) -> Result<(), Denied> {
         services.iter().try_for_each(|service| {
+            self.visible("service", service.name())?;
             let mut specs = service.all_specs().filter(|spec| uses(spec));
             let mut checked = specs.try_for_each(|spec| self.service(spec));
             // A new version of the file updates the service.

@@ -139,15 +139,19 @@ fn is_harmless(key: &str) -> bool {
 /// Checks the capabilities that are added to a container's defaults.
 pub(crate) fn capabilities(added: &[String]) -> Verdict {
     all(added, |name| {
-        let upper = name.to_ascii_uppercase();
-        let known = upper.strip_prefix("CAP_").unwrap_or(&upper);
-        match CAPABILITIES.contains(&known) {
+        match CAPABILITIES.contains(&capability_name(name).as_str()) {
             true => Ok(()),
             false => Err(format!(
                 "capability {name} grants privileged access to the node"
             )),
         }
     })
+}
+
+/// Returns a capability's name in upper case, without the prefix `CAP_`.
+pub(crate) fn capability_name(written: &str) -> String {
+    let upper = written.to_ascii_uppercase();
+    upper.strip_prefix("CAP_").unwrap_or(&upper).to_owned()
 }
 
 fn security_options(options: &[String]) -> Verdict {

@@ -44,8 +44,8 @@ impl Policy<'_> {
 
 fn images(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
     let init = spec.swarmr.iter().flat_map(|it| &it.init_containers);
-    let main = spec.task_template.container_spec.image.as_str();
-    init.map(|it| it.image.as_str()).chain([main])
+    let others = spec.containers().map(|it| it.spec.image.as_str());
+    init.map(|it| it.image.as_str()).chain(others)
 }
 
 /// Returns whether `reference` is the tag of the image `used`, its digest or a prefix of its digest.

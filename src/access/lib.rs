@@ -4,6 +4,9 @@
 //! request's content and target are checked too, because they could give control of a node:
 //! operations on the state in [`proposal`], and requests for an engine in [`Policy`]. The rule is
 //! that an operator must be allowed to create the object, both as it is and as it will be.
+//!
+//! A caller's roles can be limited to namespaces. It may then make only the requests that are
+//! [namespace-aware](is_namespace_aware), and its operations pass [`namespaced_proposal`].
 
 mod allow_list;
 mod container;
@@ -12,6 +15,7 @@ mod host_config;
 mod image;
 mod logging;
 mod mount;
+mod namespace;
 mod node_update;
 pub mod nodes;
 mod policy;
@@ -27,8 +31,9 @@ pub use container::{
     exec, new_container, new_volume, present_container, process_list, query, volume_names,
 };
 pub use image::import_source;
+pub use namespace::{conceal, conceal_rejection, delegate, dry_run, is_namespace_aware};
 pub use policy::Policy;
-pub use proposal::proposal;
+pub use proposal::{namespaced_proposal, proposal};
 pub use service::service;
 pub use table::{BodyCheck, Rule, rule, rules};
 
@@ -50,20 +55,20 @@ impl Denied {
         }
     }
 
+    /// Returns the denial of something that no role in a namespace permits.
+    pub fn outside_namespaces(needs: ClientRole, what: &str) -> Self {
+        Self {
+            needs,
+            why: format!("{what} takes a role in the whole cluster"),
+        }
+    }
+
     /// Prefixes the reason with the object that it concerns.
     #[must_use]
     pub fn about(self, object: impl std::fmt::Display) -> Self {
         Self {
             why: format!("{object}: {}", self.why),
             ..self
-        }
-    }
-
-    /// Returns one denial with all the reasons, or `Ok` if there are none.
-    fn for_all(reasons: &[String]) -> Result<(), Self> {
-        match reasons {
-            [] => Ok(()),
-            reasons => Err(Self::unless_admin(reasons.join("; "))),
         }
     }
 }

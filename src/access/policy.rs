@@ -2,6 +2,7 @@
 
 use std::cell::OnceCell;
 
+use swarmr_spec::namespace::NamespaceRoles;
 use swarmr_state::State;
 
 use crate::volume::HostVolume;
@@ -10,6 +11,8 @@ use crate::volume::HostVolume;
 #[derive(Debug)]
 pub struct Policy<'a> {
     pub(crate) state: &'a State,
+    /// The caller's roles, if they are limited to namespaces.
+    pub(crate) namespaces: Option<&'a NamespaceRoles>,
     /// The host paths that operators may mount.
     pub(crate) mounts: &'a [String],
     pub(crate) log_destinations: &'a [String],
@@ -32,9 +35,25 @@ impl<'a> Policy<'a> {
     pub const fn without_allow_lists(state: &'a State) -> Self {
         Self {
             state,
+            namespaces: None,
             mounts: &[],
             log_destinations: &[],
             host_volumes: OnceCell::new(),
+        }
+    }
+
+    /// Limits the policy to a caller's namespaces, if it has any. The state must be the whole
+    /// cluster's. No host path is allowed then, because all namespaces would share it.
+    #[must_use]
+    pub fn limited_to(self, namespaces: Option<&'a NamespaceRoles>) -> Self {
+        match namespaces {
+            Some(_) => Self {
+                namespaces,
+                mounts: &[],
+                host_volumes: OnceCell::new(),
+                ..self
+            },
+            None => self,
         }
     }
 }

@@ -3,7 +3,11 @@
 use std::sync::Arc;
 
 use swarmr_spec::ServiceSpec;
+use swarmr_spec::namespace::NamespaceRoles;
+use swarmr_spec::network::NetworkSpec;
 use swarmr_spec::remote::ClientRole;
+use swarmr_spec::selector::SelectorServiceSpec;
+use swarmr_spec::service::Labels;
 use swarmr_state::command::{ServiceAction, ServiceChange};
 use swarmr_state::{AnyNetwork, Op, State};
 
@@ -23,6 +27,15 @@ pub fn proposal(role: ClientRole, op: &Op, state: &State) -> Result<(), Denied> 
             needs: ClientRole::Operator,
             why: "it changes the cluster".to_owned(),
         }),
+    }
+}
+
+/// Like [`proposal`], for a client whose roles are limited to namespaces. `state` must be the whole
+/// cluster's.
+pub fn namespaced_proposal(roles: &NamespaceRoles, op: &Op, state: &State) -> Result<(), Denied> {
+    match roles.0.values().any(|role| *role >= ClientRole::Operator) && !is_internal(op) {
+        true => of_operator(op, &Policy::new(state).limited_to(Some(roles))),
+        false => proposal(ClientRole::Viewer, op, state),
     }
 }
 
@@ -51,8 +64,7 @@ fn of_operator(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
         checked.map_err(|it| it.about("the spec to roll back to is reserved for admins"))
     };
     let is_local = |id| matches!(state.any_network(id), Some(AnyNetwork::Local(_)));
-    policy.added_routes(op)?;
-    match op {
+    let result = match op {
         Op::CreateService { spec, .. } => policy.service(spec),
         Op::UpdateService { id, change, .. } => {
             affected_services()?;
@@ -85,28 +97,50 @@ fn of_operator(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
             affected_services()
                 .map_err(|it| it.about(format_args!("volume {name} affects a service")))
         }
-        Op::CreateNetwork { .. } | Op::CreateConfig { .. } => Ok(()),
-        Op::UpdateConfig { .. } | Op::RenewConfig { .. } | Op::RemoveConfig { .. } => {
-            let files = state.affected_configs(op);
-            let uses = |spec: &ServiceSpec| spec.task_template.container_spec.refers_to(&files);
-            policy.file_users(&state.affected_services(op), uses)
+        Op::CreateConfig { .. }
+        | Op::UpdateConfig { .. }
+        | Op::RenewConfig { .. }
+        | Op::RemoveConfig { .. } => {
+            own_file(op, policy)?;
+            let name = state.affected_config(op);
+            name.map_or(Ok(()), |name| policy.config(name))
         }
         Op::CreateSecret { .. }
         | Op::UpdateSecret { .. }
         | Op::RenewSecret { .. }
         | Op::RemoveSecret { .. } => {
+            own_file(op, policy)?;
             let name = state.affected_secret(op);
             name.map_or(Ok(()), |name| policy.secret(name))
         }
-        Op::UpdateNode { id, spec, .. } => state.node(*id).map_or(Ok(()), |node| {
-            node_update(node, spec, state).map_err(Denied::unless_admin)
+        Op::WriteSelectorService { spec, .. } => {
+            selector_service(spec, policy)?;
+            existing_selector_service(&spec.name, policy)
+        }
+        Op::RemoveSelectorService { name } => existing_selector_service(name, policy),
+        // A policy selects only tasks of its own namespace, and its peers grant nothing there.
+        Op::WriteNetworkPolicy { spec, .. } => {
+            labelled("network policy", (&spec.name, &spec.labels), policy)
+        }
+        Op::RemoveNetworkPolicy { name } => policy.own("network policy", name).map(drop),
+        Op::UpdateNode { id, spec, .. } => {
+            policy.cluster_wide("changing a node")?;
+            state.node(*id).map_or(Ok(()), |node| {
+                node_update(node, spec, state).map_err(Denied::unless_admin)
+            })
+        }
+        Op::CreateNetwork { spec, .. } => network(spec, policy),
+        Op::RemoveNetwork { id } if !is_local(*id) => state.network(*id).map_or(Ok(()), |it| {
+            policy.own("network", it.name())?;
+            ingress(&it.spec, policy)
         }),
-        Op::RemoveNetwork { id } if !is_local(*id) => Ok(()),
         Op::CreateLocalNetwork { .. } | Op::RemoveNetwork { .. } => Err(Denied::unless_admin(
             "a node-local network connects containers to the networks of the hosts",
         )),
         Op::Conditional { op, .. } => of_operator(op, policy),
         Op::InitCluster(_)
+        | Op::WriteNamespace { .. }
+        | Op::RemoveNamespace { .. }
         | Op::ReserveAttachment { .. }
         | Op::ChangeAttachments { .. }
         | Op::UpdateCluster { .. }
@@ -149,7 +183,71 @@ fn of_operator(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
         | Op::NoteDeliveries(_) => Err(Denied::unless_admin(
             "it changes the cluster's configuration",
         )),
+    };
+    // Routes come last, because their reasons describe the users of the secrets that they name.
+    result.and_then(|()| policy.added_routes(op))
+}
+
+/// Checks the namespace of an object that refers to nothing but its stack.
+fn labelled(
+    kind: &str,
+    (name, labels): (&str, &Labels),
+    policy: &Policy<'_>,
+) -> Result<(), Denied> {
+    let references = policy.own(kind, name)?;
+    references.map_or(Ok(()), |it| it.labels(labels))
+}
+
+/// Checks the namespace of a secret or config, as it is and as it will be.
+fn own_file(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
+    let state = policy.state;
+    let (kind, stored) = match op {
+        Op::CreateConfig { spec, .. } => {
+            return labelled("config", (&spec.name, &spec.labels), policy);
+        }
+        Op::CreateSecret { spec, .. } => {
+            return labelled("secret", (&spec.name, &spec.labels), policy);
+        }
+        Op::UpdateConfig { .. } | Op::RenewConfig { .. } | Op::RemoveConfig { .. } => {
+            ("config", state.affected_config(op))
+        }
+        _ => ("secret", state.affected_secret(op)),
+    };
+    let labels = match op {
+        Op::UpdateConfig { spec, .. } | Op::RenewConfig { spec, .. } => &spec.labels,
+        Op::UpdateSecret { spec, .. } | Op::RenewSecret { spec, .. } => &spec.labels,
+        _ => &Labels::new(),
+    };
+    // `apply` rejects a change of the name.
+    stored.map_or(Ok(()), |name| labelled(kind, (name, labels), policy))
+}
+
+fn network(spec: &NetworkSpec, policy: &Policy<'_>) -> Result<(), Denied> {
+    labelled("network", (&spec.name, &spec.labels), policy)?;
+    ingress(spec, policy)
+}
+
+fn ingress(spec: &NetworkSpec, policy: &Policy<'_>) -> Result<(), Denied> {
+    match spec.ingress {
+        true => policy.cluster_wide("changing the ingress network"),
+        false => Ok(()),
     }
+}
+
+fn selector_service(spec: &SelectorServiceSpec, policy: &Policy<'_>) -> Result<(), Denied> {
+    let references = policy.own("selector service", &spec.name)?;
+    references.map_or(Ok(()), |it| it.selector_service(spec))
+}
+
+fn existing_selector_service(name: &str, policy: &Policy<'_>) -> Result<(), Denied> {
+    policy.own("selector service", name)?;
+    let stored = policy.state.selector_service(name);
+    let checked = stored.map_or(Ok(()), |it| selector_service(&it.spec, policy));
+    checked.map_err(|it| {
+        it.about(format_args!(
+            "selector service {name} is reserved for admins"
+        ))
+    })
 }
 
 #[cfg(test)]

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 use serde_json::Value;
-use swarmr_spec::extension::Extension;
+use swarmr_spec::extension::{ContainerOptions, Extension, TaskContainer};
 use swarmr_spec::volume_name::NamePattern;
 use swarmr_spec::{ContainerSpec, ServiceSpec, TaskSpec};
 use swarmr_state::objects::service::Rollout;
 use swarmr_state::{Job, Service};
 
-use crate::allow_list::{Verdict, unless_trivial};
+use crate::allow_list::{Reasons, Verdict, unless_trivial};
 use crate::host_config::{capabilities, gpus, host_config, network};
 use crate::logging::{log_driver, log_options};
 use crate::mount::mount;
@@ -26,13 +26,18 @@ pub fn service(spec: &ServiceSpec, allowed: &[String]) -> Result<(), Denied> {
 impl Policy<'_> {
     /// Checks that an operator may create a service with this spec.
     pub fn service(&self, spec: &ServiceSpec) -> Result<(), Denied> {
-        Denied::for_all(&reasons(spec, self).0)
+        // References come first, because the other reasons can describe the volumes that they name.
+        let references = self.own("service", &spec.name)?;
+        references.map_or(Ok(()), |it| it.service(spec))?;
+        reasons(spec, self).into_result()
     }
 
     /// Checks that an operator may act on an existing service and its tasks. It must be allowed to
     /// create every spec that the service runs, or may run without a further request.
     pub fn existing_service(&self, service: &Service) -> Result<(), Denied> {
         let name = service.name();
+        self.visible("service", name)?;
+        self.own("service", name)?;
         self.service(&service.spec)
             .map_err(|it| it.about(format_args!("service {name} is reserved for admins")))?;
         let tasks = self.state.tasks_of(service.id).filter(|it| !it.has_ended());
@@ -80,17 +85,6 @@ fn reasons(spec: &ServiceSpec, policy: &Policy<'_>) -> Reasons {
         reasons.note("Mounts", policy.mount_volume(&NamePattern::of(mount, spec)));
     }
     reasons
-}
-
-#[derive(Default)]
-struct Reasons(Vec<String>);
-
-impl Reasons {
-    fn note(&mut self, place: &str, verdict: Verdict) {
-        if let Err(why) = verdict {
-            self.0.push(format!("{place}: {why}"));
-        }
-    }
 }
 
 fn task(spec: &TaskSpec, policy: &Policy<'_>, reasons: &mut Reasons) {
@@ -165,6 +159,8 @@ fn extension(own: &Extension, policy: &Policy<'_>, reasons: &mut Reasons) {
         devices,
         device_requests,
         host_config: host,
+        container: options,
+        containers,
         other,
         affinities: _,
         anti_affinities: _,
@@ -186,7 +182,23 @@ fn extension(own: &Extension, policy: &Policy<'_>, reasons: &mut Reasons) {
         autoscale: _,
         // Whether a route is allowed depends on other services; see `Policy::added_routes`.
         routes: _,
+        // The node keeps these in directories of the task's own.
+        task_volumes: _,
+        fs_group: _,
+        ordered: _,
+        disruption_budget: _,
+        tolerations: _,
+        // Only namespaces limit priorities.
+        priority: _,
+        preempt: _,
     } = own;
+    if let Some(options) = options {
+        container_options(options, reasons);
+    }
+    for other in containers {
+        let place = format!("container {}", other.name);
+        reasons.nest(&place, task_container(other, policy));
+    }
     reasons.note(
         "Devices",
         unless_trivial(&to_json(devices), "it grants access to host devices"),
@@ -197,8 +209,48 @@ fn extension(own: &Extension, policy: &Policy<'_>, reasons: &mut Reasons) {
     if let Some(host) = host {
         reasons.note("HostConfig", host_config(&mut to_json(host), policy));
     }
-    let unknown = unless_trivial(&to_json(other), "not on the allow list");
-    reasons.note("Swarmr", unknown);
+    reasons.note("Swarmr", unknown(other));
+}
+
+fn task_container(own: &TaskContainer, policy: &Policy<'_>) -> Reasons {
+    let TaskContainer {
+        container_spec,
+        host_config: host,
+        options,
+        other,
+        name: _,
+        role: _,
+        resources: _,
+    } = own;
+    let mut reasons = Reasons::default();
+    container(container_spec, policy.mounts, &mut reasons);
+    container_options(options, &mut reasons);
+    if let Some(host) = host {
+        reasons.note("HostConfig", host_config(&mut to_json(host), policy));
+    }
+    reasons.note("Containers", unknown(other));
+    reasons
+}
+
+fn container_options(options: &ContainerOptions, reasons: &mut Reasons) {
+    let ContainerOptions {
+        other,
+        name: _,
+        // Probes and hooks run in the container with its privileges, or call the task's own address.
+        startup_probe: _,
+        readiness_probe: _,
+        liveness_probe: _,
+        post_start: _,
+        pre_stop: _,
+        env_from: _,
+        volume_mounts: _,
+        ports: _,
+    } = options;
+    reasons.note("Options", unknown(other));
+}
+
+fn unknown(keys: &impl Serialize) -> Verdict {
+    unless_trivial(&to_json(keys), "not on the allow list")
 }
 
 /// Serializes a value as the API does. A serialization error becomes a string, which the checks

@@ -109,6 +109,22 @@ const TABLE: &[Rule] = &[
     ("GET",    "/swarmr/v1/routes",                  Viewer,   Nothing),
     ("GET",    "/swarmr/v1/routes/ca",               Viewer,   Nothing),
 
+    ("GET",    "/swarmr/v1/namespaces",                   Viewer,   Nothing),
+    ("GET",    "/swarmr/v1/namespaces/{}",                Viewer,   Nothing),
+    ("POST",   "/swarmr/v1/namespaces/create",            Admin,    Nothing),
+    ("POST",   "/swarmr/v1/namespaces/{}/update",         Admin,    Nothing),
+    ("DELETE", "/swarmr/v1/namespaces/{}",                Admin,    Nothing),
+    ("GET",    "/swarmr/v1/selector-services",            Viewer,   Nothing),
+    ("GET",    "/swarmr/v1/selector-services/{}",         Viewer,   Nothing),
+    ("POST",   "/swarmr/v1/selector-services/create",     Operator, Proposal),
+    ("POST",   "/swarmr/v1/selector-services/{}/update",  Operator, Proposal),
+    ("DELETE", "/swarmr/v1/selector-services/{}",         Operator, Proposal),
+    ("GET",    "/swarmr/v1/network-policies",             Viewer,   Nothing),
+    ("GET",    "/swarmr/v1/network-policies/{}",          Viewer,   Nothing),
+    ("POST",   "/swarmr/v1/network-policies/create",      Operator, Proposal),
+    ("POST",   "/swarmr/v1/network-policies/{}/update",   Operator, Proposal),
+    ("DELETE", "/swarmr/v1/network-policies/{}",          Operator, Proposal),
+
     // The handlers additionally require the admin role for changes to the local engine's own
     // networks.
     ("GET",    "/networks",                          Viewer,   Nothing),

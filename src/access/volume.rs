@@ -9,6 +9,7 @@ use swarmr_spec::volume::host_path;
 use swarmr_spec::volume_name::NamePattern;
 
 use crate::allow_list::Verdict;
+use crate::namespace::is_anonymous_volume;
 use crate::{Denied, Policy};
 
 /// A volume that exposes a host path that operators may not mount.
@@ -25,7 +26,7 @@ impl<'a> Policy<'a> {
     pub(crate) fn mount_volume(&self, name: &NamePattern) -> Verdict {
         let mut volumes = self.host_volumes.get_or_init(|| self.collect()).iter();
         match volumes.find(|volume| volume.pattern.overlaps(name)) {
-            Some(volume) => Err(exposes(volume.name, &volume.path)),
+            Some(volume) => Err(self.exposes(volume.name, &volume.path)),
             None => Ok(()),
         }
     }
@@ -64,13 +65,17 @@ impl<'a> Policy<'a> {
         let text = |key: &str| shown[key].as_str().unwrap_or_default();
         let options = serde_json::from_value(shown["Options"].clone()).unwrap_or_default();
         match host_path(text("Driver"), &options).filter(|path| !self.may_mount(path)) {
-            Some(path) => Err(Denied::unless_admin(exposes(text("Name"), path))),
+            Some(path) => Err(Denied::unless_admin(self.exposes(text("Name"), path))),
             None => Ok(()),
         }
     }
 
     /// Authorizes reading a volume.
     pub(crate) fn read_volume(&self, name: &str) -> Result<(), Denied> {
+        self.own("volume", name)?;
+        if is_anonymous_volume(name) {
+            self.cluster_wide("access to an anonymous volume")?;
+        }
         self.mount_volume(&NamePattern::Exact(name.to_owned()))
             .map_err(Denied::unless_admin)
     }
@@ -107,11 +112,15 @@ impl<'a> Policy<'a> {
             }
         })
     }
-}
 
-fn exposes(name: &str, path: &str) -> String {
-    format!(
-        "volume {name} binds the host path {path} (an admin can allow it with swarmr update \
-         --operator-mount)"
-    )
+    fn exposes(&self, name: &str, path: &str) -> String {
+        match self.namespaces {
+            // The volume's template can be that of a service in another namespace.
+            Some(_) => "the volume binds a host path".to_owned(),
+            None => format!(
+                "volume {name} binds the host path {path} (an admin can allow it with swarmr \
+                 update --operator-mount)"
+            ),
+        }
+    }
 }

@@ -5,11 +5,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_protocol::session::shortened;
-use swarmr_spec::NodeId;
+use swarmr_spec::extension::ContainerRole;
+use swarmr_spec::{NodeId, ServiceSpec};
 use swarmr_state::State;
 use swarmr_state::command::TaskReport;
 use swarmr_state::encoding::codec;
 use swarmr_state::objects::node::NodeDescription;
+use swarmr_state::objects::task::TaskDetail;
 use swarmr_state::objects::tunnel::TunnelKey;
 
 /// Maximum encoded size of a node's description, excluding its volume list. A node with hundreds of
@@ -29,7 +31,29 @@ pub fn own_reports(state: &State, node: NodeId, reported: Vec<TaskReport>) -> Ve
     };
     let own = reported.into_iter().filter(is_own);
     let newest: BTreeMap<_, _> = own.map(|report| (report.task, report)).collect();
-    newest.into_values().map(shortened).collect()
+    let bounded = |mut report: TaskReport| {
+        let spec = state.task(report.task).and_then(|task| state.spec_of(task));
+        let detail = report.container.as_mut().and_then(|it| it.detail.as_mut());
+        if let Some(detail) = detail {
+            keep_own_containers(detail, spec.map(AsRef::as_ref));
+        }
+        shortened(report)
+    };
+    newest.into_values().map(bounded).collect()
+}
+
+/// Keeps one report for each container of the task's spec, and drops the rest.
+fn keep_own_containers(detail: &mut TaskDetail, spec: Option<&ServiceSpec>) {
+    let containers = spec.into_iter().flat_map(|spec| spec.containers());
+    let mut unreported: Vec<_> = containers.map(|it| (it.name, it.role)).collect();
+    let own = spec.and_then(|spec| spec.swarmr.as_ref());
+    let inheriting = own.into_iter().flat_map(|own| &own.init_containers);
+    unreported.extend(inheriting.map(|it| (it.name.as_str(), ContainerRole::Init)));
+    detail.containers.retain(|container| {
+        let wanted = (container.name.as_str(), container.role);
+        let place = unreported.iter().position(|it| *it == wanted);
+        place.map(|place| unreported.swap_remove(place)).is_some()
+    });
 }
 
 /// Validates a node's description. Removes any tunnel key that another node already uses, because a
@@ -74,11 +98,15 @@ pub fn own_address(reported: String) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use swarmr_protocol::session::REPORT_TEXT_BYTES_MAX;
-    use swarmr_spec::{Role, ServiceId, ServiceSpec, TaskId, Timestamp};
+    use swarmr_spec::{Role, ServiceId, TaskId, Timestamp};
     use swarmr_state::command::{NewTask, NodeObservation};
     use swarmr_state::encoding::rare::DefaultBox;
+    use swarmr_state::objects::container::ContainerId;
     use swarmr_state::objects::node::NodeState;
-    use swarmr_state::objects::task::{ContainerStatus, DesiredState, Slot, TaskState};
+    use swarmr_state::objects::task::{
+        ContainerPhase, ContainerReport, ContainerStatus, DesiredState, PreviousContainer, Slot,
+        TaskState,
+    };
     use swarmr_state::objects::tunnel::TunnelEnd;
     use swarmr_state::testing::{add_node, begun_by};
     use swarmr_state::{Change, Command, Op, Reply};
@@ -175,6 +203,7 @@ mod tests {
                 exit_code: 1,
                 takes_ipv6: false,
                 open_ports: Vec::new(),
+                detail: None,
             }),
         }
     }
@@ -196,6 +225,43 @@ mod tests {
         assert_eq!(report.task, task(2));
         assert_eq!(report.err, long[..REPORT_TEXT_BYTES_MAX]);
         assert_eq!(report.container, None);
+    }
+
+    #[test]
+    fn details_are_limited_to_the_containers_of_the_spec() {
+        let long = "é".repeat(REPORT_TEXT_BYTES_MAX);
+        let container = |name: &str| ContainerReport {
+            name: name.to_owned(),
+            role: ContainerRole::Main,
+            id: "c1".into(),
+            phase: ContainerPhase::Running,
+            ready: true,
+            reason: long.clone(),
+            restarts: 1,
+            started_at: None,
+            exit_code: None,
+            previous: Some(PreviousContainer {
+                id: long.as_str().into(),
+                exit_code: 1,
+                reason: String::new(),
+                finished_at: Timestamp(1_500),
+            }),
+        };
+        let mut reported = report(2, 2, "c1");
+        reported.container.as_mut().unwrap().detail = Some(Box::new(TaskDetail {
+            sequence: 1,
+            ready: false,
+            reason: long.clone(),
+            containers: ["invented", "main", "main"].map(container).into(),
+        }));
+        let taken = own_reports(&state(), node(2), vec![reported]);
+        let detail = taken[0].container.clone().unwrap().detail.unwrap();
+        let [main] = detail.containers.as_slice() else {
+            panic!("{detail:?}");
+        };
+        assert_eq!(main.name, "main");
+        assert_eq!(main.previous.as_ref().unwrap().id, ContainerId::default());
+        assert!(detail.reason.len().max(main.reason.len()) <= 512);
     }
 
     #[test]

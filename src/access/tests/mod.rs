@@ -2,14 +2,19 @@
 
 mod conditions;
 mod images;
+mod namespaces;
 mod nodes;
+mod pods;
 mod routes;
 mod services;
 mod volumes;
 
 use serde_json::{Value, json};
 use swarmr_spec::remote::ClientRole;
-use swarmr_spec::{ConfigId, ConfigSpec, NodeId, Role, ServiceId, ServiceSpec, Timestamp};
+use swarmr_spec::secret::SecretPayload;
+use swarmr_spec::{
+    ConfigId, ConfigSpec, NodeId, Role, SecretId, SecretSpec, ServiceId, ServiceSpec, Timestamp,
+};
 use swarmr_state::command::{NodeObservation, ServiceAction, ServiceChange};
 use swarmr_state::objects::node::NodeState;
 use swarmr_state::objects::service::{Rollout, RolloutState};
@@ -174,6 +179,17 @@ fn script() -> Box<ConfigSpec> {
         name: "run".to_owned(),
         ..ConfigSpec::default()
     })
+}
+
+fn create_secret(name: &str) -> Op {
+    Op::CreateSecret {
+        id: SecretId::from_bits(1),
+        spec: Box::new(SecretSpec {
+            name: name.to_owned(),
+            data: SecretPayload::new("x"),
+            ..SecretSpec::default()
+        }),
+    }
 }
 
 fn create_script() -> Op {

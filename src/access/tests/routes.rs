@@ -1,7 +1,5 @@
 //! Routes, the secrets that they use, and users.
 
-use swarmr_spec::secret::SecretPayload;
-use swarmr_spec::{SecretId, SecretSpec};
 use swarmr_state::Session;
 use swarmr_state::objects::rejected::Kind;
 use swarmr_state::objects::routing::CertificateChange;
@@ -162,11 +160,13 @@ fn users_are_for_admins_and_sessions_and_certificates_for_no_client() {
     };
     for op in [
         Op::CreateUser {
+            namespaces: swarmr_spec::namespace::NamespaceRoles::default(),
             name: name(),
             role: ClientRole::Viewer,
             password_hash: SecretPayload::default(),
         },
         Op::UpdateUser {
+            namespaces: None,
             name: name(),
             role: None,
             password_hash: None,

@@ -1,0 +1,184 @@
+//! Checks that a spec stays within its namespace.
+
+use swarmr_spec::ServiceSpec;
+use swarmr_spec::container::Mount;
+use swarmr_spec::file::FileId;
+use swarmr_spec::namespace::DEFAULT;
+use swarmr_spec::selector::SelectorServiceSpec;
+use swarmr_spec::service::{Labels, STACK_LABEL};
+use swarmr_spec::volume_name::NamePattern;
+use swarmr_state::{AnyNetwork, State};
+
+use crate::Denied;
+use crate::allow_list::{Reasons, Verdict};
+use crate::host_config::capability_name;
+
+/// The checks for an object of one namespace. A verdict on a name does not depend on whether an
+/// object has that name, so it reveals nothing about other namespaces.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct References<'a> {
+    state: &'a State,
+    namespace: &'a str,
+}
+
+impl<'a> References<'a> {
+    pub(super) const fn new(state: &'a State, namespace: &'a str) -> Self {
+        Self { state, namespace }
+    }
+
+    pub(crate) fn service(self, spec: &ServiceSpec) -> Result<(), Denied> {
+        let mut reasons = Reasons::default();
+        reasons.note("Labels", self.stack(&spec.labels));
+        for container in spec.containers() {
+            reasons.note("ContainerSpec.Labels", self.stack(&container.spec.labels));
+            reasons.note("CapabilityAdd", raw_sockets(&container.spec.capability_add));
+        }
+        for file in spec.files() {
+            let stored = match file.id {
+                FileId::Secret(id) => self.state.secret(id).map(|it| &it.spec.name),
+                FileId::Config(id) => self.state.config(id).map(|it| &it.spec.name),
+            };
+            let is_inside = self.contains(&file.name) && stored.is_none_or(|it| self.contains(it));
+            let verdict = self.verdict(is_inside, file.kind.word(), &file.name);
+            reasons.note("ContainerSpec", verdict);
+        }
+        for value in spec.value_refs() {
+            reasons.note("Swarmr", self.named(value.kind.word(), &value.name));
+        }
+        for mount in spec.named_volumes() {
+            reasons.note("Mounts", self.volume(mount, spec));
+        }
+        for attachment in spec.networks().iter().filter(|it| it.target != "none") {
+            reasons.note("Networks", self.network(&attachment.target));
+        }
+        for dependency in spec.swarmr.iter().flat_map(|it| &it.depends_on) {
+            reasons.note("DependsOn", self.named("service", &dependency.service));
+        }
+        for route in spec.routes() {
+            for name in route.secrets() {
+                reasons.note("Routes", self.named("secret", name));
+            }
+        }
+        reasons.note("Priority", self.priority(spec.priority()));
+        reasons.into_result()
+    }
+
+    pub(crate) fn selector_service(self, spec: &SelectorServiceSpec) -> Result<(), Denied> {
+        let mut reasons = Reasons::default();
+        reasons.note("Labels", self.stack(&spec.labels));
+        reasons.note("Network", self.network(&spec.network));
+        reasons.into_result()
+    }
+
+    /// Checks the labels of an object that refers to nothing else.
+    pub(crate) fn labels(self, labels: &Labels) -> Result<(), Denied> {
+        let verdict = self.stack(labels);
+        verdict.map_err(|why| Denied::unless_admin(why).about("Labels"))
+    }
+
+    fn contains(self, name: &str) -> bool {
+        self.state.namespace_of(name) == self.namespace
+    }
+
+    fn verdict(self, is_inside: bool, kind: &str, name: &str) -> Verdict {
+        match is_inside {
+            true => Ok(()),
+            false => Err(format!(
+                "{kind} {name} is not in namespace {}",
+                self.namespace
+            )),
+        }
+    }
+
+    fn named(self, kind: &str, name: &str) -> Verdict {
+        self.verdict(self.contains(name), kind, name)
+    }
+
+    /// With the label of another namespace's stack, an object would be listed, updated and removed
+    /// with that stack.
+    fn stack(self, labels: &Labels) -> Verdict {
+        labels.get(STACK_LABEL).map_or(Ok(()), |stack| {
+            self.verdict(self.contains(&format!("{stack}_")), "stack", stack)
+        })
+    }
+
+    /// Checks every name that a mount's source can expand to.
+    fn volume(self, mount: &Mount, spec: &ServiceSpec) -> Verdict {
+        let source = &mount.source;
+        let prefix = match NamePattern::of(mount, spec) {
+            NamePattern::Exact(name) => {
+                let is_inside = self.contains(&name) && !is_anonymous_volume(&name);
+                return self.verdict(is_inside, "volume", source);
+            }
+            NamePattern::Between { prefix, .. } => prefix,
+        };
+        // The first underscore ends a namespace's name, and none has a dot.
+        let is_decided = prefix.contains(['_', '.'])
+            || (self.namespace == DEFAULT && expands_without_underscore(source, spec));
+        match is_decided {
+            true => self.verdict(self.contains(&prefix), "volume", source),
+            false => Err(format!(
+                "volume {source} could expand to a name outside namespace {}; start it with fixed \
+                 text that has an underscore",
+                self.namespace
+            )),
+        }
+    }
+
+    /// Allows the overlays of the namespace and those that are shared with it. `target` is an ID
+    /// unless it is one of the nodes' own networks.
+    fn network(self, target: &str) -> Verdict {
+        let is_shared = |name: &str| {
+            let namespace = self.state.namespace(self.namespace);
+            namespace.is_some_and(|it| it.spec.shared_networks.iter().any(|it| it == name))
+        };
+        let found = target.parse().ok();
+        match found.and_then(|id| self.state.any_network(id)) {
+            Some(AnyNetwork::Overlay(it))
+                if !it.spec.ingress && (self.contains(it.name()) || is_shared(it.name())) =>
+            {
+                Ok(())
+            }
+            _ => Err(format!(
+                "network {target} is neither an overlay of namespace {0} nor shared with it (an \
+                 admin can share one with swarmr namespace update {0} --shared-network)",
+                self.namespace
+            )),
+        }
+    }
+
+    fn priority(self, priority: i32) -> Verdict {
+        let namespace = self.state.namespace(self.namespace);
+        match namespace.map_or(0, |it| it.spec.max_priority()) {
+            highest if priority > highest => Err(format!(
+                "{priority} is above {highest}, the highest priority in namespace {0} (an admin can \
+                 raise it with swarmr namespace update {0} --max-priority)",
+                self.namespace
+            )),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn raw_sockets(added: &[String]) -> Verdict {
+    match added.iter().any(|it| capability_name(it) == "NET_RAW") {
+        true => Err("capability NET_RAW lets a task forge its source address".to_owned()),
+        false => Ok(()),
+    }
+}
+
+/// Returns whether a name has the form that engines generate. Such a volume has no prefix, although
+/// it can belong to a task of any namespace.
+pub(crate) fn is_anonymous_volume(name: &str) -> bool {
+    name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+/// Returns whether no expansion of a template has an underscore, and so a namespace's prefix.
+fn expands_without_underscore(template: &str, spec: &ServiceSpec) -> bool {
+    let is_plain = |rest: &str| match rest.split_once("}}").map(|(action, _)| action.trim()) {
+        Some(".Task.Slot" | ".Task.ID" | ".Node.ID" | ".Service.ID") => true,
+        Some(".Service.Name" | ".Task.Name") => !spec.name.contains('_'),
+        _ => false,
+    };
+    !template.contains('_') && template.split("{{").skip(1).all(is_plain)
+}
