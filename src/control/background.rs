@@ -43,6 +43,7 @@ pub fn start(
         is_stale: false,
         shutdown,
         denials,
+        restricted: Arc::default(),
     };
     tasks.spawn(webhooks::follow(context.clone()));
     context

@@ -6,14 +6,13 @@
 //! local state, so concurrent writes can overshoot them slightly.
 
 use serde::Serialize;
-use swarmr_spec::json_size::JsonSize;
-use swarmr_spec::validate::Problem;
 use swarmr_spec::{ServiceId, ServiceSpec};
 use swarmr_state::command::{ServiceAction, ServiceChange};
 use swarmr_state::encoding::codec;
 use swarmr_state::store::service_index::Footprint;
 use swarmr_state::{FileSpec, Op, State};
 
+use super::excess::Excess;
 use super::{AdmissionError, require_none};
 
 pub const SERVICE_SPEC_BYTES: u64 = 2 << 20;
@@ -24,6 +23,8 @@ pub const SPEC_DEPTH: u64 = 32;
 /// Entries in any one list or map, such as a service's ports, variables or labels.
 pub const SPEC_ENTRIES: u64 = 16_384;
 pub const NETWORKS_PER_SERVICE: u64 = 256;
+/// Applies to namespaces, and to selector services and network policies, which nodes keep in memory.
+pub const SMALL_SPEC_BYTES: u64 = 32 << 10;
 
 /// The limits on the cluster as a whole.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,6 +46,9 @@ pub struct ClusterLimits {
     /// Routes times the tasks of their services. Every node keeps them all in memory.
     pub route_backends: u64,
     pub users: u64,
+    pub namespaces: u64,
+    pub selector_services: u64,
+    pub network_policies: u64,
 }
 
 pub const CLUSTER: ClusterLimits = ClusterLimits {
@@ -61,11 +65,10 @@ pub const CLUSTER: ClusterLimits = ClusterLimits {
     routes: 5_000,
     route_backends: 200_000,
     users: 1_000,
+    namespaces: 1_000,
+    selector_services: 5_000,
+    network_policies: 5_000,
 };
-
-/// How much one update may add to a size that was already above its limit. This lets an oversized
-/// service be scaled or get a new image.
-const OVERSIZE_GROWTH_BYTES: u64 = 4 << 10;
 
 /// Checks a service spec by itself. `stored` is the spec that it replaces. Front ends call this
 /// before validation, whose cost these limits bound.
@@ -163,6 +166,24 @@ pub fn check(op: &Op, state: &State, limits: &ClusterLimits) -> Result<(), Admis
         Op::UpdateCluster { spec, .. } | Op::ChangeRoot { spec, .. } => {
             check_spec("cluster", &**spec, state.cluster().map(|it| &it.spec))
         }
+        Op::WriteNamespace { spec, .. } => {
+            let stored = state.namespace(&spec.name).map(|it| &it.spec);
+            let count = (state.namespaces().count(), limits.namespaces);
+            check_object(("namespace", "namespaces"), (&**spec, stored), count)
+        }
+        Op::WriteSelectorService { spec, .. } => {
+            let stored = state.selector_service(&spec.name).map(|it| &it.spec);
+            let count = (state.selector_services().count(), limits.selector_services);
+            let words = ("selector service", "selector services");
+            check_object(words, (&**spec, stored), count)
+        }
+        Op::WriteNetworkPolicy { spec, .. } => {
+            let stored = state.network_policy(&spec.name).map(|it| &it.spec);
+            let count = (state.network_policies().count(), limits.network_policies);
+            let words = ("network policy", "network policies");
+            check_object(words, (&**spec, stored), count)
+        }
+        Op::UpdateUser { .. } => check_request_size("user", op),
         Op::CreateWebhook { .. } => check_request_size("webhook", op),
         Op::CreateToken(_) => check_request_size("token", op),
         Op::ChangeVolume { .. } => check_request_size("volume", op),
@@ -189,6 +210,21 @@ pub fn check(op: &Op, state: &State, limits: &ClusterLimits) -> Result<(), Admis
             )
         }
         _ => Ok(()),
+    }
+}
+
+/// Checks a new or changed object of a kind of which the cluster has `count`.
+fn check_object<T: Serialize>(
+    (kind, plural): (&'static str, &str),
+    (spec, stored): (&T, Option<&T>),
+    (count, limit): (usize, u64),
+) -> Result<(), AdmissionError> {
+    let mut excess = Excess::default();
+    excess.document("Spec", spec, stored, SMALL_SPEC_BYTES);
+    require_none(kind, excess.0)?;
+    match stored {
+        Some(_) => Ok(()),
+        None => check_one_more(kind, count, (limit, &format!("{plural} per cluster"))),
     }
 }
 
@@ -359,83 +395,5 @@ fn check_one_more(
         false => Err(AdmissionError::Refused(format!(
             "cannot create the {kind}: the limit is {limit} {unit}; remove some that are no longer used"
         ))),
-    }
-}
-
-/// The limits that a write exceeds. Each method takes the value before and after the write, and the
-/// limit with a description of what it applies to.
-#[derive(Default)]
-struct Excess(Vec<Problem>);
-
-impl Excess {
-    fn document<T: Serialize>(&mut self, field: &str, new: &T, stored: Option<&T>, bytes_max: u64) {
-        let (old, new) = (
-            stored.map(JsonSize::of).unwrap_or_default(),
-            JsonSize::of(new),
-        );
-        let pair = |of: fn(JsonSize) -> usize| (of(old) as u64, of(new) as u64);
-        self.bytes(
-            field,
-            pair(|it| it.bytes),
-            (bytes_max, "as JSON"),
-            "move large values into a config",
-        );
-        self.count(
-            field,
-            pair(|it| it.depth),
-            (SPEC_DEPTH, "levels of nesting"),
-            "remove the deeply nested field",
-        );
-        self.count(
-            field,
-            pair(|it| it.entries),
-            (SPEC_ENTRIES, "entries in one list or map"),
-            "use fewer ports, labels, variables or other entries",
-        );
-    }
-
-    fn count(
-        &mut self,
-        field: &str,
-        (old, new): (u64, u64),
-        (limit, unit): (u64, &str),
-        fix: &str,
-    ) {
-        if new > limit.max(old) {
-            self.add(
-                field,
-                new.to_string(),
-                format!("the limit is {limit} {unit}"),
-                fix,
-            );
-        }
-    }
-
-    fn bytes(&mut self, field: &str, (old, new): (u64, u64), (limit, of): (u64, &str), fix: &str) {
-        let allowed = match old > limit {
-            true => old + OVERSIZE_GROWTH_BYTES,
-            false => limit,
-        };
-        if new > allowed {
-            let limit = match limit >> 20 {
-                0 => format!("{} KiB", limit >> 10),
-                mib => format!("{mib} MiB"),
-            };
-            self.add(
-                field,
-                format!("{new} bytes"),
-                format!("the limit is {limit} {of}"),
-                fix,
-            );
-        }
-    }
-
-    fn add(&mut self, field: &str, got: String, allowed: String, fix: &str) {
-        self.0.push(Problem {
-            field: field.to_owned(),
-            got,
-            allowed,
-            fix: fix.to_owned(),
-        });
     }
 }

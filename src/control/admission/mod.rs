@@ -2,7 +2,9 @@
 //! I/O.
 
 pub mod autoscale;
+mod excess;
 pub mod limits;
+mod namespaces;
 pub mod ports;
 pub mod routing;
 pub mod service;
@@ -12,8 +14,8 @@ pub(crate) mod webhook;
 
 use swarmr_api_types::format::escape_controls;
 use swarmr_spec::validate::{
-    Problem, allow_stored, validate, validate_config, validate_network, validate_node,
-    validate_secret,
+    Problem, allow_stored, validate, validate_config, validate_network, validate_network_policy,
+    validate_node, validate_secret, validate_selector_service,
 };
 use swarmr_state::command::ServiceChange;
 use swarmr_state::{FindError, Op, State};
@@ -57,6 +59,7 @@ fn require_none(kind: &'static str, problems: Vec<Problem>) -> Result<(), Admiss
 /// invalid spec.
 pub(crate) fn check(op: &Op, state: &State) -> Result<(), AdmissionError> {
     limits::check(op, state, &limits::CLUSTER)?;
+    namespaces::check(op, state)?;
     match op {
         Op::CreateService { spec, .. } => {
             require_none("service", validate(spec))?;
@@ -79,6 +82,13 @@ pub(crate) fn check(op: &Op, state: &State) -> Result<(), AdmissionError> {
         Op::RenewSecret { spec, .. } => {
             routing::check_renewal(spec, state)?;
             webhook::check_renewal(spec, state)
+        }
+        Op::WriteSelectorService { spec, .. } => {
+            require_none("selector service", validate_selector_service(spec))?;
+            ports::check_selector_service(spec, state)
+        }
+        Op::WriteNetworkPolicy { spec, .. } => {
+            require_none("network policy", validate_network_policy(spec))
         }
         Op::CreateWebhook { want, .. } => webhook::check(want, state),
         Op::UpdateCluster { spec, .. } | Op::ChangeRoot { spec, .. } => {

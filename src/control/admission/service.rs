@@ -45,7 +45,14 @@ pub fn normalise(spec: &mut ServiceSpec) {
     if template.networks.is_empty() {
         template.networks = former;
     }
-    for mount in &mut template.container_spec.mounts {
+    let isolation = &mut template.container_spec.isolation;
+    if isolation.as_deref().is_none_or(str::is_empty) {
+        *isolation = Some("default".to_owned());
+    }
+    if template.runtime.as_deref().is_none_or(str::is_empty) {
+        template.runtime = Some("container".to_owned());
+    }
+    for mount in spec.container_specs_mut().flat_map(|it| &mut it.mounts) {
         // Docker's default mount type is bind. Apply it only to absolute paths: any other source is
         // treated as a volume name, whereas Docker would fail to mount it.
         let is_volume = mount
@@ -55,13 +62,6 @@ pub fn normalise(spec: &mut ServiceSpec) {
         if mount.kind.is_none() && mount.source.starts_with('/') && !is_volume {
             mount.kind = Some("bind".to_owned());
         }
-    }
-    let isolation = &mut template.container_spec.isolation;
-    if isolation.as_deref().is_none_or(str::is_empty) {
-        *isolation = Some("default".to_owned());
-    }
-    if template.runtime.as_deref().is_none_or(str::is_empty) {
-        template.runtime = Some("container".to_owned());
     }
     match &mut spec.mode {
         Mode::Replicated(replicated) => {

@@ -1,6 +1,8 @@
-//! Admission of routes, of the secrets that routes and webhooks use, and of users.
+//! Admission of routes, of the secrets that routes and webhooks use, of users and of named objects.
 
+use serde_json::{Value, json};
 use swarmr_spec::SecretId;
+use swarmr_spec::namespace::NamespaceRoles;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::secret::SecretPayload;
 use swarmr_state::command::ServiceChange;
@@ -224,6 +226,7 @@ fn users_are_limited_per_cluster() {
     let create = |name: &str| Op::CreateUser {
         name: name.to_owned(),
         role: ClientRole::Viewer,
+        namespaces: NamespaceRoles::default(),
         password_hash: SecretPayload::new("hash"),
     };
     assert_eq!(limits::check(&create("ann"), &state, &limits), Ok(()));
@@ -233,6 +236,48 @@ fn users_are_limited_per_cluster() {
         .to_string();
     assert!(
         error.contains("the limit is 1 users per cluster"),
+        "{error}"
+    );
+}
+
+#[test]
+fn policies_are_limited_in_number_and_size() {
+    let mut state = cluster();
+    let limits = ClusterLimits {
+        network_policies: 1,
+        ..CLUSTER
+    };
+    let write = |spec: Value| Op::WriteNetworkPolicy {
+        version: None,
+        spec: serde_json::from_value(spec).unwrap(),
+    };
+    apply(&mut state, write(json!({"Name": "a", "Ingress": []})));
+    let check = |spec| limits::check(&write(spec), &state, &limits).map_err(|it| it.to_string());
+    assert_eq!(check(json!({"Name": "a"})), Ok(()));
+    let error = check(json!({"Name": "b"})).unwrap_err();
+    assert!(error.contains("1 network policies per cluster"), "{error}");
+    let error = check(json!({"Name": "a", "Labels": {"a": "x".repeat(32 << 10)}})).unwrap_err();
+    assert!(error.contains("the limit is 32 KiB"), "{error}");
+}
+
+#[test]
+fn a_selector_service_publishes_no_reserved_port() {
+    let publish = |port: u16| {
+        let spec = json!({"Name": "a", "Network": "n", "Selector": {"MatchLabels": {"a": "b"}},
+            "Ports": [{"Port": 53, "Protocol": "udp", "Published": port}]});
+        let spec = serde_json::from_value(spec).unwrap();
+        check(
+            &Op::WriteSelectorService {
+                version: None,
+                spec,
+            },
+            &cluster(),
+        )
+    };
+    assert_eq!(publish(53), Ok(()));
+    let error = publish(2378).unwrap_err();
+    assert!(
+        error.contains("Ports[0].Published: got 2378/udp"),
         "{error}"
     );
 }

@@ -1,19 +1,23 @@
 //! Converts the difference between two states into Docker events. Performs no I/O. `hub` calls it
 //! for published states.
 
-use std::sync::Arc;
-
 use swarmr_api_types::format::word;
 use swarmr_api_types::{Actor, Event};
 use swarmr_spec::Timestamp;
+use swarmr_spec::namespace::{DEFAULT, NAME_LABEL};
 use swarmr_spec::service::Labels;
 use swarmr_state::{
-    Alert, Difference, File, FileSpec, LocalNetwork, Named, Network, Node, Service, State, Task,
+    Alert, Difference, File, FileSpec, LocalNetwork, Meta, Named, Network, Node, Service, State,
 };
+
+use super::tasks;
 
 /// Event types that Docker does not have.
 pub const TASK: &str = "task";
 pub const ALERT: &str = "alert";
+pub const NAMESPACE: &str = "namespace";
+pub const NETWORK_POLICY: &str = "network-policy";
+pub const SELECTOR_SERVICE: &str = "selector-service";
 
 /// The events between two states.
 #[derive(Debug, Default)]
@@ -45,11 +49,68 @@ pub(crate) fn differences(former: &State, state: &State, tasks_max: usize) -> Ba
     events.extend(state.changed_secrets(former).filter_map(|it| of(it, now)));
     events.extend(state.changed_configs(former).filter_map(|it| of(it, now)));
     events.extend(state.changed_services(former).filter_map(|it| of(it, now)));
+    let namespaces = state.changed_namespaces(former);
+    events.extend(
+        namespaces.filter_map(|it| named(NAMESPACE, it, now, |it| (&it.spec.name, it.meta))),
+    );
+    let selectors = state.changed_selector_services(former);
+    events.extend(
+        selectors.filter_map(|it| named(SELECTOR_SERVICE, it, now, |it| (&it.spec.name, it.meta))),
+    );
+    let policies = state.changed_network_policies(former);
+    events.extend(
+        policies.filter_map(|it| named(NETWORK_POLICY, it, now, |it| (&it.spec.name, it.meta))),
+    );
+    for event in &mut events {
+        let has_object = if event.action == "remove" {
+            former
+        } else {
+            state
+        };
+        add_namespace(event, has_object);
+    }
     events.extend(alerts(former, state));
-    let tasks = tasks(former, state, tasks_max);
+    let tasks = tasks::between(former, state, tasks_max);
     events.extend(tasks.events);
     events.sort_by_key(|event| event.time_nano);
     Batch { events, ..tasks }
+}
+
+/// Adds the namespace of an object outside `default`. A subscriber cannot derive it from the name,
+/// because the namespace may be gone by then.
+fn add_namespace(event: &mut Event, state: &State) {
+    let attributes = &mut event.actor.attributes;
+    let namespace = match (event.kind.as_str(), attributes.get("name")) {
+        ("node", _) | (_, None) => return,
+        (NAMESPACE, Some(name)) => name.as_str(),
+        (_, Some(name)) => state.namespace_of(name),
+    };
+    if namespace != DEFAULT {
+        let namespace = namespace.to_owned();
+        attributes.insert(NAME_LABEL.to_owned(), namespace);
+    }
+}
+
+/// Like [`of`], for an object whose name is also its ID.
+fn named<T>(
+    kind: &str,
+    (old, new): Difference<'_, T>,
+    now: Timestamp,
+    identify: impl Fn(&T) -> (&String, Meta),
+) -> Option<Event> {
+    let (name, action, at) = match (old.map(|it| identify(it)), new.map(|it| identify(it))) {
+        (Some((name, _)), None) => (name, "remove", now),
+        // `default` exists before it is first written.
+        (None, Some((name, meta))) if (kind, name.as_str()) != (NAMESPACE, DEFAULT) => {
+            (name, "create", meta.updated_at)
+        }
+        (old, Some((name, meta))) if old.is_none_or(|(_, old)| old.version != meta.version) => {
+            (name, "update", meta.updated_at)
+        }
+        _ => return None,
+    };
+    let attributes = [("name".to_owned(), name.clone())].into();
+    Some(new_event(kind, action, name.clone(), at, attributes))
 }
 
 /// Returns events for alerts that were raised or resolved.
@@ -78,70 +139,6 @@ fn alerts(former: &State, state: &State) -> Vec<Event> {
     begun.chain(ended).collect()
 }
 
-/// Returns events for tasks that were created, were removed or changed state.
-fn tasks(former: &State, state: &State, most: usize) -> Batch {
-    let mut changed: Vec<_> = state
-        .changed_tasks(former)
-        .into_iter()
-        .filter_map(|change| match change {
-            (None, Some(new)) => Some((new.meta.created_at, "create", None, new)),
-            (Some(old), None) => Some((state.clock(), "remove", None, old)),
-            (Some(old), Some(new)) if old.status.state != new.status.state => {
-                Some((new.meta.updated_at, "update", Some(old), new))
-            }
-            _ => None,
-        })
-        .collect();
-    changed.sort_by_key(|(at, ..)| *at);
-    let too_many = changed.len().saturating_sub(most);
-    let omitted_until = changed[..too_many].last().map(|(at, ..)| *at);
-    let latest = changed.into_iter().skip(too_many);
-    let event = |(at, action, old, task): (_, _, Option<&Arc<Task>>, &Arc<Task>)| {
-        // A service stays in the state as long as it has tasks, so look up names in the state that
-        // contains the task.
-        let names = if action == "remove" { former } else { state };
-        let attributes = of_task(old.map(|old| &**old), task, names);
-        new_event(TASK, action, task.id.to_string(), at, attributes)
-    };
-    Batch {
-        events: latest.map(event).collect(),
-        omitted_until,
-    }
-}
-
-/// Returns the attributes of a task event: what changed, and the service and node under the same
-/// keys as in the container's labels.
-fn of_task(former: Option<&Task>, task: &Task, state: &State) -> Labels {
-    let mut attributes = Labels::new();
-    let mut set = |key: &str, value: String| {
-        if !value.is_empty() {
-            attributes.insert(key.to_owned(), value);
-        }
-    };
-    let service = state.service(task.service);
-    let service = service.map(|service| service.name().to_owned());
-    let service = service.unwrap_or_else(|| task.service.to_string());
-    set("name", format!("{service}.{}", task.slot));
-    set("com.docker.swarm.service.id", task.service.to_string());
-    set("com.docker.swarm.service.name", service);
-    if let Some(node) = task.node {
-        set("com.docker.swarm.node.id", node.to_string());
-        let node = state.node(node).map(|node| node.name_text().to_owned());
-        set("node", node.unwrap_or_default());
-    }
-    let status = &task.status;
-    if task.has_ended()
-        && let Some(container) = &status.container
-    {
-        set("exitCode", container.exit_code.to_string());
-    }
-    set("error", status.err.to_string());
-    let state = |task: &Task| word(&task.status.state);
-    let before = former.map(state).unwrap_or_default();
-    note(&mut attributes, "state", &before, &state(task));
-    attributes
-}
-
 /// An object that events are generated for.
 trait Observed: Named {
     fn kind(&self) -> &'static str;
@@ -168,7 +165,13 @@ fn event<T: Observed>(object: &T, action: &str, at: Timestamp, mut attributes: L
     new_event(object.kind(), action, object.id_text(), at, attributes)
 }
 
-fn new_event(kind: &str, action: &str, id: String, at: Timestamp, attributes: Labels) -> Event {
+pub(super) fn new_event(
+    kind: &str,
+    action: &str,
+    id: String,
+    at: Timestamp,
+    attributes: Labels,
+) -> Event {
     Event {
         kind: kind.to_owned(),
         action: action.to_owned(),
@@ -180,7 +183,7 @@ fn new_event(kind: &str, action: &str, id: String, at: Timestamp, attributes: La
 }
 
 /// Adds `key.old` and `key.new` if they differ. An empty value is omitted.
-fn note(changes: &mut Labels, key: &str, old: &str, new: &str) {
+pub(super) fn note(changes: &mut Labels, key: &str, old: &str, new: &str) {
     if old == new {
         return;
     }
@@ -302,6 +305,15 @@ impl<S: FileSpec> Observed for File<S> {
 }
 
 /// The types of cluster events.
-pub const OURS: [&str; 7] = [
-    ALERT, "config", "network", "node", "secret", "service", TASK,
+pub const OURS: [&str; 10] = [
+    ALERT,
+    "config",
+    NAMESPACE,
+    "network",
+    NETWORK_POLICY,
+    "node",
+    "secret",
+    SELECTOR_SERVICE,
+    "service",
+    TASK,
 ];

@@ -4,10 +4,11 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use swarmr_access::Denied;
+use swarmr_spec::namespace::NamespaceRoles;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{ClientId, Nanos};
-use swarmr_state::Client;
 use swarmr_state::objects::user::User;
+use swarmr_state::{Client, Record};
 
 #[derive(Debug, Clone)]
 pub enum Caller {
@@ -36,13 +37,44 @@ pub enum Caller {
 }
 
 impl Caller {
+    /// Returns the role. If it is limited to namespaces, this is the highest of the roles in them.
     pub fn role(&self) -> ClientRole {
-        match self {
+        let role = match self {
             Self::Socket { .. } | Self::Task { .. } => ClientRole::Admin,
             Self::Remote { client, .. } => client.role,
             Self::Guest { invitation, .. } => invitation.role,
             Self::User { user, .. } => user.role,
+        };
+        // Admins skip every check, so this must hold whatever is stored.
+        match self.namespaces() {
+            Some(_) => role.min(ClientRole::Operator),
+            None => role,
         }
+    }
+
+    /// Returns the caller's roles by namespace, or `None` if its role holds in the whole cluster.
+    pub fn namespaces(&self) -> Option<&NamespaceRoles> {
+        let namespaces = match self {
+            Self::Socket { .. } | Self::Task { .. } => return None,
+            Self::Remote { client, .. } => &client.namespaces,
+            Self::Guest { invitation, .. } => &invitation.namespaces,
+            Self::User { user, .. } => &user.namespaces,
+        };
+        (!namespaces.is_cluster_wide()).then_some(namespaces)
+    }
+
+    pub fn role_in(&self, namespace: &str) -> Option<ClientRole> {
+        match self.namespaces() {
+            Some(namespaces) => namespaces.role_in(namespace),
+            None => Some(self.role()),
+        }
+    }
+
+    /// Returns the caller's namespace if it has a role in exactly one.
+    pub fn only_namespace(&self) -> Option<&str> {
+        let namespaces = &self.namespaces()?.0;
+        let first = namespaces.keys().next().map(String::as_str);
+        first.filter(|_| namespaces.len() == 1)
     }
 
     /// Returns the caller's name in the audit log. Client names cannot contain colons, so they never
@@ -92,21 +124,27 @@ impl Caller {
 
     /// Adds the caller's name and role to a denial.
     pub fn refuse(&self, denied: &Denied) -> Forbidden {
+        let role = match self.namespaces() {
+            Some(namespaces) => {
+                let roles = namespaces.0.iter();
+                let roles = roles.map(|(name, role)| format!("{role} in namespace {name}"));
+                roles.collect::<Vec<_>>().join(" and ")
+            }
+            None => self.role().to_string(),
+        };
         Forbidden(match self {
             Self::Socket { .. } | Self::Task { .. } => denied.to_string(),
             Self::Remote { client, .. } => {
-                format!(
-                    "client {} has the role {}: {denied}",
-                    client.name, client.role
-                )
+                format!("client {} has the role {role}: {denied}", client.name)
             }
-            Self::Guest { invitation, .. } => {
-                format!("you are signed in as {}: {denied}", invitation.role)
-            }
-            Self::User { user, .. } => {
-                format!("user {} has the role {}: {denied}", user.name, user.role)
-            }
+            Self::Guest { .. } => format!("you are signed in as {role}: {denied}"),
+            Self::User { user, .. } => format!("user {} has the role {role}: {denied}", user.name),
         })
+    }
+
+    /// Returns whether the caller may learn the outcome of a recorded write.
+    pub fn may_look_up(&self, record: &Record) -> bool {
+        self.namespaces().is_none() || record.by == self.name()
     }
 }
 
@@ -123,6 +161,8 @@ pub struct Invitation {
     /// The issuer's client ID. Revoking that client also revokes the link's session.
     pub client: Option<ClientId>,
     pub role: ClientRole,
+    /// The namespaces to which the role is limited, if any.
+    pub namespaces: NamespaceRoles,
     /// Lifetime of the session.
     pub lifetime: Nanos,
 }

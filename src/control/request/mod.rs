@@ -10,6 +10,7 @@ pub(crate) mod denials;
 pub mod idempotency;
 mod sessions;
 pub mod traces;
+pub(crate) mod visibility;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,6 +27,7 @@ use tokio_util::sync::CancellationToken;
 use self::caller::{Caller, Forbidden};
 use self::idempotency::IdempotentWrite;
 use self::traces::Tracer;
+use self::visibility::RestrictedStates;
 use crate::admission::{self, AdmissionError};
 use crate::daemon::Control;
 use crate::events::hub::EventHub;
@@ -49,6 +51,7 @@ pub struct RequestContext {
     /// Cancelled when the daemon stops.
     pub shutdown: CancellationToken,
     pub(crate) denials: mpsc::Sender<Refusal>,
+    pub(crate) restricted: Arc<RestrictedStates>,
 }
 
 /// The reason why a write failed.
@@ -70,9 +73,15 @@ pub enum WriteError {
 }
 
 impl RequestContext {
-    /// Returns a state that contains every write acknowledged before the call, unless the request
-    /// is a stale read.
+    /// Returns what the caller may see of a state that contains every write acknowledged before the
+    /// call, unless the request is a stale read.
     pub async fn read(&self) -> Result<Arc<State>, Unavailable> {
+        Ok(self.restrict(self.read_unrestricted().await?))
+    }
+
+    /// Like [`Self::read`], but includes the namespaces in which the caller has no role. Their
+    /// objects must not appear in a response.
+    pub async fn read_unrestricted(&self) -> Result<Arc<State>, Unavailable> {
         if self.is_stale && self.control.standing().is_manager() {
             let state = self.control.local_state();
             if state.cluster().is_some() {
@@ -100,8 +109,10 @@ impl RequestContext {
     }
 
     fn authorize_in(&self, state: &State, op: &Op) -> Result<(), Forbidden> {
-        self.caller
-            .check(|| swarmr_access::proposal(self.caller.role(), op, state))
+        self.caller.check(|| match self.caller.namespaces() {
+            Some(namespaces) => swarmr_access::namespaced_proposal(namespaces, op, state),
+            None => swarmr_access::proposal(self.caller.role(), op, state),
+        })
     }
 
     /// Authorizes, admits and commits an operation. If [`Self::write`] is `None`, a new operation
@@ -133,7 +144,7 @@ impl RequestContext {
         match proposed {
             Ok(Reply::Rejected(rejected)) => {
                 write.note_rejection(&rejected);
-                Err(rejected.into())
+                Err(self.conceal_rejection(rejected).into())
             }
             Ok(reply) => Ok(reply),
             Err(error) => Err(WriteError::Failed {
@@ -147,7 +158,7 @@ impl RequestContext {
     pub fn new_write(&self, key: Option<String>) -> Arc<IdempotentWrite> {
         let id = key.as_deref().map_or_else(
             || OperationId::fresh(self.control.now(), self.control.fresh_id()),
-            OperationId::of_key,
+            |key| self.operation_id(key),
         );
         Arc::new(IdempotentWrite::new(id, key))
     }

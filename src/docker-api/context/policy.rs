@@ -10,7 +10,7 @@ use swarmr_state::State;
 use super::Api;
 use crate::http::error::ApiError;
 
-/// The state against which a request about a container is authorized.
+/// The state of the whole cluster, against which a request about a container is authorized.
 pub(crate) struct PolicyState {
     pub(crate) state: Arc<State>,
     /// Set if there is no quorum, so that `state` may be stale.
@@ -26,14 +26,15 @@ impl Api {
         if self.caller.role() == ClientRole::Admin {
             return Ok(());
         }
-        let state = self.read().await?;
-        Ok(self.caller.check(|| check(&Policy::new(&state)))?)
+        let state = self.read_unrestricted().await?;
+        let policy = || Policy::new(&state).limited_to(self.caller.namespaces());
+        Ok(self.caller.check(|| check(&policy()))?)
     }
 
     /// Reads the current state, or the local one without a quorum, because operators must be able to
     /// work with their containers during an outage.
     pub(crate) async fn policy_state(&self) -> PolicyState {
-        let read = self.read().await;
+        let read = self.read_unrestricted().await;
         PolicyState {
             outage: read.as_ref().err().cloned(),
             state: read.unwrap_or_else(|_| self.control.local_state()),
@@ -48,9 +49,11 @@ impl PolicyState {
         api: &Api,
         mut check: impl FnMut(&Policy<'_>) -> Result<(), Denied>,
     ) -> Result<(), ApiError> {
-        api.caller.check(|| check(&Policy::new(&self.state)))?;
+        let namespaces = api.caller.namespaces();
+        let mut check = |policy| check(&Policy::limited_to(policy, namespaces));
+        api.caller.check(|| check(Policy::new(&self.state)))?;
         match &self.outage {
-            Some(outage) if check(&Policy::without_allow_lists(&self.state)).is_err() => {
+            Some(outage) if check(Policy::without_allow_lists(&self.state)).is_err() => {
                 Err(outage.clone().into())
             }
             _ => Ok(()),

@@ -3,9 +3,9 @@
 use hyper::StatusCode;
 use swarmr_api_types::audit::{AuditCheck, AuditRecord, operation as outcome};
 use swarmr_control::compute;
-use swarmr_spec::OperationId;
 use swarmr_state::Record;
 use swarmr_state::audit::file;
+use swarmr_state::audit::log::AuditLog;
 
 use crate::HandlerResult;
 use crate::context::Api;
@@ -19,9 +19,21 @@ const USUAL_LIMIT: usize = 100;
 
 /// Returns the outcome of the write with this idempotency key or operation ID.
 pub(crate) async fn operation(api: &Api, key: &str) -> HandlerResult {
-    let state = api.read().await?;
-    let id = OperationId::of_key(key);
-    reply::ok(&outcome(state.trail(), id, api.control.now()))
+    let state = api.read_unrestricted().await?;
+    let (id, now) = (api.operation_id(key), api.control.now());
+    let record = state.trail().find(id).map(|entry| &entry.record);
+    if record.is_some_and(|record| !api.caller.may_look_up(record)) {
+        return reply::ok(&outcome(&AuditLog::default(), id, now));
+    }
+    let mut found = outcome(state.trail(), id, now);
+    let refused = record.and_then(|record| record.refused.clone());
+    let shown = found.record.as_mut().and_then(|it| it.refused.as_mut());
+    if let (Some(refused), Some(shown)) = (refused, shown) {
+        let concealed = api.conceal_rejection(refused).to_string();
+        found.message = found.message.replace(shown.as_str(), &concealed);
+        *shown = concealed;
+    }
+    reply::ok(&found)
 }
 
 /// Lists the newest matching records, oldest first.

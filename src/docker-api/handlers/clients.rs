@@ -69,6 +69,7 @@ pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
         id,
         name: create.name,
         role: create.role,
+        namespaces: create.namespaces,
         expires_at,
     })
     .await?;

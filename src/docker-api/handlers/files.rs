@@ -6,6 +6,7 @@ use hyper::StatusCode;
 use serde::Serialize;
 use swarmr_api_types as wire;
 use swarmr_api_types::{Created, Renewed};
+use swarmr_spec::file::FileId;
 use swarmr_spec::{ConfigId, ConfigSpec, SecretId, SecretSpec};
 use swarmr_state::{File, FileSpec, FindError, Op, State};
 
@@ -96,15 +97,15 @@ pub(crate) async fn renew<S: FileResource>(
     let id = S::id(api.control.fresh_id());
     api.propose(S::renew(former, version, id, Box::new(spec)))
         .await?;
-    renewed::<S>(&api.control.local_state(), &id.to_string())
+    renewed::<S>(&api.local_state(), &id.to_string())
 }
 
 /// Responds with the new version and the services that use it.
 pub(crate) fn renewed<S: FileResource>(state: &State, id: &str) -> HandlerResult {
-    let ids = [S::find(state, id)?.id.into()].into();
+    let file: FileId = S::find(state, id)?.id.into();
     let moved = state
         .services()
-        .filter(|service| service.spec.task_template.container_spec.refers_to(&ids));
+        .filter(|service| service.spec.files().any(|it| it.id == file));
     let renewed = Renewed {
         id: id.to_owned(),
         services: moved.map(|service| service.name().to_owned()).collect(),

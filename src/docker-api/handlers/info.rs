@@ -8,7 +8,11 @@ use hyper::{Method, Response, StatusCode};
 use serde_json::{Map, Value, json};
 use swarmr_api_types as wire;
 use swarmr_api_types::EngineVersion;
+use swarmr_api_types::namespace::NAMESPACE_HEADER;
 use swarmr_api_types::version::{Component, Platform};
+use swarmr_spec::ClusterSpec;
+use swarmr_spec::remote::ClusterExtension;
+use swarmr_spec::service::Labels;
 
 use crate::HandlerResult;
 use crate::context::Api;
@@ -20,7 +24,7 @@ use crate::http::reply;
 const ENGINE_DEADLINE: Duration = Duration::from_secs(5);
 const OUR_VERSION: &str = env!("CARGO_PKG_VERSION");
 
-pub(crate) fn ping(method: &Method) -> HandlerResult {
+pub(crate) fn ping(api: &Api, method: &Method) -> HandlerResult {
     let body = if method == Method::HEAD { "" } else { "OK" };
     let mut response = Response::new(reply::whole(body));
     let headers = response.headers_mut();
@@ -33,6 +37,9 @@ pub(crate) fn ping(method: &Method) -> HandlerResult {
         HeaderValue::from_static("no-cache, no-store, must-revalidate"),
     );
     headers.insert(PRAGMA, HeaderValue::from_static("no-cache"));
+    if let Some(Ok(namespace)) = api.caller.only_namespace().map(HeaderValue::from_str) {
+        headers.insert(NAMESPACE_HEADER, namespace);
+    }
     Ok(response)
 }
 
@@ -46,7 +53,7 @@ pub(crate) async fn version(api: &Api) -> HandlerResult {
 
 pub(crate) async fn info(api: &Api) -> HandlerResult {
     let engine = query_engine(api, "/info").await;
-    let swarm = wire::info::render(
+    let mut swarm = wire::info::render(
         &api.control.standing(),
         &api.control.local_state(),
         &api.control.consensus(),
@@ -56,9 +63,50 @@ pub(crate) async fn info(api: &Api) -> HandlerResult {
         Ok(_) => own_info("the engine's response is not a JSON object"),
         Err(reason) => own_info(&reason),
     };
+    if api.caller.namespaces().is_some() {
+        info = reduced(info);
+        if let Some(cluster) = &mut swarm.cluster {
+            cluster.spec = reduced_spec(&cluster.spec);
+        }
+    }
     let swarm = serde_json::to_value(&swarm).unwrap_or_default();
     info.insert("Swarm".to_owned(), swarm);
     reply::ok(&info)
+}
+
+/// Keeps only what describes the host. The rest counts the containers and images of all namespaces,
+/// or shows the engine's configuration, which can hold the credentials of a proxy.
+fn reduced(mut info: Map<String, Value>) -> Map<String, Value> {
+    const KEPT: [&str; 10] = [
+        "Architecture",
+        "IndexServerAddress",
+        "KernelVersion",
+        "MemTotal",
+        "NCPU",
+        "Name",
+        "OSType",
+        "OSVersion",
+        "OperatingSystem",
+        "ServerVersion",
+    ];
+    info.retain(|key, _| KEPT.contains(&key.as_str()));
+    let mut reduced = own_info("");
+    reduced.remove("Warnings");
+    reduced.extend(info);
+    reduced
+}
+
+/// Removes the cluster's labels, and of swarmr's own settings all but those of routes.
+fn reduced_spec(spec: &ClusterSpec) -> ClusterSpec {
+    let swarmr = spec.swarmr.as_ref().map(|own| ClusterExtension {
+        routing: own.routing.clone(),
+        ..ClusterExtension::default()
+    });
+    ClusterSpec {
+        labels: Labels::new(),
+        swarmr,
+        ..spec.clone()
+    }
 }
 
 async fn query_engine(api: &Api, path: &str) -> Result<Value, String> {

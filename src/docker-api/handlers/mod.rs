@@ -14,6 +14,7 @@ pub(crate) mod logs;
 pub(crate) mod metrics;
 pub(crate) mod networks;
 pub(crate) mod nodes;
+pub(crate) mod objects;
 pub(crate) mod registries;
 pub(crate) mod routes;
 pub(crate) mod services;

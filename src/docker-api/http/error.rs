@@ -191,6 +191,8 @@ impl From<Rejected> for ApiError {
             | Rejected::LevelTooLow { .. }
             | Rejected::Volume { .. }
             | Rejected::RouteConflict { .. }
+            | Rejected::Conflict { .. }
+            | Rejected::QuotaExceeded(_)
             | Rejected::ManagerTooOld { .. } => StatusCode::CONFLICT,
             Rejected::InUse {
                 kind: Kind::Network,
@@ -240,6 +242,8 @@ impl From<Rejected> for ApiError {
             | Rejected::LevelTooLow { .. }
             | Rejected::Volume { .. }
             | Rejected::RouteConflict { .. }
+            | Rejected::Conflict { .. }
+            | Rejected::QuotaExceeded(_)
             | Rejected::ManagerTooOld { .. } => Some(ErrorCode::Conflict),
             _ => None,
         };

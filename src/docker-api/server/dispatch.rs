@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::pin::pin;
 
 use hyper::{Method, Request};
-use swarmr_access::{BodyCheck, Denied};
+use swarmr_access::{BodyCheck, Denied, is_namespace_aware};
 use swarmr_api_types::route::{Route, methods_of, route};
 use swarmr_api_types::uri::segments;
 use swarmr_control::request::caller::Caller;
@@ -16,7 +16,7 @@ use super::{Server, idempotency, streams, ui};
 use crate::handlers::services::{self, actions};
 use crate::handlers::{
     audit, backup, clients, containers, doctor, events, files, images, info, loads, logs, metrics,
-    networks, nodes, registries, routes, swarm, tasks, tokens, users, volumes, webhooks,
+    networks, nodes, objects, registries, routes, swarm, tasks, tokens, users, volumes, webhooks,
 };
 use crate::http::connections::Slot;
 use crate::http::error::ApiError;
@@ -89,11 +89,14 @@ fn authorize_route(caller: &Caller, method: &Method, path: &str) -> Result<BodyC
     let (needs, look) = rule.map_or((ClientRole::Admin, BodyCheck::Nothing), |rule| {
         (rule.2, rule.3)
     });
-    if caller.role() >= needs {
-        return Ok(look);
-    }
-    let why = format!("{method} {path}");
-    Err(caller.refuse(&Denied { needs, why }).into())
+    let why = || format!("{method} {path}");
+    let is_open = caller.namespaces().is_none() || rule.is_some_and(is_namespace_aware);
+    let denied = match (is_open, caller.role() >= needs) {
+        (true, true) => return Ok(look),
+        (true, false) => Denied { needs, why: why() },
+        (false, _) => Denied::outside_namespaces(needs, &why()),
+    };
+    Err(caller.refuse(&denied).into())
 }
 
 async fn respond(api: &Server, req: &BufferedRequest, route: Route) -> HandlerResult {
@@ -114,7 +117,7 @@ async fn respond(api: &Server, req: &BufferedRequest, route: Route) -> HandlerRe
 
 async fn handle(api: &Server, req: &BufferedRequest, route: Route) -> HandlerResult {
     match route {
-        Route::Ping => info::ping(&req.method),
+        Route::Ping => info::ping(api, &req.method),
         Route::Version => info::version(api).await,
         Route::Info => info::info(api).await,
         Route::Events => events::stream(api, req).await,
@@ -175,6 +178,7 @@ async fn handle(api: &Server, req: &BufferedRequest, route: Route) -> HandlerRes
         Route::VolumeInspect(name) => volumes::inspect(api, req, &name).await,
         Route::VolumeRemove(name) => volumes::remove(api, req, &name).await,
         Route::VolumeChange(name, verb) => volumes::change(api, req, &name, verb).await,
+        Route::Object(kind, action) => objects::handle(api, req, kind, action).await,
         Route::ClientList => clients::list(api, req).await,
         Route::ClientCreate => clients::create(api, req).await,
         Route::ClientRemove(name) => clients::remove(api, &name).await,

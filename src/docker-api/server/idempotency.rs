@@ -8,7 +8,7 @@ use swarmr_api_types::route::{Route, route};
 use swarmr_api_types::{IDEMPOTENCY_KEY, OPERATION_HEADER};
 use swarmr_control::request::idempotency::IdempotentWrite;
 use swarmr_spec::operation::MAX_KEY_BYTES;
-use swarmr_state::State;
+use swarmr_state::{Rejected, State};
 
 use super::replay::repeat;
 use crate::context::Api;
@@ -47,7 +47,11 @@ pub(crate) async fn once(
     route: &Route,
     handler: impl Future<Output = HandlerResult>,
 ) -> HandlerResult {
-    let replay = |state: &State| match write.earlier_attempt(state) {
+    let replay = |state: &Arc<State>| match write.earlier_attempt(state) {
+        Ok(Some(entry)) if !api.caller.may_look_up(&entry.record) => {
+            let operation = write.id();
+            Some(Err(Rejected::KeyInUse { operation }.into()))
+        }
         Ok(entry) => entry.map(|entry| repeat(api, state, route, &entry.record)),
         Err(rejected) => Some(Err(rejected.into())),
     };
@@ -59,7 +63,7 @@ pub(crate) async fn once(
             _ => req.body.clone(),
         };
         write.bind(req.method.as_str(), &req.target, &api.caller, &body);
-        match api.read().await {
+        match api.read_unrestricted().await {
             Ok(state) => {
                 if let Some(answer) = replay(&state) {
                     return answer;

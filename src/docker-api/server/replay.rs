@@ -1,9 +1,12 @@
 //! Responses to retried writes. The original response is reconstructed as far as the audit log
 //! allows, without warnings and secrets.
 
+use std::sync::Arc;
+
 use hyper::StatusCode;
 use serde::Serialize;
 use swarmr_api_types::route::Route;
+use swarmr_api_types::route::object::ObjectAction;
 use swarmr_api_types::{Created, NetworkCreated, ServiceUpdated};
 use swarmr_spec::{ConfigSpec, RequestId, SecretSpec};
 use swarmr_state::{Record, State};
@@ -14,15 +17,25 @@ use crate::handlers::{files, networks, services, tokens};
 use crate::http::error::ApiError;
 use crate::http::reply;
 
-pub(crate) fn repeat(api: &Api, state: &State, route: &Route, record: &Record) -> HandlerResult {
+/// `whole` is the state of the whole cluster, which has the audit log.
+pub(crate) fn repeat(
+    api: &Api,
+    whole: &Arc<State>,
+    route: &Route,
+    record: &Record,
+) -> HandlerResult {
     // A prune succeeds even if the removal of some networks was rejected because they had come into
     // use.
     if let Some(refused) = &record.refused
         && *route != Route::NetworkPrune
     {
-        return Err(refused.clone().into());
+        return Err(api.conceal_rejection(refused.clone()).into());
     }
-    let id = record.object.clone();
+    let (id, state) = (record.object.clone(), &api.restrict(whole.clone()));
+    let named = || Created {
+        id: record.name.clone(),
+        warnings: Vec::new(),
+    };
     match route {
         Route::ServiceCreate | Route::ConfigCreate | Route::SecretCreate => created(&Created {
             id,
@@ -47,9 +60,12 @@ pub(crate) fn repeat(api: &Api, state: &State, route: &Route, record: &Record) -
                 record.name
             ),
         )),
-        Route::NetworkPrune => networks::pruned(state, record.operation),
+        Route::NetworkPrune => networks::pruned(whole, record.operation),
+        Route::Object(_, ObjectAction::Create) => created(&named()),
+        Route::Object(_, ObjectAction::Update(_)) => reply::ok(&named()),
         Route::UserCreate | Route::WebhookCreate => reply::empty(StatusCode::CREATED),
         Route::NetworkRemove(_)
+        | Route::Object(_, ObjectAction::Remove(_))
         | Route::ConfigRemove(_)
         | Route::SecretRemove(_)
         | Route::ClientRemove(_)

@@ -9,10 +9,12 @@ use hyper::{Method, StatusCode};
 use serde_json::Value;
 use swarmr_api_types::uri::encode;
 use swarmr_control::status::name;
-use swarmr_spec::{NodeId, Timestamp};
+use swarmr_protocol::status::Unavailable;
+use swarmr_spec::container::LABEL_SANDBOX;
+use swarmr_spec::{NodeId, TaskId, Timestamp};
 use swarmr_state::{Node, State};
 
-use super::{ENGINE_DEADLINE, elsewhere};
+use super::{ENGINE_DEADLINE, Target, location, target};
 use crate::HandlerResult;
 use crate::context::Api;
 use crate::engine::Engine;
@@ -32,16 +34,17 @@ const SIZES_DEADLINE: Duration = Duration::from_secs(30);
 const AT_ONCE: usize = 64;
 /// Response header that names the nodes whose containers are missing from the list.
 const MISSING: HeaderName = HeaderName::from_static("x-swarmr-missing-nodes");
+const LABEL_TASK: &str = "com.docker.swarm.task.id";
 
 /// Lists this node's containers, followed by the task containers of other nodes.
 pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
-    let state = api.control.local_state();
+    let state = api.local_state();
     let translation = Translation::new(&Catalog::cached(api));
-    let Some(here) = api
-        .here_if_cluster_wide()
-        .filter(|_| state.nodes().len() > 1)
-    else {
-        return list_local(api, req, &translation).await;
+    let is_restricted = api.caller.namespaces().is_some();
+    let here = match api.here_if_cluster_wide() {
+        Some(here) if is_restricted || state.nodes().len() > 1 => here,
+        None if is_restricted => return Err(Unavailable::NotInCluster.into()),
+        _ => return list_local(api, req, &translation).await,
     };
     let mut wanted = ListQuery::read(api, here, &state, req).await?;
     translation.extend_filter(&mut wanted.filters);
@@ -103,15 +106,49 @@ async fn list_local(api: &Api, req: &BufferedRequest, translation: &Translation)
         let query = req.query.with("filters", &filters.to_json());
         request.target = format!("/containers/json?{query}");
     }
-    let response = api.engine.pass(&request).await?;
-    if !response.status().is_success() {
-        return Ok(response);
-    }
-    let (status, mut containers) = api.engine.read(response).await?;
+    let mut limit = limit_of(&req.query);
+    let (status, mut containers) = loop {
+        let response = api.engine.pass(&request).await?;
+        if !response.status().is_success() {
+            return Ok(response);
+        }
+        let (status, mut containers) = api.engine.read(response).await?;
+        let is_short = keep_listed(&mut containers, limit_of(&req.query), |it| !is_sandbox(it));
+        if !is_short || limit.take().is_none() {
+            break (status, containers);
+        }
+        let query = request.target.split_once('?').map(|(_, query)| query);
+        request.target = format!("/containers/json?{}", unlimited(&Query::parse(query)));
+    };
     for container in containers.as_array_mut().into_iter().flatten() {
         translation.apply(container);
     }
     reply::json(status, &containers)
+}
+
+fn is_sandbox(container: &Value) -> bool {
+    container["Labels"].get(LABEL_SANDBOX).is_some()
+}
+
+fn limit_of(query: &Query) -> Option<usize> {
+    query.get("limit")?.parse().ok().filter(|limit| *limit > 0)
+}
+
+/// Returns the query for all containers of which `query` selects the newest.
+fn unlimited(query: &Query) -> String {
+    Query::parse(Some(&query.with("limit", "0"))).with("all", "1")
+}
+
+/// Removes the hidden containers from an engine's list. Returns whether the engine counted them
+/// towards `limit`, and so may have left out others.
+fn keep_listed(list: &mut Value, limit: Option<usize>, is_listed: impl Fn(&Value) -> bool) -> bool {
+    let Value::Array(containers) = list else {
+        return false;
+    };
+    let sent = containers.len();
+    containers.retain(is_listed);
+    containers.truncate(limit.unwrap_or(usize::MAX));
+    limit == Some(sent) && containers.len() < sent
 }
 
 /// Returns the creation time as a Unix timestamp.
@@ -130,6 +167,8 @@ struct ListQuery {
     /// Maximum number of containers, newest first.
     limit: Option<usize>,
     deadline: Duration,
+    /// If set, only the containers of the tasks in this state are listed.
+    only: Option<Arc<State>>,
 }
 
 /// A `before=` or `since=` filter, which selects containers created before or after a reference
@@ -151,17 +190,17 @@ impl Bound {
         reference: &str,
     ) -> Result<Self, ApiError> {
         let path = format!("/containers/{}/json", encode(reference));
-        let there = elsewhere(api, &path).await?;
+        let there = target(api, &path).await?;
         let ask = async |engine: &Engine, path: &str| {
             let req = engine.ask(Method::GET, path, HeaderMap::new(), LIST_DEADLINE);
             req.await.map_err(ApiError::from)
         };
         let (node, (status, found)) = match there {
-            Some(there) => {
+            Target::There(there) => {
                 let engine = api.engine.of_node(&there.node, api.control.clone());
                 (there.node.id, ask(&engine, &there.path).await?)
             }
-            None => (here, ask(&api.engine, &path).await?),
+            Target::Here(path) => (here, ask(&api.engine, &path).await?),
         };
         if !status.is_success() {
             return Err(engine_message(status, &found));
@@ -193,7 +232,7 @@ impl ListQuery {
     async fn read(
         api: &Api,
         here: NodeId,
-        state: &State,
+        state: &Arc<State>,
         req: &BufferedRequest,
     ) -> Result<Self, ApiError> {
         let mut filters = Filters::read(req.query.get("filters"))?;
@@ -208,14 +247,14 @@ impl ListQuery {
                 bounds.push(Bound::find(api, here, key, &reference).await?);
             }
         }
-        let limit = req.query.get("limit").and_then(|text| text.parse().ok());
         Ok(Self {
             version: req.version,
             query: req.query.clone(),
             filters,
             nodes,
             bounds,
-            limit: limit.filter(|limit| *limit > 0),
+            limit: limit_of(&req.query),
+            only: api.caller.namespaces().map(|_| state.clone()),
             deadline: match req.query.loose_flag("size") {
                 true => SIZES_DEADLINE,
                 false => LIST_DEADLINE,
@@ -225,6 +264,16 @@ impl ListQuery {
 
     fn includes(&self, node: NodeId) -> bool {
         self.nodes.is_empty() || self.nodes.contains(&node)
+    }
+
+    fn lists(&self, node: NodeId, container: &Value) -> bool {
+        let Some(state) = &self.only else {
+            return !is_sandbox(container);
+        };
+        let task = container["Labels"][LABEL_TASK].as_str();
+        let task = task.and_then(|id| state.task(id.parse::<TaskId>().ok()?));
+        let id = container["Id"].as_str().unwrap_or_default();
+        task.is_some_and(|task| task.node == Some(node) && location::has_container(task, id))
     }
 
     /// Queries a node's engine, and applies the filters that it cannot apply itself.
@@ -241,12 +290,18 @@ impl ListQuery {
             filters.add(bound.key, &bound.container);
         }
         let query = self.query.with("filters", &filters.to_json());
-        let target = format!("/containers/json?{query}");
-        let headers = HeaderMap::new();
-        let req = engine.ask_in(self.version, Method::GET, &target, headers, deadline);
-        let (status, mut answer) = req.await?;
-        if let Value::Array(containers) = &mut answer {
-            containers.retain(|container| others.iter().all(|bound| bound.includes(container)));
+        let ask = async |query: &str| {
+            let (target, headers) = (format!("/containers/json?{query}"), HeaderMap::new());
+            let req = engine.ask_in(self.version, Method::GET, &target, headers, deadline);
+            req.await
+        };
+        let is_listed = |container: &Value| {
+            self.lists(node, container) && others.iter().all(|bound| bound.includes(container))
+        };
+        let (mut status, mut answer) = ask(&query).await?;
+        if keep_listed(&mut answer, self.limit, is_listed) {
+            (status, answer) = ask(&unlimited(&Query::parse(Some(&query)))).await?;
+            keep_listed(&mut answer, self.limit, is_listed);
         }
         Ok((status, answer))
     }
@@ -265,5 +320,29 @@ impl ListQuery {
         };
         tracing::warn!(node = %hostname, why, "omitting a node's containers from the list");
         Err(hostname)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn hidden_containers_do_not_use_up_the_limit() {
+        let sandbox = json!({"Id": "s", "Labels": {LABEL_SANDBOX: ""}});
+        let (new, old) = (json!({"Id": "n", "Labels": null}), json!({"Id": "o"}));
+        let kept = |mut list: Value, limit| {
+            let is_short = keep_listed(&mut list, limit, |it| !is_sandbox(it));
+            (list, is_short)
+        };
+        assert_eq!(kept(json!([new, sandbox]), None), (json!([new]), false));
+        assert_eq!(kept(json!([new, sandbox]), Some(3)), (json!([new]), false));
+        assert_eq!(kept(json!([new, sandbox]), Some(2)), (json!([new]), true));
+        assert_eq!(
+            kept(json!([sandbox, new, old]), Some(1)),
+            (json!([new]), false)
+        );
     }
 }

@@ -2,14 +2,13 @@
 //! state lists the containers of all tasks.
 
 use swarmr_spec::{NodeId, TaskId};
+use swarmr_state::objects::container::ContainerId;
 use swarmr_state::{State, Task};
 
-/// Separator that follows the task's name in the name of an init container.
-const INIT: &str = ".init-";
 /// Number of hexadecimal digits in a full container ID.
 const ID_LENGTH: usize = 64;
 
-/// The result of looking up a container name or ID on the other nodes.
+/// The result of looking up a container name or ID.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum ContainerLocation {
     Nowhere,
@@ -18,7 +17,7 @@ pub(crate) enum ContainerLocation {
     Ambiguous(usize),
 }
 
-/// A container of a task on another node.
+/// A container of a task.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Found {
     pub(crate) node: NodeId,
@@ -28,11 +27,11 @@ pub(crate) struct Found {
     pub(crate) is_short: bool,
 }
 
-/// Looks up a container by name, ID or ID prefix on all nodes but this one.
-pub(crate) fn find(state: &State, here: NodeId, reference: &str) -> ContainerLocation {
+/// Looks up a container by name, ID or ID prefix on all nodes but `skipped`.
+pub(crate) fn find(state: &State, skipped: Option<NodeId>, reference: &str) -> ContainerLocation {
     let reference = reference.trim_start_matches('/');
-    let elsewhere = |task: &Task| task.node.filter(|node| *node != here);
-    if let Some(task) = task_named(reference).and_then(|task| state.task(task)) {
+    let elsewhere = |task: &Task| task.node.filter(|node| Some(*node) != skipped);
+    if let Some(task) = tasks_named(reference).find_map(|task| state.task(task)) {
         return elsewhere(task).map_or(ContainerLocation::Nowhere, |node| {
             ContainerLocation::Node(Found {
                 node,
@@ -44,18 +43,19 @@ pub(crate) fn find(state: &State, here: NodeId, reference: &str) -> ContainerLoc
     if reference.is_empty() || !reference.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return ContainerLocation::Nowhere;
     }
-    let mut found: Vec<Found> = state
-        .tasks()
-        .filter_map(|task| {
-            let container = &task.status.container.as_ref()?.id;
-            container.starts_with(reference).then_some(())?;
-            Some(Found {
-                node: elsewhere(task)?,
-                container: container.to_string(),
+    let mut found: Vec<Found> = Vec::new();
+    for task in state.tasks() {
+        let Some(node) = elsewhere(task) else {
+            continue;
+        };
+        for id in containers(task).filter(|id| id.starts_with(reference)) {
+            found.push(Found {
+                node,
+                container: id.to_string(),
                 is_short: reference.len() < ID_LENGTH,
-            })
-        })
-        .collect();
+            });
+        }
+    }
     match (found.pop(), found.len()) {
         (None, _) => ContainerLocation::Nowhere,
         (Some(only), 0) => ContainerLocation::Node(only),
@@ -63,10 +63,27 @@ pub(crate) fn find(state: &State, here: NodeId, reference: &str) -> ContainerLoc
     }
 }
 
-/// Returns the task ID at the end of a container's name.
-fn task_named(name: &str) -> Option<TaskId> {
-    let name = name.rsplit_once(INIT).map_or(name, |(task, _)| task);
-    name.rsplit_once('.')?.1.parse().ok()
+/// Returns whether the task's node has reported the container with this full ID.
+pub(super) fn has_container(task: &Task, id: &str) -> bool {
+    let wanted = ContainerId::from(id);
+    !id.is_empty() && containers(task).any(|it| *it == wanted)
+}
+
+/// Returns the IDs of a task's containers, including those that were replaced by a restart in place.
+fn containers(task: &Task) -> impl Iterator<Item = &ContainerId> {
+    task.status.container.iter().flat_map(|status| {
+        let reports = status.detail.iter().flat_map(|it| &it.containers);
+        let current = reports.clone().map(|it| &it.id);
+        let previous = reports.filter_map(|it| Some(&it.previous.as_ref()?.id));
+        let others = current.chain(previous).filter(|id| **id != status.id);
+        std::iter::once(&status.id).chain(others)
+    })
+}
+
+/// Returns the task IDs in a container's name: `SERVICE.SLOT.TASK`, followed by further parts for
+/// all but the main container. A node's ID in place of the slot has the same form.
+fn tasks_named(name: &str) -> impl Iterator<Item = TaskId> {
+    name.split('.').skip(1).filter_map(|part| part.parse().ok())
 }
 
 #[cfg(test)]
@@ -76,8 +93,10 @@ mod tests {
     #[test]
     fn container_name_identifies_its_task() {
         let task = TaskId::from_bits(5);
+        let task_named = |name: &str| tasks_named(name).last();
         assert_eq!(task_named(&format!("web.1.{task}")), Some(task));
         assert_eq!(task_named(&format!("a.b.1.{task}.init-2")), Some(task));
+        assert_eq!(task_named(&format!("web.1.{task}.proxy.0")), Some(task));
         assert_eq!(task_named("web.1"), None);
         assert_eq!(task_named(&task.to_string()), None);
         assert_eq!(task_named(""), None);

@@ -4,6 +4,8 @@ mod guard;
 mod key_order;
 mod list;
 mod location;
+mod own;
+mod redact;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,12 +50,18 @@ pub(crate) async fn forward_to_engine(
     path: &str,
     look: BodyCheck,
 ) -> HandlerResult {
-    if let Some(there) = elsewhere(api, path).await? {
-        return forward_to_node(api, request, version, path, there, look).await;
-    }
-    let (method, parts) = (request.method().clone(), segments(path));
+    let path = match target(api, path).await? {
+        Target::Here(path) => path,
+        Target::There(there) => {
+            return forward_to_node(api, request, version, path, there, look).await;
+        }
+    };
+    let (method, parts) = (request.method().clone(), segments(&path));
+    // An engine decodes slashes before it routes, and accepts them in a container's name.
+    let decoded = parts.join("/");
+    let is_inspection = decoded.starts_with("containers/") && decoded.ends_with("/json");
     let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
-    let cleared = guard::clear(api, &api.engine, request, version, path.to_owned(), look).await?;
+    let cleared = guard::clear(api, &api.engine, request, version, path, look).await?;
     if (&method, parts.as_slice()) == (&Method::POST, &["containers", "create"][..]) {
         return networks::create_container(api, cleared.into_buffered(version).await?).await;
     }
@@ -63,9 +71,7 @@ pub(crate) async fn forward_to_engine(
     let response = cleared.send(&api.engine, version).await?;
     match (method.as_str(), parts.as_slice()) {
         _ if !response.status().is_success() => Ok(response),
-        ("GET", ["containers", _, "json"]) => {
-            with_cluster_networks(api, &api.engine, response).await
-        }
+        ("GET", _) if is_inspection => inspection(api, &api.engine, response).await,
         ("POST", ["containers", _, "start" | "restart" | "rename"]) => {
             networks::register_started(api).await;
             Ok(response)
@@ -74,15 +80,13 @@ pub(crate) async fn forward_to_engine(
     }
 }
 
-/// Rewrites the result of inspecting a container so that it names the cluster's networks.
-async fn with_cluster_networks(
-    api: &Api,
-    engine: &Engine,
-    response: Response<Body>,
-) -> HandlerResult {
+/// Rewrites the result of inspecting a container so that it names the cluster's networks, and
+/// contains no secret.
+async fn inspection(api: &Api, engine: &Engine, response: Response<Body>) -> HandlerResult {
     let bytes = engine.read_bytes(response).await?;
     let (mut container, order): (Value, KeyOrder) = (engine.parse(&bytes)?, engine.parse(&bytes)?);
     Translation::new(&Catalog::cached(api)).apply(&mut container);
+    redact::secret_variables(&mut container);
     reply::ok(&Ordered(&container, &order))
 }
 
@@ -95,9 +99,13 @@ pub(crate) async fn connect(
     look: BodyCheck,
 ) -> HandlerResult {
     let path = format!("/containers/{}/connect", encode(container));
-    if let Some(there) = elsewhere(api, &path).await? {
-        return forward_to_node(api, request, version, &path, there, look).await;
-    }
+    let parts = match target(api, &path).await? {
+        Target::Here(path) => segments(&path),
+        Target::There(there) => {
+            return forward_to_node(api, request, version, &path, there, look).await;
+        }
+    };
+    let container = parts.get(1).map_or(container, String::as_str);
     let container = guard::container(api, &api.engine, request.headers(), container).await?;
     connect::connect(&api.engine, &container, request).await
 }
@@ -122,12 +130,7 @@ async fn forward_to_node(
             ),
         ));
     };
-    if !there.node.responds() {
-        return Err(ApiError::engine_unreachable(format!(
-            "this container is on node {}, which is down",
-            name(&there.node)
-        )));
-    }
+    require_up(&there.node)?;
     let engine = api.engine.of_node(&there.node, api.control.clone());
     let path = there.path.clone();
     let cleared = guard::clear(api, &engine, request, version, path, look).await?;
@@ -143,10 +146,27 @@ async fn forward_to_node(
             with_node(answer, there.node.id).await
         }
         EngineRequest::Container { action: "json", .. } if answer.status().is_success() => {
-            with_cluster_networks(api, &engine, answer).await
+            inspection(api, &engine, answer).await
         }
         _ => Ok(answer),
     }
+}
+
+fn require_up(node: &Node) -> Result<(), ApiError> {
+    match node.responds() {
+        true => Ok(()),
+        false => Err(ApiError::engine_unreachable(format!(
+            "this container is on node {}, which is down",
+            name(node)
+        ))),
+    }
+}
+
+/// The engine that receives a request, and the path to use there.
+#[derive(Debug)]
+enum Target {
+    Here(String),
+    There(RemoteTarget),
 }
 
 /// The remote node and path to which a request is forwarded.
@@ -154,6 +174,14 @@ async fn forward_to_node(
 struct RemoteTarget {
     node: Arc<Node>,
     path: String,
+}
+
+async fn target(api: &Api, path: &str) -> Result<Target, ApiError> {
+    if api.caller.namespaces().is_some() {
+        return own::target(api, path).await;
+    }
+    let there = elsewhere(api, path).await?;
+    Ok(there.map_or_else(|| Target::Here(path.to_owned()), Target::There))
 }
 
 async fn elsewhere(api: &Api, path: &str) -> Result<Option<RemoteTarget>, ApiError> {
@@ -167,7 +195,7 @@ async fn elsewhere(api: &Api, path: &str) -> Result<Option<RemoteTarget>, ApiErr
     let parts = segments(path);
     let found = match parts.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["exec", exec, ..] => read_exec(exec),
-        ["containers", reference, ..] => match location::find(&state, here, reference) {
+        ["containers", reference, ..] => match location::find(&state, Some(here), reference) {
             ContainerLocation::Nowhere => None,
             ContainerLocation::Node(Found { is_short: true, .. })
             | ContainerLocation::Ambiguous(_)
@@ -176,11 +204,7 @@ async fn elsewhere(api: &Api, path: &str) -> Result<Option<RemoteTarget>, ApiErr
                 None
             }
             ContainerLocation::Node(found) => Some((found.node, found.container)),
-            ContainerLocation::Ambiguous(matches) => {
-                return Err(ApiError::bad_request(format!(
-                    "ID prefix {reference} is ambiguous: it matches {matches} task containers; use a longer prefix"
-                )));
-            }
+            ContainerLocation::Ambiguous(matches) => return Err(ambiguous(reference, matches)),
         },
         _ => None,
     };
@@ -189,15 +213,21 @@ async fn elsewhere(api: &Api, path: &str) -> Result<Option<RemoteTarget>, ApiErr
     };
     // If the node was removed, let the local engine report that the container does not exist.
     let node = state.node(node).filter(|node| node.id != here).cloned();
-    Ok(node.map(|node| {
-        let rest = parts.get(2..).unwrap_or_default();
-        let mut path = format!("/{}/{object}", parts[0]);
-        for part in rest {
-            path.push('/');
-            path.push_str(&encode(part));
-        }
-        RemoteTarget { node, path }
-    }))
+    let path = with_object(&parts, &object);
+    Ok(node.map(|node| RemoteTarget { node, path }))
+}
+
+fn ambiguous(prefix: &str, matches: usize) -> ApiError {
+    ApiError::bad_request(format!(
+        "ID prefix {prefix} is ambiguous: it matches {matches} task containers; use a longer prefix"
+    ))
+}
+
+/// Returns the path with these segments, but for another container or exec.
+fn with_object(parts: &[String], object: &str) -> String {
+    let parts = parts.iter().enumerate();
+    let parts = parts.map(|(place, part)| encode(if place == 1 { object } else { part }));
+    format!("/{}", parts.collect::<Vec<_>>().join("/"))
 }
 
 /// Returns whether the local engine has a container with this reference. Local containers take precedence.

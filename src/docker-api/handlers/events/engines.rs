@@ -12,6 +12,7 @@ use hyper::body::Incoming;
 use serde::Deserialize;
 use swarmr_api_types::uri::encode;
 use swarmr_control::daemon::Control;
+use swarmr_spec::container::LABEL_SANDBOX;
 use swarmr_spec::{Nanos, NodeId, Timestamp};
 use tokio::time::{Interval, interval, sleep};
 
@@ -236,8 +237,16 @@ fn lines(body: Incoming) -> BoxStream<'static, Bytes> {
             }
         }
     });
-    let lines = lines.filter(|line| std::future::ready(!is_of_dockers_swarm(line)));
+    let lines =
+        lines.filter(|line| std::future::ready(!is_of_dockers_swarm(line) && !is_of_sandbox(line)));
     lines.boxed()
+}
+
+/// Returns whether an event is that of a sandbox, which container lists do not show either.
+fn is_of_sandbox(line: &[u8]) -> bool {
+    // Within a string, the quotes would be escaped.
+    let key = format!("\"{LABEL_SANDBOX}\":");
+    line.windows(key.len()).any(|part| part == key.as_bytes())
 }
 
 /// Returns whether an event comes from the engine's own swarm mode, whose objects are not this cluster's.

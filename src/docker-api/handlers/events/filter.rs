@@ -1,7 +1,9 @@
 //! Event filters. Performs no I/O.
 
 use swarmr_api_types::Event;
-use swarmr_control::events::changes::{ALERT, OURS, TASK};
+use swarmr_control::events::changes::{
+    ALERT, NAMESPACE, NETWORK_POLICY, OURS, SELECTOR_SERVICE, TASK,
+};
 use swarmr_control::events::hub::Interest;
 use swarmr_spec::Timestamp;
 
@@ -10,16 +12,19 @@ use crate::http::filters::{Filters, has_label};
 use crate::http::query::Query;
 
 /// Object types. Each is also a filter key that matches IDs and names.
-const KINDS: [&str; 12] = [
+const KINDS: [&str; 15] = [
     ALERT,
     "config",
     "container",
     "daemon",
     "image",
+    NAMESPACE,
     "network",
+    NETWORK_POLICY,
     "node",
     "plugin",
     "secret",
+    SELECTOR_SERVICE,
     "service",
     TASK,
     "volume",
@@ -27,7 +32,7 @@ const KINDS: [&str; 12] = [
 
 /// Event types that Docker does not have. Docker's clients may not understand them, so they are
 /// sent only if requested explicitly.
-const UNKNOWN_TO_DOCKER: [&str; 2] = [ALERT, TASK];
+const UNKNOWN_TO_DOCKER: [&str; 5] = [ALERT, NAMESPACE, NETWORK_POLICY, SELECTOR_SERVICE, TASK];
 const OTHERS: [&str; 4] = ["event", "label", "scope", "type"];
 
 /// Returns the supported filter keys.
@@ -40,7 +45,7 @@ pub(crate) fn filter_keys() -> Vec<&'static str> {
 pub(super) struct EventFilter {
     filters: Filters,
     /// For each type in `UNKNOWN_TO_DOCKER`, whether the client requested it.
-    unknown_to_docker: [bool; 2],
+    unknown_to_docker: [bool; UNKNOWN_TO_DOCKER.len()],
 }
 
 impl EventFilter {

@@ -6,6 +6,8 @@ mod engines;
 mod filter;
 mod order;
 
+use std::borrow::Cow;
+use std::future::ready;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,7 +17,9 @@ use hyper::Response;
 use hyper::body::Frame;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use swarmr_api_types::event::DROPPED_HEADER;
+use swarmr_control::events::audience;
 use swarmr_control::events::hub::Reader;
+use swarmr_control::request::RequestContext;
 use tokio::time::{Instant, sleep_until};
 
 use self::engines::{Engines, Extent};
@@ -50,9 +54,12 @@ pub(crate) async fn stream(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let dropped_until = reader.end_at_gap(pick.interest(extent.since));
     let engines = Engines::new(api, &pick, extent);
     let beginning = engines.len();
-    let (filling, of_engines) = backlog::queue(engines.messages());
+    let context = api.request.clone();
+    let is_visible = move |message: &SourceMessage| ready(may_see(&context, message));
+    let (filling, of_engines) = backlog::queue(engines.messages().filter(is_visible));
     api.engine.spawn(filling);
     let ours = pick.has_ours().then(|| ClusterEvents {
+        context: api.request.clone(),
         reader,
         pick,
         extent,
@@ -87,6 +94,25 @@ pub(crate) async fn stream(api: &Api, req: &BufferedRequest) -> HandlerResult {
     Ok(response)
 }
 
+/// Returns an event as the caller may see it, if at all.
+fn visible<'a>(context: &RequestContext, event: &'a Event) -> Option<Cow<'a, Event>> {
+    match context.caller.namespaces() {
+        Some(roles) => audience::visible(event, roles, &context.control.local_state()),
+        None => Some(Cow::Borrowed(event)),
+    }
+}
+
+/// Returns whether the caller may see a message from an engine.
+fn may_see(context: &RequestContext, message: &SourceMessage) -> bool {
+    match message {
+        SourceMessage::Event { line, .. } if context.caller.namespaces().is_some() => {
+            let event = serde_json::from_slice::<Event>(line);
+            event.is_ok_and(|it| it.kind == "container" && visible(context, &it).is_some())
+        }
+        _ => true,
+    }
+}
+
 /// Returns the line that reports dropped events. Like the errors in Docker's other JSON streams, it
 /// has the field `error`.
 fn last_line(Dropped { cursor }: Dropped) -> Bytes {
@@ -97,6 +123,7 @@ fn last_line(Dropped { cursor }: Dropped) -> Bytes {
 
 /// The source of cluster events.
 struct ClusterEvents {
+    context: RequestContext,
     reader: Reader,
     pick: EventFilter,
     extent: Extent,
@@ -126,6 +153,7 @@ impl ClusterEvents {
             let at = event.time_nano;
             if since.is_none_or(|since| at >= since.0)
                 && until.is_none_or(|until| at <= until.0)
+                && let Some(event) = visible(&self.context, &event)
                 && self.pick.fits(&event)
             {
                 let mut line = serde_json::to_vec(&*event).unwrap_or_default();

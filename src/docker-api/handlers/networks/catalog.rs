@@ -55,7 +55,7 @@ impl Catalog {
             Ok(state) => Self::of_state(state),
             Err(Unavailable::NoQuorum(reason)) => {
                 tracing::warn!(%reason, "listing networks from the local state");
-                Self::of_state(api.control.local_state())
+                Self::of_state(api.local_state())
             }
             Err(Unavailable::NotManager) => Self::of_worker(api),
             Err(Unavailable::NotInCluster | Unavailable::Locked) => Self::empty(),
@@ -65,7 +65,7 @@ impl Catalog {
     /// Uses only this node's local knowledge, without querying other nodes.
     pub(crate) fn cached(api: &Api) -> Self {
         match api.control.standing().is_manager() {
-            true => Self::of_state(api.control.local_state()),
+            true => Self::of_state(api.local_state()),
             false => Self::of_worker(api),
         }
     }
@@ -85,7 +85,9 @@ impl Catalog {
     }
 
     fn of_worker(api: &Api) -> Self {
-        let Some(assignment) = api.control.assignment() else {
+        // A client can still be connected to a manager that was just demoted.
+        let assignment = api.control.assignment();
+        let Some(assignment) = assignment.filter(|_| api.caller.namespaces().is_none()) else {
             return Self::empty();
         };
         let overlays = assignment.networks.iter();

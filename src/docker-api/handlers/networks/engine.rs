@@ -36,11 +36,13 @@ pub(super) fn require_admin(api: &Api) -> Result<(), ApiError> {
 
 /// Passes a request about a network that is not the cluster's to the engine.
 pub(super) async fn pass_to_engine(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
-    if req.method != Method::GET {
+    let is_hidden = api.caller.namespaces().is_some();
+    if req.method != Method::GET && !is_hidden {
         require_admin(api)?;
     }
     let found = inspect(api, name).await;
-    if api.engine.is_fake() || found.is_some_and(|network| is_docker_swarms(&network)) {
+    if is_hidden || api.engine.is_fake() || found.is_some_and(|network| is_docker_swarms(&network))
+    {
         return Err(ApiError::new(
             StatusCode::NOT_FOUND,
             format!("network {name} not found"),
@@ -68,6 +70,9 @@ pub(super) async fn instance(api: &Api, network: &AnyNetwork) -> Option<wire::Ne
 
 /// The engine's networks, without those that implement a cluster's networks.
 pub(super) async fn engine_networks(api: &Api, filters: Option<&str>) -> Vec<Value> {
+    if api.caller.namespaces().is_some() {
+        return Vec::new();
+    }
     let path = match filters {
         Some(filters) if !filters.is_empty() => format!("/networks?filters={}", encode(filters)),
         _ => "/networks".to_owned(),
@@ -93,7 +98,12 @@ pub(super) async fn engine_networks(api: &Api, filters: Option<&str>) -> Vec<Val
     }
 }
 
+/// The engine's networks list the containers of all namespaces, so they do not exist for a caller
+/// that is limited to some.
 pub(super) async fn inspect(api: &Api, name: &str) -> Option<Value> {
+    if api.caller.namespaces().is_some() {
+        return None;
+    }
     let path = format!("/networks/{}", encode(name));
     let request = api
         .engine

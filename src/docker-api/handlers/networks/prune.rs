@@ -7,6 +7,7 @@ use serde::Serialize;
 use swarmr_api_types as wire;
 use swarmr_api_types::uri::encode;
 use swarmr_control::compute;
+use swarmr_spec::namespace::DEFAULT;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{OperationId, Timestamp};
 use swarmr_state::{Op, State};
@@ -21,7 +22,7 @@ use crate::http::instant::instant;
 use crate::http::reply;
 use crate::http::request::BufferedRequest;
 
-pub(crate) const PRUNE_FILTERS: [&str; 3] = ["label", "label!", "until"];
+pub(crate) const PRUNE_FILTERS: [&str; 4] = ["label", "label!", "namespace", "until"];
 
 #[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
@@ -38,11 +39,15 @@ pub(crate) async fn prune(api: &Api, req: &BufferedRequest) -> HandlerResult {
     };
     let mut networks_deleted = Vec::new();
     if api.control.standing().is_manager() {
-        let state = api.read().await?;
+        // Services of other namespaces may be using a shared network.
+        let state = api.read_unrestricted().await?;
         let used = compute::run(|| in_use(&state)).await;
         for network in state.all_networks() {
             let (id, shown) = (network.id(), wire::network::render_any(&network));
-            if used.contains(&id) || !is_selected(&shown, &filters, until) {
+            let namespace = state.namespace_of(&shown.name);
+            let is_prunable = api.caller.role_in(namespace) >= Some(ClientRole::Operator)
+                && filters.fits("namespace", |it| it == namespace);
+            if !is_prunable || used.contains(&id) || !is_selected(&shown, &filters, until) {
                 continue;
             }
             match api
@@ -57,7 +62,7 @@ pub(crate) async fn prune(api: &Api, req: &BufferedRequest) -> HandlerResult {
             }
         }
     }
-    if api.caller.role() == ClientRole::Admin {
+    if api.caller.role() == ClientRole::Admin && filters.fits("namespace", |it| it == DEFAULT) {
         networks_deleted.extend(prune_engine(api, &filters, until).await?);
     }
     reply::ok(&Pruned { networks_deleted })

@@ -38,13 +38,18 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
         let nodes = state.nodes().filter(|node| node.responds());
         let nodes: Vec<NodeId> = nodes.map(|node| node.id).collect();
         let loads = api.control.loads(&nodes).await?;
-        compute::run(|| add_reports(&mut routes, &state, &loads)).await;
+        // A proxy's problems can name the hosts and services of any namespace.
+        let problems = match api.caller.namespaces() {
+            Some(_) => Vec::new(),
+            None => node_problems(&state, &loads),
+        };
+        compute::run(|| add_reports(&mut routes, &problems, &loads)).await;
     }
     compute::run(|| reply::ok(&routes)).await
 }
 
 pub(crate) async fn authority(api: &Api) -> HandlerResult {
-    let state = api.read().await?;
+    let state = api.read_unrestricted().await?;
     let authority = state.route_authority().ok_or_else(|| {
         ApiError::new(
             StatusCode::NOT_FOUND,
@@ -58,13 +63,12 @@ pub(crate) async fn authority(api: &Api) -> HandlerResult {
 }
 
 /// Adds the traffic and the problems that the nodes have reported.
-fn add_reports(routes: &mut [RouteInfo], state: &State, loads: &Loads) {
+fn add_reports(routes: &mut [RouteInfo], problems: &[String], loads: &Loads) {
     let mut sums: BTreeMap<(&str, &str, ServiceId), Traffic> = BTreeMap::new();
     for load in loads.routes() {
         let key = (load.host.as_str(), load.path.as_str(), load.service);
         sums.entry(key).or_default().add(&load.traffic);
     }
-    let problems = node_problems(state, loads);
     for route in routes {
         for target in &mut route.targets {
             let key = (route.host.as_str(), route.path.as_str(), target.service_id);
@@ -73,7 +77,7 @@ fn add_reports(routes: &mut [RouteInfo], state: &State, loads: &Loads) {
                 route.traffic.get_or_insert_default().add(traffic);
             }
         }
-        route.problems.extend_from_slice(&problems);
+        route.problems.extend_from_slice(problems);
     }
 }
 

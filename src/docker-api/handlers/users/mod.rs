@@ -22,6 +22,7 @@ pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let op = Op::CreateUser {
         name: user.name,
         role: user.role,
+        namespaces: user.namespaces,
         password_hash: password::hash(user.password).await?,
     };
     api.propose(op).await?;
@@ -37,6 +38,7 @@ pub(crate) async fn update(api: &Api, req: &BufferedRequest, name: &str) -> Hand
     let op = Op::UpdateUser {
         name: name.to_owned(),
         role: update.role,
+        namespaces: update.namespaces,
         password_hash,
     };
     api.propose(op).await?;

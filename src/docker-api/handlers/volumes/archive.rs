@@ -94,7 +94,7 @@ pub(crate) async fn backup(api: &Api, request: Request<Upload>, name: &str) -> H
     if quiesce == Quiesce::No && !running.is_empty() {
         let warning = format!(
             "volume {name} is in use by {}, so the backup may be inconsistent; use --stop or --pause",
-            running.join(", ")
+            api.conceal(&running.join(", "))
         );
         headers.insert(WARNING_HEADER, warning.parse().map_err(internal)?);
     }
@@ -230,10 +230,8 @@ impl Job {
             },
             Ok(message) => return Ok(message),
         };
-        Err(ApiError::new(
-            status,
-            format!("node {}: {reason}", self.hostname),
-        ))
+        let reason = format!("node {}: {}", self.hostname, self.api.conceal(&reason));
+        Err(ApiError::new(status, reason))
     }
 
     /// Waits for the node's `Ready`, and returns the running containers that it names.

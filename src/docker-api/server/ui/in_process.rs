@@ -11,9 +11,10 @@ use swarmr_api_types::planning::Explanation;
 use swarmr_api_types::status::StatusReport;
 use swarmr_client::{Client, ClientError, Connector};
 use swarmr_control::request::caller::Caller;
-use swarmr_control::{compute, status};
+use swarmr_control::status;
 use swarmr_io::pipe::Pipe;
 use swarmr_protocol::status::Consensus;
+use swarmr_spec::namespace::NamespaceRoles;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{OperationId, Timestamp};
 use swarmr_state::{Service, State};
@@ -23,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::HandlerResult;
 use crate::handlers::logs::{self, LogLine, LogQuery, Subject};
+use crate::handlers::services;
 use crate::http::connections::{Connections, Owner, limits};
 use crate::http::upload::Upload;
 use crate::server::{self, RequestSource, Server};
@@ -82,6 +84,15 @@ impl InProcessClient {
         self.api.caller.role()
     }
 
+    /// Returns the user's roles by namespace, or `None` if the role holds in the whole cluster.
+    pub fn namespaces(&self) -> Option<&NamespaceRoles> {
+        self.api.caller.namespaces()
+    }
+
+    pub fn role_in(&self, namespace: &str) -> Option<ClientRole> {
+        self.api.caller.role_in(namespace)
+    }
+
     /// Returns the user's name as it appears in the audit log.
     pub fn name(&self) -> String {
         self.api.caller.name()
@@ -99,12 +110,13 @@ impl InProcessClient {
         self.api.control.now()
     }
 
-    /// Returns this manager's local state.
+    /// Returns what the user may see of this manager's local state.
     pub fn state(&self) -> Arc<State> {
-        self.api.control.local_state()
+        self.api.local_state()
     }
 
-    /// Subscribes to this manager's local state.
+    /// Subscribes to this manager's local state, as a signal of changes. It is that of the whole
+    /// cluster, so display only [`Self::state`].
     pub fn states(&self) -> watch::Receiver<Arc<State>> {
         self.api.control.watch_state()
     }
@@ -120,11 +132,11 @@ impl InProcessClient {
 
     /// Explains why a service's tasks are pending, and how it autoscales.
     pub async fn explain(&self, state: &State, service: &Service) -> Explanation {
-        let control = &*self.api.control;
-        Explanation {
-            scaling: control.scaling(state, service).await,
-            ..compute::run(|| control.explain(state, service)).await
-        }
+        // The tasks of other namespaces take room too.
+        let whole = self.namespaces().map(|_| self.api.control.local_state());
+        let whole = whole.as_deref().unwrap_or(state);
+        let service = whole.service(service.id).map_or(service, AsRef::as_ref);
+        services::explanation(&self.api, whole, service).await
     }
 
     /// Returns the last log lines in time order.

@@ -1,11 +1,13 @@
 //! `POST /swarmr/v1/page`: creates a single-use sign-in link for the web UI.
 
 use hyper::StatusCode;
-use swarmr_access::Denied;
 use swarmr_api_types::page::{PageLinks, PageOpen};
 use swarmr_control::request::caller::{Caller, Invitation};
 use swarmr_protocol::status::Unavailable;
 use swarmr_spec::Nanos;
+use swarmr_spec::namespace::NamespaceRoles;
+use swarmr_spec::remote::ClientRole;
+use swarmr_state::State;
 use tokio::sync::oneshot;
 
 use super::PATH;
@@ -20,12 +22,10 @@ const MAX_LIFETIME: Nanos = Nanos::from_secs(30 * 24 * 3600);
 
 pub(crate) async fn invite(api: &Server, req: &BufferedRequest) -> HandlerResult {
     let open: PageOpen = lenient::read(&req.body)?;
-    let own = api.caller.role();
-    let role = open.role.unwrap_or(own);
-    if role > own {
-        let why = "a sign-in link cannot grant a higher role than your own".to_owned();
-        return Err(api.caller.refuse(&Denied { needs: role, why }).into());
-    }
+    let own = (api.caller.role(), api.caller.namespaces());
+    let (role, namespaces) = swarmr_access::delegate(own, (open.role, open.namespaces))
+        .map_err(|denied| api.caller.refuse(&denied))?;
+    check_grants(&namespaces, &api.control.local_state())?;
     let lifetime = open.lifetime.unwrap_or(PageOpen::LIFETIME);
     if lifetime <= Nanos::ZERO || lifetime > MAX_LIFETIME {
         return Err(ApiError::bad_request(format!(
@@ -46,6 +46,7 @@ pub(crate) async fn invite(api: &Server, req: &BufferedRequest) -> HandlerResult
             by: api.caller.name(),
             client: api.caller.client(),
             role,
+            namespaces: namespaces.clone(),
             lifetime,
         },
         api.control.now(),
@@ -58,9 +59,25 @@ pub(crate) async fn invite(api: &Server, req: &BufferedRequest) -> HandlerResult
         &PageLinks {
             links: links.collect(),
             role,
+            namespaces,
             lifetime,
         },
     )
+}
+
+fn check_grants(namespaces: &NamespaceRoles, state: &State) -> Result<(), ApiError> {
+    for (name, role) in &namespaces.0 {
+        if state.namespace(name).is_none() {
+            let why = format!("namespace {name} not found");
+            return Err(ApiError::new(StatusCode::NOT_FOUND, why));
+        }
+        if *role == ClientRole::Admin {
+            return Err(ApiError::bad_request(format!(
+                "an admin cannot be limited to namespace {name}: use viewer or operator"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Returns this manager's base URLs for browsers. A caller on the socket gets the loopback one

@@ -12,7 +12,6 @@ use swarmr_control::daemon::Control;
 use swarmr_control::request::WriteError;
 use swarmr_control::request::caller::Caller;
 use swarmr_spec::Nanos;
-use swarmr_spec::remote::ClientRole;
 use swarmr_state::objects::user::User;
 
 use super::sender::check_sign_in;
@@ -30,12 +29,12 @@ pub enum SignInError {
     Unavailable(String),
 }
 
-/// Remembers the session and role with which a request was authenticated, so that a long response
-/// can end when they no longer apply.
+/// Remembers the session and user with which a request was authenticated, so that a long response
+/// can end when the session ends or the user's roles change.
 #[derive(Debug, Clone)]
 pub(super) struct SessionWatch {
     control: Arc<dyn Control>,
-    granted: Arc<OnceLock<(String, ClientRole)>>,
+    granted: Arc<OnceLock<(String, Arc<User>)>>,
 }
 
 pub(crate) fn has_users(api: &Api) -> bool {
@@ -60,7 +59,10 @@ impl SessionWatch {
 
     fn is_revoked(&self) -> bool {
         let granted = self.granted.get();
-        granted.is_some_and(|(id, role)| self.user(id).is_none_or(|user| user.role != *role))
+        granted.is_some_and(|(id, then)| {
+            let now = self.user(id);
+            now.is_none_or(|now| now.role != then.role || now.namespaces != then.namespaces)
+        })
     }
 
     /// Makes a download fail once the session is revoked. Event streams check for themselves,
@@ -100,11 +102,11 @@ impl UiRequest {
     pub fn as_user(&self, session: &str) -> Option<InProcessClient> {
         let (user, from) = (self.session.user(session)?, self.came.from);
         let granted = &self.session.granted;
-        granted.get_or_init(|| (session.to_owned(), user.role));
+        granted.get_or_init(|| (session.to_owned(), user.clone()));
         Some(self.insider(Caller::User { user, from }))
     }
 
-    /// Returns whether the session has ended, or its user's role has changed, since the first call
+    /// Returns whether the session has ended, or its user's roles have changed, since the first call
     /// of [`Self::as_user`].
     pub fn is_revoked(&self) -> bool {
         self.session.is_revoked()

@@ -3,9 +3,11 @@
 use serde_json::Value;
 use swarmr_access::{Denied, Policy, volume_names};
 use swarmr_api_types::uri::encode;
+use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{ServiceSpec, TaskId};
-use swarmr_state::{Service, State};
+use swarmr_state::{Service, State, Task};
 
+use super::super::location::has_container;
 use super::{inspect, volumes};
 use crate::context::Api;
 use crate::engine::Engine;
@@ -30,11 +32,23 @@ pub(super) async fn existing(
     let id = found["Id"].as_str().unwrap_or_default().to_owned();
     let policy = api.policy_state().await;
     let explain = |it: Denied| it.about("access to this container requires the admin role");
-    if let Some((service, spec)) = task_spec(&policy.state, &found) {
+    if let Some((task, service, spec)) = labelled_task(&policy.state, &found) {
         // Stopping a task's container makes the service start another one, or roll back.
         let check = |it: &Policy<'_>| it.service(spec).and_then(|()| it.existing_service(service));
+        let explain = |it: Denied| match it.needs {
+            ClientRole::Admin => explain(it),
+            _ => it,
+        };
         policy.check(api, |it| check(it).map_err(explain))?;
-        return Ok(id);
+        // Labels can come from an image, so they can restrict access but not grant it.
+        if has_container(task, &id) {
+            return Ok(id);
+        }
+    }
+    if api.caller.namespaces().is_some() {
+        let what = "access to a container without a service";
+        let denied = Denied::outside_namespaces(ClientRole::Operator, what);
+        return Err(api.caller.refuse(&denied).into());
     }
     let mut config = found["HostConfig"].clone();
     let is_local = std::ptr::eq(engine, api.engine.as_ref());
@@ -51,19 +65,18 @@ pub(super) async fn existing(
     Ok(id)
 }
 
-/// Returns the service and the spec of the task that an inspected container belongs to.
-fn task_spec<'a>(state: &'a State, found: &Value) -> Option<(&'a Service, &'a ServiceSpec)> {
+/// Returns the task that the labels of an inspected container name, with its service and spec.
+fn labelled_task<'a>(
+    state: &'a State,
+    found: &Value,
+) -> Option<(&'a Task, &'a Service, &'a ServiceSpec)> {
     let task: TaskId = found["Config"]["Labels"][LABEL_TASK]
         .as_str()?
         .parse()
         .ok()?;
     let task = state.task(task)?;
-    // Labels can come from an image, so confirm the container's task against the state.
-    if found["Id"] != task.status.container.as_ref()?.id.to_string() {
-        return None;
-    }
     let service = state.service(task.service)?;
-    Some((service, service.spec_at(task.spec_version)?))
+    Some((task, service, service.spec_at(task.spec_version)?))
 }
 
 /// Removes the settings that the engine gives every container, including those of operators.

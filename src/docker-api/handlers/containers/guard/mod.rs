@@ -80,7 +80,9 @@ pub(crate) async fn clear(
     match look {
         BodyCheck::Nothing => {}
         BodyCheck::Proposal => check_query()?,
-        BodyCheck::Processes if api.caller.role() >= ClientRole::Operator => {}
+        // `ps` runs on the host, where its arguments can reveal other containers' processes.
+        BodyCheck::Processes
+            if api.caller.role() >= ClientRole::Operator && api.caller.namespaces().is_none() => {}
         BodyCheck::Processes => api
             .caller
             .check(|| swarmr_access::process_list(query.all("ps_args")))?,

@@ -1,0 +1,108 @@
+//! The part of the cluster that a caller may see.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use swarmr_spec::OperationId;
+use swarmr_spec::namespace::NamespaceRoles;
+use swarmr_state::{Op, Rejected, State};
+
+use super::RequestContext;
+use super::caller::Forbidden;
+use crate::compute;
+
+/// Number of restricted states that are kept.
+const CACHED: usize = 32;
+
+/// The latest restricted states. Callers poll and stream, and so need the same one many times.
+#[derive(Debug, Default)]
+pub(crate) struct RestrictedStates(Mutex<VecDeque<Restricted>>);
+
+#[derive(Debug)]
+struct Restricted {
+    whole: Weak<State>,
+    namespaces: NamespaceRoles,
+    state: Arc<State>,
+}
+
+impl RestrictedStates {
+    fn get(&self, whole: &Arc<State>, namespaces: &NamespaceRoles) -> Arc<State> {
+        let whole_ref = Arc::downgrade(whole);
+        let is_wanted =
+            |it: &&Restricted| it.whole.ptr_eq(&whole_ref) && it.namespaces == *namespaces;
+        if let Some(found) = self.entries().iter().find(is_wanted) {
+            return found.state.clone();
+        }
+        let state = Arc::new(compute::in_place(|| whole.restricted_to(namespaces)));
+        let mut entries = self.entries();
+        entries.retain(|it| it.whole.strong_count() > 0);
+        entries.truncate(CACHED - 1);
+        entries.push_front(Restricted {
+            whole: whole_ref,
+            namespaces: namespaces.clone(),
+            state: state.clone(),
+        });
+        state
+    }
+
+    fn entries(&self) -> MutexGuard<'_, VecDeque<Restricted>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl RequestContext {
+    /// Returns what the caller may see of a state: all of it, unless its role is limited to
+    /// namespaces.
+    pub fn restrict(&self, state: Arc<State>) -> Arc<State> {
+        match self.caller.namespaces() {
+            Some(namespaces) => self.restricted.get(&state, namespaces),
+            None => state,
+        }
+    }
+
+    /// Returns what the caller may see of this manager's latest state, which may be stale.
+    pub fn local_state(&self) -> Arc<State> {
+        self.restrict(self.control.local_state())
+    }
+
+    /// Authorizes the dry run of an operation against the whole `state`. Viewers may simulate any
+    /// change, but only with objects of their own namespaces.
+    pub fn authorize_unrestricted(&self, op: &Op, state: &State) -> Result<(), Forbidden> {
+        self.caller.namespaces().map_or(Ok(()), |namespaces| {
+            self.caller
+                .check(|| swarmr_access::dry_run(namespaces, op, state))
+        })
+    }
+
+    /// Removes the names and IDs of other namespaces' objects from a text that was derived from the
+    /// whole state. It must not repeat the caller's input; see [`swarmr_access::conceal`].
+    pub fn conceal(&self, text: &str) -> String {
+        match self.caller.namespaces() {
+            Some(namespaces) => {
+                swarmr_access::conceal(text, namespaces, &self.control.local_state())
+            }
+            None => text.to_owned(),
+        }
+    }
+
+    /// Like [`Self::conceal`], for the reason why the whole state rejects an operation.
+    pub fn conceal_rejection(&self, rejected: Rejected) -> Rejected {
+        match self.caller.namespaces() {
+            Some(namespaces) => {
+                swarmr_access::conceal_rejection(rejected, namespaces, &self.control.local_state())
+            }
+            None => rejected,
+        }
+    }
+
+    /// Returns the operation ID for an idempotency key. A caller that is limited to namespaces has
+    /// its own keys, so that it can neither guess nor take those of others.
+    pub fn operation_id(&self, key: &str) -> OperationId {
+        match self.caller.namespaces() {
+            Some(_) => key
+                .parse()
+                .unwrap_or_else(|_| OperationId::of_key(&format!("{} {key}", self.caller.name()))),
+            None => OperationId::of_key(key),
+        }
+    }
+}
