@@ -228,13 +228,15 @@ fn ids(tasks: &[Value]) -> BTreeSet<String> {
 fn a_worker_gets_what_its_own_tasks_need_and_nothing_else() {
     let local = cluster(3, 5).unwrap();
     let (manager, victim, stolen) = (&local[0], &local[3], &local[4]);
-    let word = config("word", "canary-in-a-secret");
-    manager.api().post("/secrets/create", &word).unwrap();
+    for name in ["word", "named"] {
+        let secret = config(name, "canary-in-a-secret");
+        manager.api().post("/secrets/create", &secret).unwrap();
+    }
     let there = format!("--constraint node.id=={}", id(victim).unwrap());
     run(
         manager,
         &format!(
-            "service create -d --name web --replicas 2 {there} --secret word --env WORD=canary-in-a-service app:1"
+            "service create -d --name web --replicas 2 {there} --secret word --env-secret NAMED=named --env WORD=canary-in-a-service app:1"
         ),
     );
     let tasks = converged(manager, "web", 2).unwrap();

@@ -1,0 +1,201 @@
+//! The containers that a client of one namespace reaches, on this node and on another.
+
+use serde_json::{Value, json};
+use swarmr::api::EngineProxy;
+use swarmr::api::client::Client;
+use swarmr::spec::container::{LABEL_SANDBOX, LABEL_SECRET_ENV};
+use swarmr::spec::{NodeId, TaskId};
+use swarmr::state::task::{Slot, TaskState};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::roles::{OK, ask};
+use super::{Elsewhere, container};
+use crate::api::fake_engine::FakeEngine;
+
+const THERE: NodeId = NodeId::from_bits(77);
+
+/// Two nodes, and the namespaces `team`, `lab` and `other`.
+struct Cluster {
+    here: Elsewhere,
+    there: FakeEngine,
+}
+
+impl Cluster {
+    async fn start() -> Self {
+        let (here, there) = (Elsewhere::start().await, FakeEngine::start().await);
+        let control = &here.server.control;
+        control.raise_level();
+        control.add_worker(THERE, "eco2");
+        let (tasks, shutdown) = (TaskTracker::new(), CancellationToken::new());
+        let proxy = EngineProxy::new(there.address(), here.recorded.cluster, tasks, shutdown);
+        control.set_proxy(THERE, Some(proxy));
+        for name in ["team", "lab", "other"] {
+            let spec = json!({"Name": name});
+            let created = here.server.post("/swarmr/v1/namespaces/create", &spec);
+            created.await.expect(201);
+        }
+        Self { here, there }
+    }
+
+    async fn client(&self) -> Client {
+        let asked = json!({"Name": "alice", "Role": "operator", "Lifetime": 3_600_000_000_000_i64,
+            "Namespaces": {"team": "operator", "lab": "viewer"}});
+        let made = self.here.server.post("/swarmr/v1/clients", &asked).await;
+        let made = made.expect(201).json();
+        let pem = |field: &str| made[field].as_str().unwrap().to_owned();
+        self.here.with(&pem("Ca"), &pem("Certificate"), &pem("Key"))
+    }
+
+    fn labels(&self, task: TaskId) -> Value {
+        json!({"com.docker.swarm.task.id": task.to_string(),
+            "io.swarmr.cluster": self.here.recorded.cluster.to_string()})
+    }
+
+    /// Creates a service with a task on each node, and returns this node's first.
+    async fn service(&self, name: &str) -> [TaskId; 2] {
+        let spec = json!({"Name": name, "TaskTemplate": {"ContainerSpec": {"Image": "a"}}});
+        let server = &self.here.server;
+        server.post("/services/create", &spec).await.expect(201);
+        let id = server.control.state().find_service(name).unwrap().id;
+        let here = (1, self.here.recorded.node, &self.here.engine);
+        [here, (2, THERE, &self.there)].map(|(slot, node, engine)| {
+            let slot = Slot::Replica(slot);
+            let task = server.control.run_task(id, slot, node, TaskState::Running);
+            engine.add_container(&container(task), 1, &self.labels(task));
+            task
+        })
+    }
+}
+
+async fn listed(client: &Client) -> Vec<String> {
+    let all: Vec<Value> = client.get("/containers/json?all=1").await.unwrap();
+    let ids = all.iter().map(|it| it["Id"].as_str().unwrap().to_owned());
+    let mut ids: Vec<String> = ids.collect();
+    ids.sort();
+    ids
+}
+
+#[tokio::test]
+async fn only_the_containers_of_own_tasks_exist() {
+    let cluster = Cluster::start().await;
+    // The mock's only exec belongs to the first container of each engine.
+    let foreign = [
+        cluster.service("other_web").await,
+        cluster.service("web").await,
+    ];
+    let (own, viewed) = (
+        cluster.service("team_web").await,
+        cluster.service("lab_web").await,
+    );
+    // A container that only claims to belong to a task, as one from a committed image does.
+    let impostor = "abcd".repeat(16);
+    let engine = &cluster.here.engine;
+    engine.add_container(&impostor, 1, &cluster.labels(own[0]));
+    let (client, exec) = (cluster.client().await, json!({"Cmd": ["sh"]}));
+
+    let mut visible: Vec<String> = own.into_iter().chain(viewed).map(container).collect();
+    visible.sort();
+    assert_eq!(listed(&client).await, visible);
+    for id in &visible {
+        let path = format!("/containers/{id}/json");
+        assert_eq!(ask(&client, "GET", &path, &exec).await.0, OK);
+    }
+    for (tasks, expected) in [(own, OK), (viewed, 403)] {
+        for id in tasks.map(container) {
+            let path = format!("/containers/{id}/exec");
+            let (status, message) = ask(&client, "POST", &path, &exec).await;
+            assert_eq!(status, expected, "{message}");
+        }
+    }
+
+    let hidden = foreign.into_iter().flatten().map(container);
+    for id in hidden.chain([impostor]) {
+        for (method, action) in [
+            ("GET", "json"),
+            ("GET", "logs"),
+            ("GET", "stats"),
+            ("GET", "top"),
+            ("GET", "archive?path=/"),
+            ("POST", "exec"),
+            ("POST", "attach"),
+            ("POST", "kill"),
+            ("POST", "wait"),
+        ] {
+            let path = format!("/containers/{id}/{action}");
+            let expected = (404, format!("No such container: {id}"));
+            assert_eq!(ask(&client, method, &path, &exec).await, expected);
+        }
+        let connect = format!("/swarmr/v1/containers/{id}/connect?port=80");
+        assert_eq!(ask(&client, "POST", &connect, &exec).await.0, 404);
+        let since = format!("/containers/json?filters={{%22since%22:[%22{id}%22]}}");
+        assert_eq!(ask(&client, "GET", &since, &exec).await.0, 404);
+        let asked = [engine.asked(), cluster.there.asked()].concat();
+        assert!(!asked.iter().any(|it| it.contains(&format!("{id}/exec"))));
+    }
+    for id in ["e".to_owned(), format!("e.{THERE}")] {
+        for (method, action) in [("GET", "json"), ("POST", "start"), ("POST", "resize")] {
+            let path = format!("/exec/{id}/{action}");
+            let expected = (404, format!("No such exec instance: {id}"));
+            assert_eq!(ask(&client, method, &path, &exec).await, expected);
+        }
+    }
+}
+
+#[tokio::test]
+async fn own_execs_are_reached_and_the_rest_of_the_engine_is_not() {
+    let cluster = Cluster::start().await;
+    let id = container(cluster.service("team_web").await[0]);
+    let (client, body) = (cluster.client().await, json!({}));
+    for exec in ["e".to_owned(), format!("e.{THERE}")] {
+        let path = format!("/exec/{exec}/json");
+        assert_eq!(ask(&client, "GET", &path, &body).await.0, OK);
+    }
+    for (method, path) in [
+        ("GET", format!("/containers/{id}/top?ps_args=-eo%20ppid")),
+        ("POST", format!("/containers/{id}/start")),
+        ("DELETE", format!("/containers/{id}")),
+        ("POST", "/containers/create".to_owned()),
+        ("GET", "/images/json".to_owned()),
+        ("GET", "/volumes".to_owned()),
+        ("GET", "/system/df".to_owned()),
+    ] {
+        assert_eq!(ask(&client, method, &path, &body).await.0, 403, "{path}");
+    }
+    let info: Value = client.get("/info").await.unwrap();
+    assert_eq!((&info["Name"], &info["ID"]), (&json!("eco1"), &json!("")));
+    assert_eq!(info["Swarm"]["ControlAvailable"], true);
+    assert!(!info.to_string().contains("/mnt/shared"), "{info}");
+}
+
+#[tokio::test]
+async fn even_admins_see_neither_secret_variables_nor_sandboxes() {
+    let cluster = Cluster::start().await;
+    let tasks = cluster.service("web").await;
+    let admin = cluster.here.client("admin").await;
+    let mut expected = tasks.map(container).to_vec();
+    for (task, engine) in tasks
+        .into_iter()
+        .zip([&cluster.here.engine, &cluster.there])
+    {
+        let mut labels = cluster.labels(task);
+        labels[LABEL_SECRET_ENV] = json!("PASSWORD");
+        // The mock finds containers only by ID, and other nodes are found by a task's name.
+        let name = format!("web.1.{task}.helper.0");
+        engine.add_container(&name, 1, &labels);
+        engine.set_env(&["PASSWORD=canary", "MODE=plain"]);
+        let found: Value = admin
+            .get(&format!("/containers/{name}/json"))
+            .await
+            .unwrap();
+        assert_eq!(
+            found["Config"]["Env"],
+            json!(["PASSWORD=<redacted>", "MODE=plain"])
+        );
+        labels[LABEL_SANDBOX] = json!("");
+        engine.add_container("5a4d", 1, &labels);
+        expected.push(name);
+    }
+    expected.sort();
+    assert_eq!(listed(&admin).await, expected);
+}
