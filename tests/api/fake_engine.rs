@@ -84,6 +84,12 @@ impl FakeEngine {
         }));
     }
 
+    /// Sets the variables of the container that was added last.
+    pub(crate) fn set_env(&self, env: &[&str]) {
+        let mut holds = self.holds.lock().unwrap();
+        holds.containers.last_mut().unwrap()["Config"]["Env"] = json!(env);
+    }
+
     /// Sets the log of every container. Each line is `TIME TEXT`.
     pub(crate) fn set_log(&self, lines: &[&str]) {
         let lines = lines.iter().map(|line| format!("{line}\n"));

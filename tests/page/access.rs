@@ -225,6 +225,7 @@ async fn removal_follows_the_api_permissions() {
         id: ClientId::from_bits(32),
         name: "alice".to_owned(),
         role: ClientRole::Viewer,
+        namespaces: Default::default(),
         expires_at: Timestamp(i64::MAX),
     });
     let viewer = Visitor::with_role(&server, "viewer").await;

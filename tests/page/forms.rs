@@ -8,6 +8,7 @@ use swarmr::spec::ServiceSpec;
 use super::upgrade;
 use super::visitor::{Visitor, assert_shows, attribute, form, text};
 use crate::api::harness::{Answer, Server, version_of};
+use crate::api::pods::Pod;
 
 const CREATE: &str = "/page/new/service";
 const EDIT: &str = "/page/services/web/edit";
@@ -300,4 +301,33 @@ async fn viewers_get_no_forms() {
     let refused = text(&form.press("apply").await.expect(403));
     assert_shows(&refused, &["requires the operator role"]);
     assert_eq!(stored(&server, "web"), before);
+}
+
+#[tokio::test]
+async fn probes_priority_and_budget_are_edited_beside_settings_that_the_form_does_not_show() {
+    let pod = Pod::start().await;
+    let visitor = Visitor::with_role(&pod.server, "operator").await;
+    let mut expected = stored(&pod.server, "web");
+    let form = Form::open(&visitor, EDIT).await;
+    assert_eq!(form.fields["readiness-probe"], "tcp=80");
+    let form = form.with(&[("liveness-probe", "ping")]);
+    assert_shows(
+        &form.next("preview", 400).await.page,
+        &["liveness-probe-error"],
+    );
+    let form = form.with(&[
+        ("readiness-probe", ""),
+        ("liveness-probe", "http=80/alive"),
+        ("priority", "7"),
+        ("max-unavailable", "50%"),
+    ]);
+    form.preview_and_apply().await;
+    let extension = expected.swarmr.as_mut().unwrap();
+    let options = extension.container.as_mut().unwrap();
+    options.readiness_probe = None;
+    options.liveness_probe = Some("http=80/alive".parse().unwrap());
+    extension.priority = 7;
+    let budget = extension.disruption_budget.get_or_insert_default();
+    budget.max_unavailable = Some("50%".parse().unwrap());
+    assert_eq!(stored(&pod.server, "web"), expected);
 }

@@ -10,6 +10,8 @@ pub(crate) mod browser;
 mod compose;
 mod forms;
 mod logs;
+pub(crate) mod objects;
+mod pods;
 pub(crate) mod routes;
 pub(crate) mod shell;
 mod shown;
@@ -43,7 +45,7 @@ async fn with_web() -> (Server, TaskId) {
 }
 
 /// Upgrades the cluster and all its nodes to the format level that routes and volume moves need.
-fn upgrade(server: &Server) {
+pub(crate) fn upgrade(server: &Server) {
     let state = server.control.state();
     let nodes = state.nodes().map(|node| {
         let mut description = node.description.clone();
@@ -70,6 +72,10 @@ fn views(server: &Server, task: TaskId) -> Vec<String> {
         "/page/volumes",
         "/page/logs",
         "/page/logs?of=web",
+        "/page/namespaces",
+        "/page/namespaces/default",
+        "/page/selector-services",
+        "/page/network-policies",
         "/page/networks",
         "/page/networks/ingress",
         "/page/nodes",

@@ -327,6 +327,7 @@ fn container(task: TaskId) -> ContainerStatus {
         exit_code: 0,
         takes_ipv6: false,
         open_ports: Vec::new(),
+        detail: None,
     }
 }
 

@@ -21,5 +21,5 @@ fn every_bad_input_is_tried_somewhere() {
         let text = fs::read_to_string(root.join(file)).unwrap();
         assert!(text.contains(words), "{file} does not try {what}: {words}");
     }
-    assert_eq!(numbers, 153);
+    assert_eq!(numbers, 161);
 }

@@ -12,6 +12,7 @@ mod lists;
 mod mounts;
 mod names;
 mod networks;
+mod objects;
 mod ports;
 mod requests;
 mod routes;
@@ -54,6 +55,7 @@ fn cli_and_api_report_the_same_error() {
         mounts::mistakes(),
         files::mistakes(),
         networks::mistakes(),
+        objects::mistakes(),
         routes::mistakes(),
         scaling::mistakes(),
         users::mistakes(),

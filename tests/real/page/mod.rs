@@ -1,13 +1,14 @@
 //! Every view of the web UI in a real browser, on a live cluster. Screenshots are saved in the
 //! target directory.
 
+mod fake_manager;
+
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 use testhosts::{Local, LocalNode, eventually};
 
 use super::PATIENCE;
 use crate::page::browser::Browser;
-use crate::page::routes::with_traffic;
 use crate::page::shell::with_container;
 use crate::page::visitor::link;
 
@@ -55,35 +56,6 @@ fn an_application_is_created_edited_moved_and_backed_up() {
     creates_a_service(&browser, &base).unwrap();
     edits_a_service(&browser, &base).unwrap();
     moves_and_backs_up_a_volume(&browser, &local, &base).unwrap();
-}
-
-/// The fake engine has no proxy, so the figures come from a fake manager.
-#[tokio::test]
-async fn usage_and_traffic_are_shown() {
-    let server = with_traffic().await;
-    let link = link(&server, "operator", 3_600_000_000_000).await;
-    let looks = move || {
-        let browser = Browser::open()?;
-        browser.go(&link)?;
-        browser.press(ENTER)?;
-        browser.shows("Signed in as operator")?;
-        let (base, _) = link.split_once("/login").context("an odd link")?;
-        for (name, path, text) in [
-            ("cluster", "", "Requests per second"),
-            ("routes", "/routes", "2.5%"),
-            ("route", "/routes/shop.test", "40 per second"),
-            ("service", "/services/web", "Requests per second"),
-        ] {
-            browser.go(&format!("{base}{path}"))?;
-            browser.shows(text)?;
-            inspect(&browser, &format!("traffic-{name}"))?;
-        }
-        let complaints = browser.complaints()?;
-        ensure!(complaints.is_empty(), "{complaints:#?}");
-        anyhow::Ok(())
-    };
-    tokio::task::spawn_blocking(looks).await.unwrap().unwrap();
-    server.stop().await;
 }
 
 /// The fake engine echoes the input.
