@@ -143,6 +143,7 @@ mod tests {
             tunnel_addr: Ipv4Addr::LOCALHOST,
             member: None,
             drain_deadline: None,
+            drain_forced: false,
             availability_since: Timestamp::default(),
             shutdown: None,
             blocked_networks: [].into(),

@@ -47,11 +47,15 @@ pub use objects::job::Job;
 pub use objects::level::ClusterVersion;
 pub use objects::local_network::LocalNetwork;
 pub use objects::meta::Meta;
+pub use objects::namespace::Namespace;
 pub use objects::network::Network;
+pub use objects::network_policy::NetworkPolicy;
 pub use objects::node::Node;
+pub use objects::quota::{NamespaceUsage, QuotaWait};
 pub use objects::registry::Registry;
 pub use objects::registry_auth::RegistryAuth;
 pub use objects::rejected::Rejected;
+pub use objects::selector::SelectorService;
 pub use objects::service::Service;
 pub use objects::task::Task;
 pub use objects::usage::Usage;
@@ -59,7 +63,9 @@ pub use objects::user::{Session, User};
 pub use objects::webhook::Webhook;
 pub use store::difference::Difference;
 pub use store::find::{AnyNetwork, FindError, Named};
+use store::namespace_index::NamespaceIndex;
 use store::route_index::RouteIndex;
+use store::selector_index::SelectorIndex;
 use store::service_index::ServiceIndex;
 use store::tasks::Tasks;
 pub use store::touched::Touched;
@@ -100,6 +106,14 @@ pub struct State {
     users: Table<String, User>,
     /// Keyed by ID.
     sessions: Table<String, Session>,
+    /// Keyed by name. `default` is here only once it has been written.
+    namespaces: Table<String, Namespace>,
+    /// The namespaces that [`State::restricted_to`] left out. Names still belong to them.
+    hidden_namespaces: OrdSet<String>,
+    /// Keyed by name.
+    selector_services: Table<String, SelectorService>,
+    /// Keyed by name.
+    network_policies: Table<String, NetworkPolicy>,
     backed_up_at: Option<Timestamp>,
     trail: AuditLog,
     /// Nodes that are drained. This field and the following ones are indexes, which are rebuilt
@@ -116,6 +130,10 @@ pub struct State {
     service_names: OrdMap<String, ServiceId>,
     service_index: ServiceIndex,
     route_index: RouteIndex,
+    selector_index: SelectorIndex,
+    namespace_index: NamespaceIndex,
+    /// Services, including removed ones, with a spec whose tasks keep needing secrets and configs.
+    file_followers: OrdSet<ServiceId>,
     /// Services whose tasks are to be rebalanced across the nodes.
     balanced: OrdSet<ServiceId>,
     /// The reverse dependency index: pairs of a service's name and the ID of a service that depends
@@ -273,9 +291,28 @@ impl State {
 
     /// Returns the spec that a task runs, even if its service has been removed.
     pub fn spec_of(&self, task: &Task) -> Option<&Arc<ServiceSpec>> {
-        let service = self.services.get(&task.service);
-        let service = service.or_else(|| self.departed.get(&task.service))?;
-        service.spec_at(task.spec_version)
+        self.service_or_departed(task.service)?
+            .spec_at(task.spec_version)
+    }
+
+    /// Returns a service, even if it has been removed and only its tasks remain.
+    pub(crate) fn service_or_departed(&self, id: ServiceId) -> Option<&Arc<Service>> {
+        self.services.get(&id).or_else(|| self.departed.get(&id))
+    }
+
+    pub(crate) fn services_and_departed(&self) -> impl Iterator<Item = &Arc<Service>> {
+        self.services.values().chain(self.departed.values())
+    }
+
+    /// Returns a service's current spec and the specs of its unfinished tasks.
+    pub(crate) fn specs_in_use<'a>(&self, service: &'a Service) -> Vec<&'a ServiceSpec> {
+        let mut versions = BTreeSet::from([service.spec_version]);
+        if service.specs.len() > 1 {
+            let live = self.tasks_of(service.id).filter(|task| !task.has_ended());
+            versions.extend(live.map(|task| task.spec_version));
+        }
+        let specs = versions.into_iter().filter_map(|it| service.spec_at(it));
+        specs.map(Arc::as_ref).collect()
     }
 
     /// Returns the config with this ID, even if a newer version has superseded it.

@@ -50,8 +50,11 @@ impl Draining {
             match stopping {
                 None => self.forget(id),
                 Some(_) if self.waiting.contains_key(&id) || self.drained.contains(&id) => {}
-                // A task that never ran is in no load balancer.
-                Some(task) if task.status.state < TaskState::Running => {
+                // A task that never ran is in no load balancer, unless one does not wait for readiness.
+                Some(task)
+                    if task.status.state < TaskState::Running
+                        && !state.is_published_before_ready(task) =>
+                {
                     self.drained.insert(id);
                 }
                 Some(_) => {

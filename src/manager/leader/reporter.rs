@@ -39,8 +39,22 @@ impl Reporter {
     }
 
     pub(super) fn report(&self, reports: Vec<TaskReport>) {
-        let keyed = reports.into_iter().map(|it| ((it.task, it.state), it));
-        self.pending.send_modify(|pending| pending.extend(keyed));
+        self.pending
+            .send_modify(|pending| coalesce(pending, reports));
+    }
+}
+
+/// Adds reports to the queue. Those of a node's old session can arrive after those of its new one, so
+/// their sequence numbers decide which is the newest.
+fn coalesce(pending: &mut Pending, reports: Vec<TaskReport>) {
+    for report in reports {
+        let key = (report.task, report.state);
+        if pending
+            .get(&key)
+            .is_none_or(|it| it.sequence() <= report.sequence())
+        {
+            pending.insert(key, report);
+        }
     }
 }
 
@@ -60,5 +74,35 @@ async fn run(store: Store, pending: watch::Sender<Pending>, failures: Failures) 
                 tokio::time::sleep(super::RETRY_AFTER).await;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmr_spec::{NodeId, Timestamp};
+    use swarmr_state::objects::task::{ContainerStatus, TaskDetail};
+
+    use super::*;
+
+    #[test]
+    fn a_delayed_report_does_not_displace_a_newer_one() {
+        let report = |sequence| TaskReport {
+            node: NodeId::from_bits(1),
+            task: TaskId::from_bits(1),
+            state: TaskState::Running,
+            at: Timestamp(0),
+            message: String::new(),
+            err: String::new(),
+            container: Some(ContainerStatus {
+                detail: Some(Box::new(TaskDetail {
+                    sequence,
+                    ..TaskDetail::default()
+                })),
+                ..ContainerStatus::default()
+            }),
+        };
+        let mut pending = Pending::new();
+        coalesce(&mut pending, [1, 3, 2].map(report).into());
+        assert!(pending.into_values().eq([report(3)]));
     }
 }

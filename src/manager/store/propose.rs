@@ -312,6 +312,9 @@ fn settle(op: &Op, reply: Reply, lost: String) -> Result<Reply, ProposeError> {
             | Op::RemoveConfig { .. }
             | Op::RemoveSecret { .. }
             | Op::RemoveClient { .. }
+            | Op::RemoveNamespace { .. }
+            | Op::RemoveSelectorService { .. }
+            | Op::RemoveNetworkPolicy { .. }
             | Op::RemoveNode { .. },
         ) => Ok(Reply::Done),
         // The lost attempt itself may have advanced the version.

@@ -4,6 +4,7 @@
 mod conflicts;
 mod ports;
 pub(crate) mod routes;
+mod selector_ports;
 mod subnets;
 
 use std::collections::BTreeSet;
@@ -179,7 +180,7 @@ impl State {
             let Some(node) = task.node else { continue };
             let is_needed = self.tasks.uses_network(node, id)
                 || self.is_attached(node, id)
-                || self.service_index.is_meshed(id);
+                || self.is_meshed(id);
             if !is_needed {
                 let gateway = self
                     .networks
@@ -222,8 +223,13 @@ impl State {
         }
     }
 
+    /// Returns whether published ports or routes lead into a network. If so, every node is on it.
+    pub(crate) fn is_meshed(&self, network: NetworkId) -> bool {
+        self.service_index.is_meshed(network) || self.selector_index.is_meshed(network)
+    }
+
     fn participants(&self, network: &Network) -> BTreeSet<NodeId> {
-        let is_meshed = self.service_index.is_meshed(network.id);
+        let is_meshed = self.is_meshed(network.id);
         let participates = |node: &NodeId| {
             is_meshed
                 || self.tasks.uses_network(*node, network.id)
@@ -252,6 +258,7 @@ impl State {
         self.services
             .values()
             .filter_map(|service| self.mesh_network(service))
+            .chain(self.selector_index.meshed_networks())
             .collect()
     }
 

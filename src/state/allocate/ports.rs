@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarmr_spec::service::{PortConfig, Protocol, PublishMode};
 use swarmr_spec::{ServiceId, ServiceSpec};
 
+use super::selector_ports::port_in_use;
 use crate::State;
 use crate::objects::rejected::Rejected;
 
 /// The range for services that request any free port, the same as Docker's.
-const DYNAMIC_PORTS: std::ops::RangeInclusive<u16> = 30_000..=32_767;
+pub(super) const DYNAMIC_PORTS: std::ops::RangeInclusive<u16> = 30_000..=32_767;
 
 impl State {
     pub(super) fn allocate_ports(
@@ -31,7 +32,12 @@ impl State {
             if port.published_port == 0 && port.publish_mode == PublishMode::Ingress {
                 let is_free = |number: u16| {
                     let mut publishers = self.service_index.publishers(port.protocol, number);
-                    !own.contains(&(port.protocol, number)) && publishers.all(|id| id == service)
+                    !own.contains(&(port.protocol, number))
+                        && publishers.all(|id| id == service)
+                        && self
+                            .selector_index
+                            .publisher(port.protocol, number)
+                            .is_none()
                 };
                 port.published_port = former
                     .iter()
@@ -60,6 +66,9 @@ impl State {
         let mut wanted: BTreeMap<(Protocol, u16), Vec<&PortConfig>> = BTreeMap::new();
         for port in fixed_ports(spec) {
             let key = (port.protocol, port.published_port);
+            if let Some(by) = self.selector_publishing(key.0, key.1) {
+                return Err(port_in_use(key.0, key.1, &by));
+            }
             wanted.entry(key).or_default().push(port);
         }
         let others: BTreeSet<ServiceId> = wanted

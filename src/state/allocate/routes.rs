@@ -35,6 +35,36 @@ impl State {
         cluster.map_or_else(Vec::new, |it| ports_of(it.spec.routing()).to_vec())
     }
 
+    /// Returns the ports that the proxy holds now.
+    pub(super) fn held_proxy_ports(&self) -> Vec<u16> {
+        let cluster = self.cluster().filter(|_| self.has_routes());
+        cluster.map_or_else(Vec::new, |it| ports_of(it.spec.routing()).to_vec())
+    }
+
+    /// Rejects a new route for a host that another namespace serves, exactly or through a wildcard.
+    pub(crate) fn check_route_hosts(
+        &self,
+        id: ServiceId,
+        spec: &ServiceSpec,
+    ) -> Result<(), Rejected> {
+        if !self.has_namespaces() {
+            return Ok(());
+        }
+        let namespace = self.namespace_of(&spec.name);
+        let taken = self.new_routes(id, spec).into_iter().find(|route| {
+            let mut others = self.services_sharing_host(&route.host).into_iter();
+            others.any(|other| self.namespace_of(other.name()) != namespace)
+        });
+        taken.map_or(Ok(()), |route| {
+            Err(Rejected::Conflict {
+                problem: format!(
+                    "host {} overlaps a route of another namespace; choose another host",
+                    route.host
+                ),
+            })
+        })
+    }
+
     /// Checks the routes and ports that `spec` adds to a service. What the service already has is
     /// accepted, so that a conflict that an automatic rollback left does not block unrelated updates.
     pub(crate) fn check_routes(&self, id: ServiceId, spec: &ServiceSpec) -> Result<(), Rejected> {
@@ -113,9 +143,11 @@ impl State {
                      {name}; publish another port, use a route instead, or {MOVE_THE_PROXY}"
                 ))
             } else {
-                let name = other.filter(|_| adds_first_route)?.name();
+                let user = (other.map(|it| format!("service {}", it.name())))
+                    .or_else(|| self.selector_publishing(Protocol::Tcp, port))
+                    .filter(|_| adds_first_route)?;
                 Some(format!(
-                    "routes need port {port}/tcp on every node, but service {name} publishes it; \
+                    "routes need port {port}/tcp on every node, but {user} publishes it; \
                      remove that port, or {MOVE_THE_PROXY}"
                 ))
             }
@@ -131,9 +163,12 @@ impl State {
         let present = ports_of(cluster.spec.routing());
         let wanted = ports_of(spec.routing()).into_iter();
         let found = wanted.filter(|it| !present.contains(it)).find_map(|port| {
-            let name = self.tcp_publishers(port).next()?.name();
+            let user = match self.selector_publishing(Protocol::Tcp, port) {
+                Some(selector) => selector,
+                None => format!("service {}", self.tcp_publishers(port).next()?.name()),
+            };
             Some(format!(
-                "the proxy cannot move to port {port}/tcp, because service {name} publishes it; \
+                "the proxy cannot move to port {port}/tcp, because {user} publishes it; \
                  choose another port"
             ))
         });

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use swarmr_spec::namespace::NamespaceRoles;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{ClientId, Timestamp};
 
@@ -19,7 +20,7 @@ impl State {
         at: Timestamp,
         id: ClientId,
         name: String,
-        role: ClientRole,
+        (role, namespaces): (ClientRole, NamespaceRoles),
         expires_at: Timestamp,
     ) -> Applied {
         // If the client exists, this is a retry of a request whose reply was lost.
@@ -35,6 +36,7 @@ impl State {
                 name,
             });
         }
+        let role = self.checked_role(role, &namespaces)?;
         // Expired certificates grant no access. They stay listed until the next client is created.
         let valid = self.clients.iter().filter(|(_, it)| it.expires_at > at);
         self.clients = valid.map(|(id, it)| (*id, it.clone())).collect();
@@ -44,6 +46,7 @@ impl State {
             name,
             role,
             expires_at,
+            namespaces,
         };
         self.clients.insert(id, Arc::new(client));
         Ok(Reply::Written { version: index })

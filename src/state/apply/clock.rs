@@ -103,6 +103,9 @@ impl State {
         each(&mut self.registries, |it| jump.meta(&mut it.meta));
         each(&mut self.webhooks, |it| jump.meta(&mut it.meta));
         each(&mut self.users, |it| jump.meta(&mut it.meta));
+        each(&mut self.namespaces, |it| jump.meta(&mut it.meta));
+        each(&mut self.selector_services, |it| jump.meta(&mut it.meta));
+        each(&mut self.network_policies, |it| jump.meta(&mut it.meta));
     }
 }
 
@@ -291,6 +294,10 @@ fn end_of(waiting: &mut Waiting) -> Option<&mut Timestamp> {
         | Waiting::Dependency(_)
         | Waiting::Leaving(_)
         | Waiting::Volume(_)
+        | Waiting::Quota(_)
+        | Waiting::Ordered(_)
+        | Waiting::Recreate
+        | Waiting::Preempting { .. }
         | Waiting::NodeDown(_) => None,
     }
 }

@@ -4,15 +4,17 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use swarmr_spec::file::FileId;
+use swarmr_spec::file::{FileId, FileKind};
 use swarmr_spec::routing::HttpRoute;
 use swarmr_spec::{ServiceId, ServiceSpec};
 
+use super::files::mounts_any;
 use crate::State;
 use crate::command::{Op, ServiceAction, ServiceChange};
 use crate::objects::rejected::{Kind, Rejected};
 use crate::objects::service::Service;
 use crate::objects::volume::VolumeAction;
+use crate::store::file_followers::names_file;
 
 impl State {
     /// Returns the existing services that `op` changes, or whose secret, config or volume it changes.
@@ -35,25 +37,19 @@ impl State {
                 if let Some(name) = self.affected_secret(op) {
                     return self.secret_users(name);
                 }
-                let files = self.affected_configs(op);
-                if files.is_empty() {
-                    return Vec::new();
-                }
-                let uses_one = |service: &&Arc<Service>| {
-                    let mut specs = service.all_specs();
-                    specs.any(|spec| spec.task_template.container_spec.refers_to(&files))
-                };
-                self.services().filter(uses_one).collect()
+                let config = self.affected_config(op);
+                config.map_or_else(Vec::new, |name| self.config_users(name))
             }
         }
     }
 
-    /// Returns the name of the secret that `op` changes. Creating a secret counts if a route is
-    /// waiting for its name, which is possible after an automatic rollback.
+    /// Returns the name of the secret that `op` changes. Creating a secret counts if a variable, a
+    /// directory or a route is waiting for its name.
     pub fn affected_secret<'a>(&'a self, op: &'a Op) -> Option<&'a str> {
         match op {
             Op::CreateSecret { spec, .. } => {
-                let is_used = self.route_index.secret_users(&spec.name).next().is_some();
+                let is_used = self.route_index.secret_users(&spec.name).next().is_some()
+                    || self.is_file_followed(FileKind::Secret, &spec.name);
                 let is_missing = self.route_secret(&spec.name).is_none();
                 (is_used && is_missing).then_some(spec.name.as_str())
             }
@@ -66,21 +62,54 @@ impl State {
 
     /// Returns the services that use a secret or can roll back to a spec that does.
     pub fn secret_users(&self, name: &str) -> Vec<&Arc<Service>> {
-        let uses = self.uses_secret(name);
+        self.services_with(self.uses_secret(name))
+    }
+
+    /// Like [`Self::secret_users`], for configs.
+    pub fn config_users(&self, name: &str) -> Vec<&Arc<Service>> {
+        self.services_with(self.uses_config(name))
+    }
+
+    fn services_with(&self, uses: impl Fn(&ServiceSpec) -> bool) -> Vec<&Arc<Service>> {
         let services = self.services();
         services
             .filter(|service| service.all_specs().any(|spec| uses(spec)))
             .collect()
     }
 
-    /// Returns a test of whether a spec mounts any version of a secret, or names it in a route.
+    /// Returns a test of whether a spec mounts any version of a secret, or refers to it by name.
     pub fn uses_secret(&self, name: &str) -> impl Fn(&ServiceSpec) -> bool {
         let versions = self.secrets.versions(name).into_iter();
         let versions: BTreeSet<FileId> = versions.map(Into::into).collect();
         move |spec: &ServiceSpec| {
             let in_route = |route: &HttpRoute| route.secrets().any(|it| it == name);
-            spec.task_template.container_spec.refers_to(&versions)
+            mounts_any(spec, &versions)
+                || names_file(spec, FileKind::Secret, name)
                 || self.effective_routes(spec).iter().any(in_route)
+        }
+    }
+
+    /// Like [`Self::affected_secret`], for configs.
+    pub fn affected_config<'a>(&'a self, op: &'a Op) -> Option<&'a str> {
+        match op {
+            Op::CreateConfig { spec, .. } => {
+                let is_awaited = self.file_named(FileKind::Config, &spec.name).is_none()
+                    && self.is_file_followed(FileKind::Config, &spec.name);
+                is_awaited.then_some(spec.name.as_str())
+            }
+            Op::UpdateConfig { id, .. }
+            | Op::RemoveConfig { id }
+            | Op::RenewConfig { former: id, .. } => Some(&self.config(*id)?.spec.name),
+            _ => None,
+        }
+    }
+
+    /// Like [`Self::uses_secret`], for configs.
+    pub fn uses_config(&self, name: &str) -> impl Fn(&ServiceSpec) -> bool {
+        let versions = self.configs.versions(name).into_iter();
+        let versions: BTreeSet<FileId> = versions.map(Into::into).collect();
+        move |spec: &ServiceSpec| {
+            mounts_any(spec, &versions) || names_file(spec, FileKind::Config, name)
         }
     }
 
@@ -132,6 +161,24 @@ impl State {
             return Err(Rejected::ConditionFailed {
                 kind: Kind::Cluster,
                 name: cluster.id.to_string(),
+            });
+        }
+        // A new namespace takes over names, and a changed one has other limits and shared networks.
+        if let Some(namespace) = self.namespaces.values().find(|it| it.meta.version > seen) {
+            return Err(Rejected::ConditionFailed {
+                kind: Kind::Namespace,
+                name: namespace.name().to_owned(),
+            });
+        }
+        let selector = match op {
+            Op::WriteSelectorService { spec, .. } => self.selector_service(&spec.name),
+            Op::RemoveSelectorService { name } => self.selector_service(name),
+            _ => None,
+        };
+        if let Some(selector) = selector.filter(|it| it.meta.version > seen) {
+            return Err(Rejected::ConditionFailed {
+                kind: Kind::SelectorService,
+                name: selector.name().to_owned(),
             });
         }
         let (_, routes) = self.added_routes(op).unzip();

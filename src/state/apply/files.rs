@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use swarmr_spec::file::{FileId, FileReference};
+use swarmr_spec::file::{FileId, FileKind, FileReference};
+use swarmr_spec::namespace::QuotaResource;
 use swarmr_spec::{SecretId, ServiceId, ServiceSpec, Timestamp};
 
 use super::{Applied, check_version, not_found};
@@ -13,6 +14,7 @@ use crate::objects::files::{File, FileSpec, Files};
 use crate::objects::meta::Meta;
 use crate::objects::rejected::{Kind, Rejected};
 use crate::objects::service::Service;
+use crate::store::file_followers::names_file;
 
 impl<S: FileSpec> Files<S> {
     pub fn create(&mut self, index: u64, at: Timestamp, id: S::Id, spec: S) -> Applied {
@@ -113,7 +115,40 @@ pub(super) struct Renewal<S: FileSpec> {
     pub(super) spec: S,
 }
 
+/// Returns whether any container of `spec` mounts one of these versions.
+pub(super) fn mounts_any(spec: &ServiceSpec, versions: &BTreeSet<FileId>) -> bool {
+    spec.containers().any(|it| it.spec.refers_to(versions))
+}
+
 impl State {
+    pub(super) fn create_file<S: FileSpec>(
+        &mut self,
+        index: u64,
+        at: Timestamp,
+        table: FileTable<S>,
+        id: S::Id,
+        spec: S,
+    ) -> Applied {
+        let name = spec.name().to_owned();
+        let files = table(self);
+        let is_new = !files.all.contains_key(&id) && !files.names.contains_key(name.as_str());
+        let resource = match S::FILE_KIND {
+            FileKind::Secret => QuotaResource::Secrets,
+            FileKind::Config => QuotaResource::Configs,
+        };
+        self.check_quota(&name, resource, is_new.into())?;
+        let reply = table(self).create(index, at, id, spec)?;
+        self.named_file_changed(index, S::FILE_KIND, &name);
+        Ok(reply)
+    }
+
+    /// Passes the newest version of a secret or config to the tasks that refer to it by name.
+    fn named_file_changed(&mut self, index: u64, kind: FileKind, name: &str) {
+        if self.is_file_followed(kind, name) {
+            self.touched.everything(index);
+        }
+    }
+
     /// Creates the next version of a secret or config, and updates the services that use an earlier
     /// version to use the new one.
     pub(super) fn renew_file<S: FileSpec>(
@@ -137,7 +172,7 @@ impl State {
         let number = former.number + 1;
         let versions = files.versions(renewal.spec.name());
         let versions: BTreeSet<FileId> = versions.into_iter().map(Into::into).collect();
-        let before = self.clone();
+        let (before, name) = (self.clone(), renewal.spec.name().to_owned());
         let files = table(self);
         if let Some(former) = files.all.get_mut(&renewal.former) {
             Arc::make_mut(former).superseded = true;
@@ -145,8 +180,9 @@ impl State {
         files.superseded.insert(renewal.former);
         files.put(index, at, renewal.id, renewal.spec, number);
         let moved = self.redirect_services(index, at, &versions, renewal.id.into());
-        if moved.is_err() {
-            *self = before;
+        match moved {
+            Ok(_) => self.named_file_changed(index, S::FILE_KIND, &name),
+            Err(_) => *self = before,
         }
         self.forgetting_unused_files(moved)
     }
@@ -161,7 +197,7 @@ impl State {
         // Skip jobs without a schedule, because the update would run them again.
         let moves = |service: &&Arc<Service>| {
             (service.job.is_none() || service.spec.schedule().is_some())
-                && service.spec.task_template.container_spec.refers_to(from)
+                && mounts_any(&service.spec, from)
         };
         let moving: Vec<(ServiceId, u64, ServiceSpec)> = self
             .services
@@ -170,7 +206,9 @@ impl State {
             .map(|service| (service.id, service.meta.version, (*service.spec).clone()))
             .collect();
         for (id, version, mut spec) in moving {
-            spec.task_template.container_spec.redirect_files(from, to);
+            for container in spec.container_specs_mut() {
+                container.redirect_files(from, to);
+            }
             self.update_service(index, at, id, version, spec)?;
         }
         Ok(Reply::Written { version: index })
@@ -217,7 +255,9 @@ impl State {
         let services: Vec<String> = self
             .services
             .values()
-            .filter(|service| service.spec.task_template.container_spec.refers_to(&ids))
+            .filter(|service| {
+                mounts_any(&service.spec, &ids) || names_file(&service.spec, S::FILE_KIND, &name)
+            })
             .map(|service| service.name().to_owned())
             .collect();
         if !services.is_empty() {
@@ -233,13 +273,16 @@ impl State {
         for id in versions {
             files.remove_version(id);
         }
+        // Tasks of older specs may still have it in their assignments.
+        if !self.file_followers.is_empty() {
+            self.touched.everything(self.index);
+        }
         Ok(Reply::Done)
     }
 
     /// Checks that every secret and config that a spec refers to exists under the referenced name.
     pub(super) fn check_files(&self, spec: &ServiceSpec) -> Result<(), Rejected> {
-        let mut files = spec.task_template.container_spec.files();
-        files.try_for_each(|file| self.check_file(file))
+        spec.files().try_for_each(|file| self.check_file(file))
     }
 
     fn check_file(&self, file: FileReference) -> Result<(), Rejected> {
@@ -283,7 +326,7 @@ impl State {
         let mut users = Vec::new();
         for service in known.chain(self.services.values()) {
             let specs = service.all_specs();
-            let files = specs.flat_map(|spec| spec.task_template.container_spec.files());
+            let files = specs.flat_map(|spec| spec.files());
             let found = files.filter(|file| missing.remove(&file.id));
             users.extend(found.map(|file| (file.id, service.id)));
             if missing.is_empty() {

@@ -36,6 +36,9 @@ impl State {
             .map(|service| (service.spec.name.clone(), service.id))
             .collect();
         self.rebuild_service_index();
+        self.rebuild_selector_index();
+        self.rebuild_namespace_index();
+        self.rebuild_file_followers();
         self.dependents = OrdSet::new();
         self.balanced = OrdSet::new();
         let all: Vec<ServiceId> = self.services.keys().copied().collect();

@@ -11,21 +11,27 @@ mod files;
 mod indexes;
 mod jobs;
 mod level;
+mod namespaces;
+mod network_policies;
 mod networks;
 mod nodes;
 mod placement;
 mod plan;
+mod quotas;
 mod recovery;
 mod registries;
 mod registry_auth;
 mod reports;
 mod required_level;
+mod restricted;
 mod rollback;
 mod rotation;
 mod route_certificates;
 mod routes;
 mod scaling;
+mod selector_services;
 mod service_actions;
+mod service_checks;
 mod services;
 mod standalone;
 mod tasks;
@@ -40,6 +46,7 @@ use swarmr_spec::{Nanos, Timestamp};
 
 use crate::State;
 use crate::command::{Command, Op, Reply, ServiceChange};
+use crate::objects::meta::Meta;
 use crate::objects::rejected::{Kind, Rejected};
 use files::Renewal;
 
@@ -135,7 +142,9 @@ impl State {
             Op::Rebalance { service } => self.set_rebalance(index, at, service, true),
             Op::CreateNetwork { id, spec } => self.create_network(index, at, id, *spec),
             Op::RemoveNetwork { id } => self.remove_network(id),
-            Op::CreateConfig { id, spec } => self.configs.create(index, at, id, *spec),
+            Op::CreateConfig { id, spec } => {
+                self.create_file(index, at, |state| &mut state.configs, id, *spec)
+            }
             Op::UpdateConfig { id, version, spec } => {
                 self.configs.update(index, at, id, version, *spec)
             }
@@ -155,7 +164,7 @@ impl State {
                 self.renew_file(index, at, |state| &mut state.configs, renewal)
             }
             Op::CreateSecret { id, spec } => {
-                let applied = self.secrets.create(index, at, id, *spec);
+                let applied = self.create_file(index, at, |state| &mut state.secrets, id, *spec);
                 applied.inspect(|_| self.secret_written(index, id))
             }
             Op::UpdateSecret { id, version, spec } => {
@@ -182,7 +191,8 @@ impl State {
                 name,
                 role,
                 expires_at,
-            } => self.create_client(index, at, id, name, role, expires_at),
+                namespaces,
+            } => self.create_client(index, at, id, name, (role, namespaces), expires_at),
             Op::RemoveClient { id } => self.remove_client(id),
             Op::Report(reports) => self.report(index, at, reports),
             Op::Plan(changes) => Ok(self.apply_plan(index, at, changes)),
@@ -248,12 +258,14 @@ impl State {
                 name,
                 role,
                 password_hash,
-            } => self.create_user(index, at, name, role, password_hash),
+                namespaces,
+            } => self.create_user(index, at, name, (role, namespaces), password_hash),
             Op::UpdateUser {
                 name,
                 role,
                 password_hash,
-            } => self.update_user(index, at, &name, role, password_hash),
+                namespaces,
+            } => self.update_user(index, at, &name, (role, namespaces), password_hash),
             Op::RemoveUser { name } => self.remove_user(&name),
             Op::CreateSession {
                 session,
@@ -263,6 +275,16 @@ impl State {
                 self.sessions.remove(&id);
                 Ok(Reply::Done)
             }
+            Op::WriteNamespace { version, spec } => self.write_namespace(index, at, version, *spec),
+            Op::RemoveNamespace { name } => self.remove_namespace(index, at, &name),
+            Op::WriteSelectorService { version, spec } => {
+                self.write_selector_service(index, at, version, *spec)
+            }
+            Op::RemoveSelectorService { name } => self.remove_selector_service(index, &name),
+            Op::WriteNetworkPolicy { version, spec } => {
+                self.write_network_policy(index, at, version, *spec)
+            }
+            Op::RemoveNetworkPolicy { name } => self.remove_network_policy(index, &name),
         };
         match applied {
             Ok(reply) => {
@@ -278,6 +300,29 @@ pub(crate) fn not_found(kind: Kind, id: &impl ToString) -> Rejected {
     Rejected::NotFound {
         kind,
         name: id.to_string(),
+    }
+}
+
+/// Returns the metadata of an object after a write, which creates it if the client `sent` no version.
+fn written_meta(
+    (kind, name): (Kind, &str),
+    stored: Option<Meta>,
+    sent: Option<u64>,
+    index: u64,
+    at: Timestamp,
+) -> Result<Meta, Rejected> {
+    match (stored, sent) {
+        (None, None) => Ok(Meta::new(index, at)),
+        (None, Some(_)) => Err(not_found(kind, &name)),
+        (Some(_), None) => Err(Rejected::NameTaken {
+            kind,
+            name: name.to_owned(),
+        }),
+        (Some(mut meta), Some(sent)) => {
+            check_version(kind, name, meta.version..=meta.version, sent)?;
+            meta.write(index, at);
+            Ok(meta)
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use swarmr_spec::local_network::LocalNetworkSpec;
+use swarmr_spec::namespace::QuotaResource;
 use swarmr_spec::{NetworkId, NetworkSpec, Timestamp};
 
 use super::{Applied, not_found};
@@ -36,6 +37,7 @@ impl State {
                 name: present.name().to_owned(),
             });
         }
+        self.check_quota(&spec.name, QuotaResource::Networks, (!spec.ingress).into())?;
         let network = self.new_network(id, spec, Meta::new(index, at))?;
         self.network_names.insert(network.spec.name.clone(), id);
         let is_ingress = network.spec.ingress;
@@ -63,6 +65,7 @@ impl State {
             });
         }
         self.check_network_name(&spec.name)?;
+        self.check_quota(&spec.name, QuotaResource::Networks, 1)?;
         let meta = Meta::new(index, at);
         let network = LocalNetwork { id, meta, spec };
         self.local_networks.insert(id, Arc::new(network));
@@ -100,13 +103,15 @@ impl State {
         Ok(Reply::Done)
     }
 
-    /// Names a service, task or container that prevents the removal of a network.
+    /// Names a service, selector service, task or container that prevents the removal of a network.
     pub fn network_user(&self, id: NetworkId) -> Option<String> {
         let mut services = self.services.values();
         let service = services.find(|service| self.all_networks_of(&service.spec).contains(&id));
+        let selector = || self.selector_services().find(|it| it.network == id);
         let task = || self.tasks_on_network(id).into_iter().next();
         service
             .map(|service| format!("service {}", service.name()))
+            .or_else(|| selector().map(|it| format!("selector service {}", it.name())))
             .or_else(|| task().map(|task| format!("task {}", task.id)))
             .or_else(|| self.standalone_user_of(id))
     }

@@ -48,6 +48,7 @@ impl State {
             tunnel_addr: self.free_tunnel_addr(),
             member: None,
             drain_deadline: None,
+            drain_forced: false,
             availability_since: at,
             shutdown: None,
             blocked_networks: BTreeMap::new(),
@@ -100,6 +101,9 @@ impl State {
             }
             Availability::Active | Availability::Pause => None,
         };
+        node.drain_forced = node.drain_deadline.is_some()
+            && self.level() >= ClusterVersion::THIRD
+            && drain_limit.map_or(node.drain_forced, |limit| limit == Nanos::ZERO);
         node.meta.write(index, at);
         self.nodes.insert(id, Arc::new(node));
         self.nodes_changed(index, &[(id, Some(before))]);
@@ -351,7 +355,8 @@ impl State {
     }
 
     /// Returns the services with tasks on node `id` that must be reconciled after the node changed.
-    /// If only the node's labels changed, omits the services whose constraints evaluate as before.
+    /// If only the node's labels changed and its taints did not, omits the services whose constraints
+    /// evaluate as before.
     fn concerned_on(&self, id: NodeId, before: Option<&Node>) -> BTreeSet<ServiceId> {
         let here: BTreeSet<ServiceId> = self.tasks_on(id).map(|task| task.service).collect();
         let (Some(before), Some(after)) = (before, self.nodes.get(&id)) else {
@@ -360,7 +365,7 @@ impl State {
         let mut relabelled = before.clone();
         relabelled.meta = after.meta;
         relabelled.spec.labels.clone_from(&after.spec.labels);
-        if relabelled != **after {
+        if relabelled != **after || !before.spec.taints().eq(after.spec.taints()) {
             return here;
         }
         let suits_both_or_none = |constraint: &String| {

@@ -7,7 +7,7 @@ use swarmr_spec::{NetworkId, NodeId, ServiceId, TaskId, Timestamp};
 use crate::State;
 use crate::objects::claims::{Claims, ResourceRequest};
 use crate::objects::service::Service;
-use crate::objects::task::{Attachment, Slot, Task, TaskState};
+use crate::objects::task::{Attachment, Slot, Task, TaskState, Waiting};
 use crate::objects::usage::Reserved;
 
 /// The allocation requirements of one spec version, cached across the tasks of a plan.
@@ -36,7 +36,8 @@ pub(super) struct Allocation {
 pub(super) enum PlacementError {
     /// The node accepts no tasks, or lacks what this task requires.
     NotEligible,
-    AddressesExhausted(NetworkId),
+    /// No node can take the task until this changes.
+    Waiting(Waiting),
 }
 
 impl State {
@@ -76,6 +77,11 @@ impl State {
         let on = self.nodes.get(&node).filter(|node| node.takes_tasks());
         let on = on.ok_or(PlacementError::NotEligible)?;
         let spec = requirements.service.specs.get(&requirements.spec_version);
+        if self.has_namespaces()
+            && let Some(wait) = spec.and_then(|spec| self.quota_wait(spec))
+        {
+            return Err(PlacementError::Waiting(Waiting::Quota(Box::new(wait))));
+        }
         // Check the volumes again, because a task of another service, placed earlier in the same
         // plan, may have bound one of them to a different node.
         if let Some(spec) = spec.filter(|_| requirements.has_volumes) {
@@ -95,7 +101,7 @@ impl State {
         };
         let attachments = self
             .allocate_task(id, node, &requirements.networks)
-            .map_err(PlacementError::AddressesExhausted)?
+            .map_err(|network| PlacementError::Waiting(Waiting::AddressesExhausted(network)))?
             .into();
         Ok(Allocation {
             node,

@@ -11,7 +11,7 @@ use crate::State;
 use crate::command::{Change, NewTask, Reply};
 use crate::objects::meta::Meta;
 use crate::objects::service::{Rollout, RolloutState};
-use crate::objects::task::{DesiredState, Task, Waiting};
+use crate::objects::task::{DesiredState, Task};
 use crate::objects::volume::BindCause;
 
 impl State {
@@ -116,7 +116,30 @@ impl State {
                 task.displaced = task.displaced.max(Some(displaced));
             }),
             Change::Reinstate { task } => self.reinstate(index, at, task),
+            Change::Preempt { task, by } => self.preempt(index, at, task, by),
         }
+    }
+
+    /// Returns whether a task holds room that preemption may take. A task that is bound to a volume
+    /// could not start elsewhere, and one of a strict service is never interrupted for another.
+    pub fn is_preemptible(&self, task: &Task) -> bool {
+        let is_strict = self.service(task.service).is_some_and(|service| {
+            let own = service.spec_at(task.spec_version);
+            service.spec.is_strict_single() || own.is_some_and(|it| it.is_strict_single())
+        });
+        task.is_wanted()
+            && task.occupies_node()
+            && !is_strict
+            && (self.task_volumes(task).iter()).all(|it| it.bound_node().is_none())
+    }
+
+    fn preempt(&mut self, index: u64, at: Timestamp, id: TaskId, by: ServiceId) -> bool {
+        self.services.contains_key(&by)
+            && self.task(id).is_some_and(|task| self.is_preemptible(task))
+            && self.change_task(index, at, id, |task| {
+                task.desired = DesiredState::Shutdown;
+                task.preempted_by = Some(Box::new(by));
+            })
     }
 
     fn reinstate(&mut self, index: u64, at: Timestamp, id: TaskId) -> bool {
@@ -170,6 +193,7 @@ impl State {
         self.touched.service(task.service, index);
         if let Some(node) = task.node {
             self.touched.load(node, index);
+            self.index_task_usage(&task, true);
         }
         let id = task.id;
         self.tasks.insert(Arc::new(task));
@@ -200,8 +224,8 @@ impl State {
                 }
                 true
             }
-            Err(PlacementError::AddressesExhausted(network)) => {
-                let waiting = Some(Box::new(Waiting::AddressesExhausted(network)));
+            Err(PlacementError::Waiting(waiting)) => {
+                let waiting = Some(Box::new(waiting));
                 had != waiting && self.change_task(index, at, id, |task| task.waiting = waiting)
             }
             Err(PlacementError::NotEligible) => false,

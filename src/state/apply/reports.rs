@@ -1,26 +1,53 @@
 //! Applies task status reports from agents.
 
+use std::cmp::Ordering;
+
 use swarmr_spec::Timestamp;
 
 use super::Applied;
 use crate::State;
 use crate::command::{Reply, TaskReport};
+use crate::objects::level::ClusterVersion;
 use crate::objects::task::{Task, TaskState};
 
 impl State {
     pub fn report(&mut self, index: u64, at: Timestamp, reports: Vec<TaskReport>) -> Applied {
-        for report in reports {
-            let news = self.tasks.get(report.task).is_some_and(|task| {
-                task.node == Some(report.node)
-                    && (report.state > task.status.state
-                        || (report.state == task.status.state && differs(task, &report)))
-            });
-            if news {
+        // Managers of older releases drop the detail.
+        let keeps_detail = self.level() >= ClusterVersion::THIRD;
+        for mut report in reports {
+            if let Some(container) = report.container.as_mut().filter(|_| !keeps_detail) {
+                container.detail = None;
+            }
+            let own = self.tasks.get(report.task);
+            let Some(task) = own.filter(|task| task.node == Some(report.node)) else {
+                continue;
+            };
+            let is_news = match report.state.cmp(&task.status.state) {
+                Ordering::Greater => true,
+                Ordering::Equal => is_newer(task, &report),
+                // An agent that lost its records starts over, while the task's readiness still changes.
+                Ordering::Less => !task.has_ended() && report.sequence() > sequence(task),
+            };
+            if is_news {
                 self.change_task(index, at, report.task, |task| take_report(task, at, report));
             }
         }
         Ok(Reply::Done)
     }
+}
+
+fn sequence(task: &Task) -> Option<u64> {
+    task.detail().map(|detail| detail.sequence)
+}
+
+/// Returns whether a report of the task's current state replaces its status. Readiness comes and
+/// goes, so a delayed report must not undo a later one.
+fn is_newer(task: &Task, report: &TaskReport) -> bool {
+    let (Some(known), Some(container)) = (task.detail(), &report.container) else {
+        return differs(task, report);
+    };
+    report.sequence() > Some(known.sequence)
+        || (container.detail.as_deref() == Some(known) && differs(task, report))
 }
 
 fn differs(task: &Task, report: &TaskReport) -> bool {
@@ -30,17 +57,26 @@ fn differs(task: &Task, report: &TaskReport) -> bool {
 }
 
 fn take_report(task: &mut Task, at: Timestamp, report: TaskReport) {
+    let was_ready = task.is_ready();
+    let is_outdated = report.state <= TaskState::Running
+        && report
+            .sequence()
+            .is_some_and(|it| Some(it) < sequence(task));
+    if let Some(container) = report.container.filter(|_| !is_outdated) {
+        task.status.container = Some(Box::new(container));
+    }
     if report.state > task.status.state {
         task.status.applied_at = at;
         if report.state == TaskState::Running {
             task.running_since = Some(at);
         }
+    } else if task.status.state == TaskState::Running && task.is_ready() != was_ready {
+        task.status.applied_at = at;
     }
-    task.status.state = report.state;
-    task.status.at = report.at;
-    task.status.message = report.message.into();
-    task.status.err = report.err.into();
-    if let Some(container) = report.container {
-        task.status.container = Some(Box::new(container));
+    if report.state >= task.status.state {
+        task.status.state = report.state;
+        task.status.at = report.at;
+        task.status.message = report.message.into();
+        task.status.err = report.err.into();
     }
 }

@@ -78,6 +78,21 @@ impl State {
         }
     }
 
+    /// Rejects a feature that every node must implement, while one of them is below level 3.
+    pub(super) fn check_nodes_support(&self, feature: &str) -> Result<(), Rejected> {
+        let mut present = self.nodes().filter(|node| !node.status.has_left());
+        let older = present.find(|node| node.description.level() < ClusterVersion::THIRD);
+        older.map_or(Ok(()), |node| {
+            Err(Rejected::Conflict {
+                problem: format!(
+                    "swarmr on node {} is too old for {feature}; upgrade it there or remove the \
+                     node, then try again",
+                    node.name_text()
+                ),
+            })
+        })
+    }
+
     /// Describes what keeps the cluster below `needs`, and how to fix it.
     fn why_below(&self, needs: ClusterVersion) -> String {
         let named = |is_meant: fn(&Node, ClusterVersion) -> bool| {
@@ -108,7 +123,9 @@ pub(crate) fn is_ready(node: &Node) -> bool {
 pub(crate) fn needs_of(spec: &ServiceSpec) -> ClusterVersion {
     let pins_a_volume = spec.named_volumes().any(|mount| mount.pin() == Some(true));
     match spec.autoscale() {
-        _ if spec.uses_routing() => ClusterVersion::THIRD,
+        _ if spec.uses_routing() || spec.uses_pod_features() || spec.uses_scheduling_features() => {
+            ClusterVersion::THIRD
+        }
         _ if spec.combines_default_bridge() || spec.replace_after().is_some() || pins_a_volume => {
             ClusterVersion::THIRD
         }
@@ -138,6 +155,9 @@ impl Op {
             Self::CreateWebhook { want, .. }
                 if want.format != WebhookFormat::Json || want.authorization_secret.is_some() =>
             {
+                ClusterVersion::THIRD
+            }
+            Self::CreateClient { namespaces, .. } if !namespaces.is_cluster_wide() => {
                 ClusterVersion::THIRD
             }
             Self::SteerService { steer, .. } => steer.needs(),
@@ -208,6 +228,12 @@ impl Op {
             | Self::RemoveUser { .. }
             | Self::CreateSession { .. }
             | Self::RemoveSession { .. }
+            | Self::WriteNamespace { .. }
+            | Self::RemoveNamespace { .. }
+            | Self::WriteSelectorService { .. }
+            | Self::RemoveSelectorService { .. }
+            | Self::WriteNetworkPolicy { .. }
+            | Self::RemoveNetworkPolicy { .. }
             | Self::NoteSilences(_) => ClusterVersion::THIRD,
         }
     }
@@ -229,9 +255,10 @@ impl Change {
             | Self::SetJob { .. }
             | Self::EndRebalance { .. }
             | Self::RollBack { .. } => ClusterVersion::FIRST,
-            Self::BindVolumes { .. } | Self::SetDisplaced { .. } | Self::Reinstate { .. } => {
-                ClusterVersion::THIRD
-            }
+            Self::BindVolumes { .. }
+            | Self::SetDisplaced { .. }
+            | Self::Reinstate { .. }
+            | Self::Preempt { .. } => ClusterVersion::THIRD,
         }
     }
 }

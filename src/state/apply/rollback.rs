@@ -122,6 +122,7 @@ impl State {
         self.check_networks(&back.to.spec)?;
         self.check_files(&back.to.spec)?;
         self.check_volumes(id, &back.to.spec)?;
+        self.check_isolation(id, &back.to.spec)?;
         // A failed update must be undone even if another service has taken a route since.
         if !matches!(back.cause, RevisionCause::RolledBackByItself { .. }) {
             self.check_routes(id, &back.to.spec)?;

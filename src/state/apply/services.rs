@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarmr_spec::extension::Rebalance;
-use swarmr_spec::network::is_nodes_own;
 use swarmr_spec::service::Mode;
 use swarmr_spec::{NetworkId, ServiceId, ServiceSpec, Timestamp};
 
@@ -22,29 +21,6 @@ use crate::objects::service::{Endpoint, Hold, Previous, Rollout, RolloutState, S
 use crate::objects::task::DesiredState;
 
 impl State {
-    /// Returns whether a service has this name, ignoring case.
-    ///
-    /// Builds the upper- and lower-case spellings of `name` one letter at a time, and keeps only
-    /// those that are a prefix of an existing name. This avoids a scan of all services.
-    fn has_name_in_any_case(&self, name: &str) -> bool {
-        let begins_a_name = |prefix: &String| {
-            let next = self.service_names.get_next(prefix);
-            next.is_some_and(|(name, _)| name.starts_with(prefix))
-        };
-        let mut spellings = vec![String::new()];
-        for letter in name.chars() {
-            let mut cases = vec![letter.to_ascii_lowercase(), letter.to_ascii_uppercase()];
-            cases.dedup();
-            let longer = spellings
-                .iter()
-                .flat_map(|it| cases.iter().map(move |case| format!("{it}{case}")));
-            spellings = longer.filter(begins_a_name).collect();
-        }
-        spellings
-            .iter()
-            .any(|it| self.service_names.contains_key(it))
-    }
-
     pub(super) fn create_service(
         &mut self,
         index: u64,
@@ -54,8 +30,7 @@ impl State {
     ) -> Applied {
         // If the ID is known, this is a retry of a request whose reply was lost. The service may
         // have been removed in the meantime, so check the removed services too.
-        let made = self.services.get(&id).or_else(|| self.departed.get(&id));
-        if let Some(made) = made {
+        if let Some(made) = self.service_or_departed(id) {
             return Ok(Reply::Written {
                 version: made.meta.version,
             });
@@ -69,10 +44,12 @@ impl State {
                 name: spec.name,
             });
         }
+        self.check_no_selector_named(&spec.name)?;
         self.check_networks(&spec)?;
         self.check_files(&spec)?;
         self.check_dependencies(&spec)?;
         self.check_volumes(id, &spec)?;
+        self.check_isolation(id, &spec)?;
         self.check_routes(id, &spec)?;
         let endpoint = self.allocate_endpoint(id, &spec, &Endpoint::default())?;
         let job = Job::created(&spec, index, at);
@@ -133,6 +110,7 @@ impl State {
         self.check_files(&spec)?;
         self.check_dependencies(&spec)?;
         self.check_volumes(id, &spec)?;
+        self.check_isolation(id, &spec)?;
         self.check_routes(id, &spec)?;
         let endpoint = self.allocate_endpoint(id, &spec, &service.endpoint)?;
         let scaling = service.rescaled(&mut spec, version, index);
@@ -142,7 +120,9 @@ impl State {
         let resumes = !redeploys && resumes(&service, &spec);
         let mut service = Arc::unwrap_or_clone(service);
         service.record_initial_revision();
-        service.previous = previous(&service, &spec, redeploys);
+        // A lower partition continues the last update, and so keeps its rollback target.
+        let continues = !redeploys && self.releases_partition(&service, &spec);
+        service.previous = previous(&service, &spec, redeploys, continues);
         let old = std::mem::replace(&mut service.spec, Arc::new(spec));
         service.endpoint = endpoint;
         service.scaling = scaling;
@@ -169,8 +149,9 @@ impl State {
         if joins_network {
             service.renewed = index;
         }
-        if redeploys && service.job.is_none() {
-            let update = Rollout::started(RolloutState::Updating, index, at, "update in progress");
+        if (redeploys || (continues && service.rollout.is_none())) && service.job.is_none() {
+            let target = service.spec_version;
+            let update = Rollout::started(RolloutState::Updating, target, at, "update in progress");
             service.rollout = Some(update.follows(service.rollout.as_ref()));
         }
         let completed = completed_by_run(self.tasks_of(id));
@@ -184,6 +165,17 @@ impl State {
         self.put_service(index, service);
         self.drop_unused_specs(id);
         Ok(Reply::Written { version: index })
+    }
+
+    /// Returns whether `new` lowers an ordered service's partition below a slot that it held back.
+    fn releases_partition(&self, service: &Service, new: &ServiceSpec) -> bool {
+        let partition = |spec: &ServiceSpec| spec.ordered().map_or(0, |it| it.partition);
+        partition(new) < partition(&service.spec)
+            && self.tasks_of(service.id).any(|task| {
+                task.is_wanted()
+                    && task.spec_version != service.spec_version
+                    && task.slot.number() > Some(partition(new))
+            })
     }
 
     pub(super) fn remove_service(&mut self, index: u64, at: Timestamp, id: ServiceId) -> Applied {
@@ -220,33 +212,10 @@ impl State {
             self.touched.forget(id, index);
         } else {
             self.departed.insert(id, service);
+            self.index_file_follower(id);
             self.touched.service(id, index);
         }
         Ok(Reply::Done)
-    }
-
-    pub(super) fn check_networks(&self, spec: &ServiceSpec) -> Result<(), Rejected> {
-        let named = spec.networks().iter();
-        for network in named.filter(|network| !is_nodes_own(&network.target)) {
-            let known = network.target.parse().is_ok_and(|id: NetworkId| {
-                self.networks.contains_key(&id) || self.local_networks.contains_key(&id)
-            });
-            if !known {
-                return Err(Rejected::NotFound {
-                    kind: Kind::Network,
-                    name: network.target.clone(),
-                });
-            }
-        }
-        if spec.publishes_in_mesh() && self.networks_of(spec).is_empty() {
-            return Err(Rejected::Invalid {
-                field: "EndpointSpec.Ports".to_owned(),
-                problem: "the routing mesh has no network: make one with docker network create \
-                          --driver overlay --ingress NAME, or publish with mode=host"
-                    .to_owned(),
-            });
-        }
-        Ok(())
     }
 
     pub(super) fn known_service(&self, id: ServiceId) -> Result<&Arc<Service>, Rejected> {
@@ -272,16 +241,6 @@ impl State {
         self.index_balance(id);
         self.touched.service(id, index);
         Ok(Reply::Written { version: index })
-    }
-
-    fn check_dependencies(&self, spec: &ServiceSpec) -> Result<(), Rejected> {
-        match self.dependency_cycle(spec) {
-            None => Ok(()),
-            Some(circle) => Err(Rejected::DependencyCircle {
-                name: spec.name.clone(),
-                circle: circle.join(" -> "),
-            }),
-        }
     }
 
     pub(super) fn put_service(&mut self, index: u64, service: Service) {
@@ -384,6 +343,7 @@ impl State {
                 Arc::make_mut(service)
                     .specs
                     .retain(|version, _| *version == current || used.contains(version));
+                self.index_file_follower(id);
             }
         }
     }
@@ -416,8 +376,13 @@ fn resumes(service: &Service, new: &ServiceSpec) -> bool {
 /// Returns the rollback target after an update. While a rollout is unfinished, an update that only
 /// changes the scale, labels or policies must not make the half-deployed spec the target. The
 /// previous target is kept instead, with the new scale.
-fn previous(service: &Service, new: &ServiceSpec, redeploys: bool) -> Option<Previous> {
-    let unfinished = service.rollout.as_ref().is_some_and(Rollout::is_unfinished);
+fn previous(
+    service: &Service,
+    new: &ServiceSpec,
+    redeploys: bool,
+    continues: bool,
+) -> Option<Previous> {
+    let unfinished = continues || service.rollout.as_ref().is_some_and(Rollout::is_unfinished);
     if redeploys || !unfinished {
         return Some(Previous {
             spec: service.spec.clone(),

@@ -37,7 +37,11 @@ impl State {
             // node.
             self.touched.load(share.node, index);
         }
+        let (was_placed, is_placed) = (changed.had.is_some(), changed.has.is_some());
         let (task, has_just_ended) = (changed.task.clone(), changed.result);
+        if was_placed != is_placed {
+            self.index_task_usage(&task, is_placed);
+        }
         if has_just_ended {
             self.release_task(index, &task);
         }
@@ -76,6 +80,7 @@ impl State {
         };
         if let Some(share) = Share::of(&task) {
             self.touched.load(share.node, index);
+            self.index_task_usage(&task, false);
         }
         if !task.has_ended() {
             self.release_task(index, &task);
@@ -92,6 +97,7 @@ impl State {
             self.touched.service(task.service, index);
         } else if self.tasks_of(task.service).next().is_none() {
             self.departed.remove(&task.service);
+            self.index_file_follower(task.service);
             self.touched.forget(task.service, index);
         }
         true
@@ -143,6 +149,7 @@ impl Task {
             restarts: new.restarts,
             waiting: None,
             displaced: None,
+            preempted_by: None,
         }
     }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use swarmr_spec::Timestamp;
+use swarmr_spec::namespace::NamespaceRoles;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::secret::SecretPayload;
 
@@ -19,7 +20,7 @@ impl State {
         index: u64,
         at: Timestamp,
         name: String,
-        role: ClientRole,
+        (role, namespaces): (ClientRole, NamespaceRoles),
         password_hash: SecretPayload,
     ) -> Applied {
         if self.users.contains_key(&name) {
@@ -35,8 +36,9 @@ impl State {
         let user = User {
             name: name.clone(),
             meta: Meta::new(index, at),
-            role,
+            role: self.checked_role(role, &namespaces)?,
             password_hash,
+            namespaces,
         };
         self.users.insert(name, Arc::new(user));
         Ok(Reply::Written { version: index })
@@ -47,17 +49,23 @@ impl State {
         index: u64,
         at: Timestamp,
         name: &str,
-        role: Option<ClientRole>,
+        (role, namespaces): (Option<ClientRole>, Option<NamespaceRoles>),
         password_hash: Option<SecretPayload>,
     ) -> Applied {
-        let user = self.users.get_mut(name);
-        let user = Arc::make_mut(user.ok_or_else(|| not_found(Kind::User, &name))?);
+        let user = self.user(name);
+        let mut user = User::clone(user.ok_or_else(|| not_found(Kind::User, &name))?);
         user.meta.write(index, at);
-        user.role = role.unwrap_or(user.role);
+        match (namespaces, role) {
+            (Some(namespaces), _) => user.namespaces = namespaces,
+            (None, Some(role)) => user.namespaces.0.values_mut().for_each(|it| *it = role),
+            (None, None) => {}
+        }
+        user.role = self.checked_role(role.unwrap_or(user.role), &user.namespaces)?;
         if let Some(password_hash) = password_hash {
             user.password_hash = password_hash;
             self.end_sessions(|session| session.user == name);
         }
+        self.users.insert(name.to_owned(), Arc::new(user));
         Ok(Reply::Written { version: index })
     }
 

@@ -7,12 +7,13 @@ use std::mem::{replace, take};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use imbl::OrdMap;
 use swarmr_spec::{NetworkId, NodeId, ServiceId, TaskId};
 
 use super::changes::Changes;
-use super::parts::{NetworkTables, PublishedTable, TaskTables};
+use super::parts::{NetworkTables, PublishedTable, TaskTables, set};
+use super::policy_tables::PolicyCache;
 use super::routing_tables::RoutingTables;
+use super::selectors::SelectorCache;
 use super::spec_counts::SpecCounts;
 use super::tasks::{assigned_task, is_over};
 use super::{AssignmentParts, Stamp};
@@ -29,6 +30,8 @@ pub struct AssignmentCache {
     networks: BTreeMap<NetworkId, NetworkTables>,
     published: PublishedTable,
     routing: RoutingTables,
+    selectors: SelectorCache,
+    policies: PolicyCache,
 }
 
 #[derive(Debug, Default)]
@@ -57,6 +60,11 @@ impl AssignmentCache {
         }
         self.update_tasks(&old, state, &changes.tasks);
         self.update_held(&old, state, &changes.tasks);
+        for (network, name, selector) in self.selectors.update(&old, state, &changes.services) {
+            let tables = self.networks.entry(network).or_default();
+            set(&mut tables.selectors, name, selector.map(Arc::new));
+        }
+        self.policies.update(&old, state);
         for service in changes.services {
             self.update_service(&old, state, service);
         }
@@ -100,6 +108,7 @@ impl AssignmentCache {
             own: own.tables.clone(),
             published: self.published.clone(),
             routing,
+            policies: self.policies.of(node),
             networks,
         })
     }
@@ -197,15 +206,4 @@ fn held_by(state: &State, tasks: &BTreeSet<TaskId>) -> BTreeSet<(NetworkId, Ipv4
 fn networks_of(state: &State, service: ServiceId) -> BTreeSet<NetworkId> {
     let service = state.service(service).into_iter();
     service.flat_map(|it| state.networks_of(&it.spec)).collect()
-}
-
-/// Sets or removes an entry. An equal value is left in place, so that the map keeps sharing its
-/// structure with earlier versions.
-fn set<K: Ord + Clone, V: Clone + PartialEq>(map: &mut OrdMap<K, V>, key: K, value: Option<V>) {
-    if map.get(&key) != value.as_ref() {
-        match value {
-            Some(value) => map.insert(key, value),
-            None => map.remove(&key),
-        };
-    }
 }

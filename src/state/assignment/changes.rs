@@ -3,13 +3,14 @@
 //! Whatever `cache` stores must depend only on the inputs that are compared here.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use imbl::ordmap::DiffItem;
 use swarmr_spec::routing::HttpRoute;
 use swarmr_spec::{NetworkId, ServiceId, TaskId};
 
 use crate::store::difference::between;
-use crate::{Difference, Network, Node, State};
+use crate::{Difference, Network, Node, State, Task};
 
 /// The objects to compute again. They may exist in either state or in both.
 #[derive(Debug)]
@@ -79,9 +80,31 @@ impl State {
             local_networks: self.local_networks.clone(),
             route_index: self.route_index.clone(),
             certificates: self.certificates.clone(),
+            namespaces: self.namespaces.clone(),
+            selector_services: self.selector_services.clone(),
+            network_policies: self.network_policies.clone(),
             ..Self::default()
         }
     }
+}
+
+/// Returns the services whose labels, specs or tasks' addresses can differ. Unlike
+/// [`Changes::services`], it omits those whose tasks only made progress.
+pub(crate) fn readdressed_services(old: &State, new: &State) -> BTreeSet<ServiceId> {
+    let departed = between(&old.departed, &new.departed);
+    let services = (new.changed_services(old).chain(departed)).filter(|&(old, new)| {
+        old.zip(new)
+            .is_none_or(|(a, b)| !Arc::ptr_eq(&a.spec, &b.spec))
+    });
+    let placed = |task: Option<&Arc<Task>>| {
+        let task = task.filter(|it| it.occupies_node())?;
+        Some((task.node, task.spec_version, task.attachments.clone()))
+    };
+    let tasks = new.changed_tasks(old).into_iter();
+    let tasks = tasks.filter(|&(old, new)| placed(old) != placed(new));
+    (services.filter_map(either).map(|it| it.id))
+        .chain(tasks.filter_map(either).map(|it| it.service))
+        .collect()
 }
 
 fn changed_hosts_and_secrets(old: &State, new: &State) -> (BTreeSet<String>, BTreeSet<String>) {

@@ -8,7 +8,9 @@ use swarmr_spec::{NetworkId, ServiceId, TaskId};
 
 use super::map_delta::MapDelta;
 use super::parts::{NetworkTables, TaskTables};
+use super::policy_tables::PolicyDelta;
 use super::routing_tables::RoutingDelta;
+use super::selectors::SelectorDelta;
 use super::splice::{Splice, diff, patch};
 use super::tasks::SpecKey;
 use super::{
@@ -34,6 +36,8 @@ pub struct AssignmentDelta {
     /// `None` if the tables have not changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     routing: Option<Box<RoutingDelta>>,
+    #[serde(default, skip_serializing_if = "MapDelta::is_empty")]
+    policies: MapDelta<String, PolicyDelta>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -41,6 +45,8 @@ struct NetworkDelta {
     network: NetworkId,
     services: MapDelta<ServiceId, ServiceDelta>,
     held: MapDelta<Ipv4Addr, Ipv4Addr>,
+    #[serde(default, skip_serializing_if = "MapDelta::is_empty")]
+    selectors: MapDelta<String, SelectorDelta>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -61,6 +67,7 @@ impl AssignmentDelta {
         let own = old.map(|it| it.own.clone()).unwrap_or_default();
         let published = old.map(|it| it.published.clone()).unwrap_or_default();
         let routing = old.map(|it| it.routing.clone()).unwrap_or_default();
+        let policies = old.map(|it| it.policies.clone()).unwrap_or_default();
         let changed = new.networks.iter().filter_map(|(id, tables)| {
             let before = old.and_then(|it| it.networks.get(id));
             (before != Some(tables)).then(|| NetworkDelta::between(*id, before, tables))
@@ -77,6 +84,9 @@ impl AssignmentDelta {
             published: MapDelta::between(&published, &new.published, |_, it| it.to_vec()),
             networks: changed.collect(),
             routing: RoutingDelta::between(&routing, &new.routing).map(Box::new),
+            policies: MapDelta::between(&policies, &new.policies, |name, it| {
+                PolicyDelta::between(&policies, name, it)
+            }),
         }
     }
 
@@ -92,6 +102,7 @@ impl AssignmentDelta {
         let own = old.map(|it| it.own.clone()).unwrap_or_default();
         let published = old.map(|it| it.published.clone()).unwrap_or_default();
         let routing = old.map(|it| it.routing.clone()).unwrap_or_default();
+        let policies = old.map(|it| it.policies.clone()).unwrap_or_default();
         let settings = match self.settings {
             Some(settings) => *settings,
             None => old?.settings.clone(),
@@ -117,6 +128,7 @@ impl AssignmentDelta {
                 tasks: self.tasks.patch(&own.tasks, task)?,
             },
             published: self.published.patch(&published, ports)?,
+            policies: self.policies.patch(&policies, |it| it.patch(&policies))?,
             routing: match self.routing {
                 Some(delta) => delta.patch(&routing)?,
                 None => routing,
@@ -140,6 +152,7 @@ impl NetworkDelta {
                 aliases: new.aliases.clone(),
                 ports: new.ports.clone(),
                 stack: new.stack.clone(),
+                namespace: new.namespace.clone(),
                 endpoints: Vec::new(),
                 ..**new
             },
@@ -148,6 +161,9 @@ impl NetworkDelta {
             network,
             services: MapDelta::between(&old.services, &new.services, encode),
             held: MapDelta::between(&old.held, &new.held, |address, _| address),
+            selectors: MapDelta::between(&old.selectors, &new.selectors, |_, it| {
+                SelectorDelta::between(&old.selectors, it)
+            }),
         }
     }
 
@@ -163,6 +179,9 @@ impl NetworkDelta {
         Some(NetworkTables {
             services: self.services.patch(&old.services, decode)?,
             held: self.held.patch(&old.held, |address| Some((address, ())))?,
+            selectors: self
+                .selectors
+                .patch(&old.selectors, |it| it.patch(&old.selectors))?,
         })
     }
 }

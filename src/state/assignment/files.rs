@@ -1,18 +1,23 @@
-//! The secrets and configs in an assignment: those that the node's tasks are about to mount.
+//! The secrets and configs in an assignment: those that the node's tasks are about to mount, and
+//! those that they keep needing while they run.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use swarmr_spec::ServiceSpec;
 use swarmr_spec::config::Templating;
-use swarmr_spec::file::FileId;
+use swarmr_spec::file::{FileId, FileKind};
 use swarmr_spec::secret::SecretPayload;
+use swarmr_spec::{ServiceId, ServiceSpec};
 
 use super::spec_counts::SpecCounts;
 use crate::State;
+use crate::store::file_followers::follows_files;
 
 /// Limit on the payloads in one assignment: half of a session's maximum message size.
 const BYTES_MAX: usize = 32 << 20;
+/// The limit including the payloads that running tasks keep. Only agents that receive assignments in
+/// chunks run such tasks.
+const FOLLOWED_BYTES_MAX: usize = 128 << 20;
 
 /// A secret or config that a task refers to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,21 +30,32 @@ pub struct AssignedFile {
     pub data: Option<SecretPayload>,
 }
 
+/// The newest version of a secret or config that a task refers to by name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NamedFile {
+    pub kind: FileKind,
+    pub name: String,
+    pub id: FileId,
+}
+
 impl State {
-    /// Returns the files that a node's tasks will mount. Nothing is sent for existing containers,
-    /// which already have their files. Payloads beyond the size limit are deferred until other
-    /// tasks have started.
+    /// Returns the files that a node's tasks will mount. Nothing is sent for an ordinary task whose
+    /// container exists, because it already has its files. Payloads beyond the size limit are deferred
+    /// until other tasks have started or ended.
     pub(super) fn assigned_files(&self, specs: &SpecCounts) -> Vec<AssignedFile> {
-        let specs = specs
+        let waiting = specs
             .waiting()
-            .filter_map(|(service, version)| self.services.get(&service)?.spec_at(version));
+            .filter_map(|(service, version)| self.services.get(&service)?.spec_at(version))
+            .map(|spec| (&**spec, BYTES_MAX));
+        let following = self.following_specs(specs);
+        let following = following.map(|(_, spec)| (spec, FOLLOWED_BYTES_MAX));
         let (mut files, mut bytes) = (BTreeMap::new(), 0);
-        for spec in specs {
+        for (spec, limit) in waiting.chain(following) {
             let more = self.files_of(spec, &files);
             let size: usize = more.iter().map(size).sum();
             // Send all of a container's files or none. Otherwise partial sets could fill the size
             // limit, and no container would have all the files that it needs to start.
-            let fits = bytes == 0 || bytes + size <= BYTES_MAX;
+            let fits = bytes == 0 || bytes + size <= limit;
             bytes += if fits { size } else { 0 };
             for file in more {
                 let data = file.data.filter(|_| fits);
@@ -49,6 +65,29 @@ impl State {
         files.into_values().collect()
     }
 
+    pub(super) fn assigned_named_files(&self, specs: &SpecCounts) -> Vec<NamedFile> {
+        let references = (self.following_specs(specs)).flat_map(|(_, spec)| spec.value_refs());
+        let names: BTreeSet<(FileKind, &str)> =
+            references.map(|it| (it.kind, it.name.as_str())).collect();
+        let named = names.into_iter().filter_map(|(kind, name)| {
+            let (id, name) = (self.file_named(kind, name)?, name.to_owned());
+            Some(NamedFile { kind, name, id })
+        });
+        named.collect()
+    }
+
+    /// Returns the specs of a node's unfinished tasks that keep needing their files.
+    pub(super) fn following_specs<'a>(
+        &'a self,
+        specs: &'a SpecCounts,
+    ) -> impl Iterator<Item = (ServiceId, &'a ServiceSpec)> {
+        let live = (!self.file_followers.is_empty()).then(|| specs.live());
+        (live.into_iter().flatten())
+            .filter(|(service, _)| self.file_followers.contains(service))
+            .filter_map(|key| Some((key.0, &**self.spec_by_key(key)?)))
+            .filter(|(_, spec)| follows_files(spec))
+    }
+
     /// Returns the files of a spec whose payloads are not in `given` yet.
     fn files_of(
         &self,
@@ -56,8 +95,9 @@ impl State {
         given: &BTreeMap<FileId, AssignedFile>,
     ) -> Vec<AssignedFile> {
         let is_given = |id| given.get(&id).is_some_and(|file| file.data.is_some());
-        let files = spec.task_template.container_spec.files();
-        let ids: BTreeSet<FileId> = files.map(|file| file.id).collect();
+        let named = spec.value_refs();
+        let named = named.filter_map(|it| self.file_named(it.kind, &it.name));
+        let ids: BTreeSet<FileId> = spec.files().map(|file| file.id).chain(named).collect();
         let missing = ids.into_iter().filter(|id| !is_given(*id));
         missing.filter_map(|id| self.assigned_file(id)).collect()
     }

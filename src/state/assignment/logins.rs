@@ -26,17 +26,20 @@ pub struct AssignedLogin {
 }
 
 impl State {
-    /// Returns the credentials for tasks that have no container yet: the service's own, or else the
-    /// cluster's.
+    /// Returns the credentials for tasks that have no container yet or may create more: the
+    /// service's own, or else the cluster's.
     pub(super) fn assigned_logins(&self, specs: &SpecCounts) -> Vec<AssignedLogin> {
         let mut logins = BTreeMap::new();
-        for (service, version) in specs.waiting() {
+        let waiting = specs.waiting();
+        let waiting = waiting.filter_map(|key| Some((key.0, &**self.spec_by_key(key)?)));
+        let pods = self
+            .following_specs(specs)
+            .filter(|it| it.1.needs_sandbox());
+        for (service, spec) in waiting.chain(pods) {
             let Some(service) = self.services.get(&service) else {
                 continue;
             };
-            let spec = service.spec_at(version);
-            let needed = spec.map(|spec| registries(spec)).unwrap_or_default();
-            for registry in needed {
+            for registry in registries(spec) {
                 if let Some(login) = self.login_of(service, registry) {
                     logins.insert((service.id, registry), login);
                 }

@@ -11,7 +11,20 @@ pub(super) struct MapDelta<K, T> {
     insert: Vec<T>,
 }
 
+impl<K, T> Default for MapDelta<K, T> {
+    fn default() -> Self {
+        Self {
+            remove: Vec::new(),
+            insert: Vec::new(),
+        }
+    }
+}
+
 impl<K: Ord + Clone, T> MapDelta<K, T> {
+    pub(super) const fn is_empty(&self) -> bool {
+        self.remove.is_empty() && self.insert.is_empty()
+    }
+
     /// Returns the changes from `old` to `new`, skipping the structure that the two share. `encode`
     /// converts an entry that is new or has changed.
     pub(super) fn between<V: PartialEq>(

@@ -12,16 +12,19 @@ mod logins;
 mod map_delta;
 mod networks;
 mod parts;
+mod policies;
+mod policy_tables;
 mod published;
 mod request_share;
 mod routing;
 mod routing_tables;
+mod selectors;
 mod spec_counts;
 mod splice;
 mod tasks;
 
 use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -43,12 +46,14 @@ use tasks::{assigned_task, is_over};
 
 pub use cache::AssignmentCache;
 pub use delta::{AssignmentDelta, DeltaMismatch};
-pub use files::AssignedFile;
+pub use files::{AssignedFile, NamedFile};
 pub use logins::AssignedLogin;
 pub use networks::{AssignedNetwork, NetworkEndpoint, NetworkService, Peer, SHORT_ID, ServicePort};
 pub use parts::AssignmentParts;
+pub use policies::{AddressBlock, AssignedPolicy, AssignedRule, PortRange};
 pub use published::PublishedPort;
 pub use routing::{AssignedCertificate, AssignedRoute, AssignedRouting, RouteBackend};
+pub use selectors::{AssignedSelector, AssignedSelectorPort, SelectorMember};
 pub use tasks::{AssignedDevice, AssignedSpec, AssignedTask, DesiredPhase};
 
 /// Orders assignments by the leader's term, then by revision.
@@ -70,7 +75,8 @@ pub struct Assignment {
     pub managers: Vec<ManagerAddr>,
     /// The specs that `tasks` refer to.
     pub specs: Vec<AssignedSpec>,
-    /// The secrets and configs of tasks whose containers have not been created yet.
+    /// The secrets and configs of tasks whose containers have not been created yet, and of unfinished
+    /// tasks that have a sandbox or refer to some by name.
     #[serde(default)]
     pub files: Vec<AssignedFile>,
     /// Registry credentials for the images of those tasks.
@@ -116,6 +122,22 @@ pub struct Assignment {
     /// The HTTP routes that this node serves.
     #[serde(default, skip_serializing_if = "is_default")]
     pub routing: AssignedRouting,
+    /// The newest versions of the secrets and configs that tasks refer to by name. One that is not
+    /// listed does not exist.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub named_files: Vec<NamedFile>,
+    /// The selector services on this node's networks, ordered by network and name.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub selectors: Vec<Arc<AssignedSelector>>,
+    /// The network policies that select unfinished tasks of this node, ordered by name.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub policies: Vec<Arc<AssignedPolicy>>,
+    /// Whether the cluster has any network policy.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_policies: bool,
+    /// The IPv6 addresses of all nodes. They are sent only while network policies exist.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub node_addresses6: Vec<Ipv6Addr>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -172,12 +194,18 @@ impl State {
                 .collect(),
             published: self.published_ports(),
             routing: self.assigned_routing(this),
+            policies: self.assigned_policies(node),
             ..rest
         };
         for assigned in &mut assignment.networks {
             let network = self.network(assigned.id)?;
             assigned.services = self.services_on(network);
             assigned.held = self.held_on(network);
+            let selectors = self
+                .selector_services()
+                .filter(|it| it.network == network.id);
+            let selectors = selectors.filter_map(|it| self.assigned_selector(it));
+            assignment.selectors.extend(selectors.map(Arc::new));
         }
         Some(assignment)
     }
@@ -188,6 +216,7 @@ impl State {
         let cluster = self.cluster()?;
         let this = self.node(node)?;
         let is_recent = cluster.level >= ClusterVersion::THIRD;
+        let has_policies = !self.network_policies.is_empty();
         Some(Assignment {
             // Host access stays disabled below the third level, where managers can still be
             // downgraded, because the cluster setting that disables it also requires that level.
@@ -210,6 +239,14 @@ impl State {
             managers: self.manager_addrs(),
             specs: Vec::new(),
             files: self.assigned_files(specs),
+            named_files: self.assigned_named_files(specs),
+            selectors: Vec::new(),
+            policies: Vec::new(),
+            has_policies,
+            node_addresses6: match has_policies {
+                true => self.node_addresses6(),
+                false => Vec::new(),
+            },
             logins: self.assigned_logins(specs),
             tasks: Vec::new(),
             networks: self
@@ -238,8 +275,8 @@ impl State {
             .collect()
     }
 
-    /// Returns whether a task accepts new connections: it is running as desired, and its node is
-    /// not down.
+    /// Returns whether a task accepts new connections: it is running as desired and ready, and its
+    /// node is not down.
     pub fn is_serving(&self, task: &Task) -> bool {
         task.is_serving() && self.is_on_live_node(task)
     }
@@ -256,6 +293,18 @@ impl State {
             reported.chain([node.data_path_addr])
         });
         let addresses: BTreeSet<Ipv4Addr> = addresses.collect();
+        addresses.into_iter().collect()
+    }
+
+    fn node_addresses6(&self) -> Vec<Ipv6Addr> {
+        let reported = self
+            .nodes()
+            .flat_map(|it| &it.description.host_network.addresses);
+        let addresses = reported.filter_map(|it| match it.address {
+            IpAddr::V6(address) => Some(address),
+            IpAddr::V4(_) => None,
+        });
+        let addresses: BTreeSet<Ipv6Addr> = addresses.collect();
         addresses.into_iter().collect()
     }
 

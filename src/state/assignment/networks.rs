@@ -60,6 +60,9 @@ pub struct AssignedNetwork {
     /// The network's definition, so that workers can answer `network inspect`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub definition: Option<(Meta, NetworkSpec)>,
+    /// Empty for `default`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub namespace: String,
 }
 
 impl AssignedNetwork {
@@ -129,6 +132,9 @@ pub struct NetworkService {
     /// The stack that it belongs to.
     #[serde(default, skip_serializing_if = "is_default")]
     pub stack: Option<String>,
+    /// Empty for `default`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub namespace: String,
 }
 
 /// A port of a service's tasks.
@@ -147,13 +153,13 @@ pub struct NetworkEndpoint {
     pub slot: Slot,
     pub address: Ipv4Addr,
     pub node: NodeId,
-    /// Whether it accepts new connections: it is running as desired, on a live node.
+    /// Whether it accepts new connections: it is running as desired and ready, on a live node.
     pub serving: bool,
     /// Its relative share of new connections.
     #[serde(default = "one")]
     pub weight: u8,
-    /// Whether the task is still starting: it should run and its node is up, but it does not serve
-    /// yet.
+    /// Whether the task is starting or not ready: it should run and its node is up, but it does not
+    /// serve.
     #[serde(default, skip_serializing_if = "is_default")]
     pub starting: bool,
     /// The host name from its spec, with placeholders expanded; empty if the spec has none.
@@ -192,6 +198,7 @@ impl State {
         Some(AssignedNetwork {
             id: network.id,
             name: network.name().to_owned(),
+            namespace: self.assigned_namespace(network.name()),
             vni: network.vni,
             subnet: network.subnet,
             subnet6: network.subnet6,
@@ -245,12 +252,12 @@ impl State {
 
     /// Returns the host name from a task's spec, with placeholders expanded. Returns `None` for an
     /// invalid template, which makes the task fail on its node.
-    fn hostname_of(&self, task: &Task, node: NodeId) -> Option<String> {
+    pub(super) fn hostname_of(&self, task: &Task, node: NodeId) -> Option<String> {
         let spec = self.spec_of(task)?;
-        let template = &spec.task_template.container_spec.hostname;
+        let template = spec.hostname_template();
         let node = self.node(node).filter(|_| !template.is_empty())?;
         if !template.contains("{{") {
-            return (template.len() <= NAME_BYTES_MAX).then(|| template.clone());
+            return (template.len() <= NAME_BYTES_MAX).then(|| template.into_owned());
         }
         let fields = TemplateFields {
             service_id: task.service.to_string(),
@@ -264,7 +271,7 @@ impl State {
             task_name: format!("{}.{}.{}", spec.name, task.slot, task.id),
             task_slot: task.slot.to_string(),
         };
-        let hostname = expand(template, &fields).ok();
+        let hostname = expand(&template, &fields).ok();
         hostname.filter(|hostname| hostname.len() <= NAME_BYTES_MAX)
     }
 
@@ -321,7 +328,8 @@ impl State {
         let endpoints = tasks.iter().filter_map(|&(task, address)| {
             let node = task.node?;
             let starting = task.desired == DesiredState::Running
-                && task.status.state < TaskState::Running
+                && task.status.state <= TaskState::Running
+                && !task.is_serving()
                 && self.is_on_live_node(task);
             let named = Some(task).filter(|_| has_new_names);
             let hostname = named.and_then(|task| self.hostname_of(task, node));
@@ -344,6 +352,7 @@ impl State {
         NetworkService {
             service: service.id,
             name: service.name().to_owned(),
+            namespace: self.assigned_namespace(service.name()),
             aliases: aliases(service, network),
             virtual_address: service.endpoint.virtual_addresses.get(&network.id).copied(),
             endpoints: endpoints.collect(),

@@ -10,18 +10,21 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use swarmr_spec::{NetworkId, ServiceId, TaskId};
 
+use super::policy_tables::PolicyTable;
 use super::routing_tables::RoutingTables;
+use super::selectors::SelectorTable;
 use super::tasks::SpecKey;
 use super::{
     AssignedFile, AssignedSpec, AssignedTask, Assignment, NetworkService, PublishedPort, Stamp,
 };
 use crate::Table;
 
-/// The fields of an `AssignedNetwork` that grow with the number of tasks.
+/// The parts of a network that grow with the number of tasks.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct NetworkTables {
     pub(super) services: Table<ServiceId, NetworkService>,
     pub(super) held: OrdMap<Ipv4Addr, ()>,
+    pub(super) selectors: SelectorTable,
 }
 
 /// The tasks of one node, and the specs that they refer to.
@@ -46,6 +49,7 @@ pub struct AssignmentParts {
     pub(super) own: TaskTables,
     pub(super) published: PublishedTable,
     pub(super) routing: RoutingTables,
+    pub(super) policies: PolicyTable,
     /// Holds exactly the networks that this node is on.
     pub(super) networks: BTreeMap<NetworkId, NetworkTables>,
 }
@@ -61,6 +65,7 @@ impl AssignmentParts {
             && self.published == other.published
             && self.routing == other.routing
             && self.own == other.own
+            && self.policies == other.policies
             && self.files == other.files
             && self.settings == other.settings
     }
@@ -83,7 +88,15 @@ impl AssignmentParts {
             if let Some(tables) = self.networks.get(&network.id) {
                 network.services = copies(tables.services.values());
                 network.held = tables.held.keys().copied().collect();
+                assignment
+                    .selectors
+                    .extend(tables.selectors.values().cloned());
             }
+        }
+        for (name, entries) in &self.policies {
+            assignment
+                .policies
+                .extend(entries.iter().map(|it| it.assigned(name)));
         }
         assignment
     }
@@ -91,4 +104,19 @@ impl AssignmentParts {
 
 fn copies<'a, T: Clone + 'a>(values: impl Iterator<Item = &'a Arc<T>>) -> Vec<T> {
     values.map(|value| T::clone(value)).collect()
+}
+
+/// Sets or removes an entry. An equal value is left in place, so that the map keeps sharing its
+/// structure with earlier versions.
+pub(super) fn set<K: Ord + Clone, V: Clone + PartialEq>(
+    map: &mut OrdMap<K, V>,
+    key: K,
+    value: Option<V>,
+) {
+    if map.get(&key) != value.as_ref() {
+        match value {
+            Some(value) => map.insert(key, value),
+            None => map.remove(&key),
+        };
+    }
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use swarmr_spec::extension::ProxyProtocol;
 use swarmr_spec::nullable::is_default;
 use swarmr_spec::service::{Protocol, PublishMode};
-use swarmr_spec::{NetworkId, ServiceId};
+use swarmr_spec::{NetworkId, ServiceId, ServiceSpec};
 
 use crate::State;
 use crate::objects::service::Service;
@@ -62,13 +62,6 @@ impl State {
             .filter(|(_, attachment)| attachment.network == network);
         let serving: Vec<(&Arc<Task>, Ipv4Addr)> =
             serving.map(|(task, it)| (task, it.address)).collect();
-        let masquerade = service.spec.combines_default_bridge()
-            || self.local_networks_of(&service.spec).next().is_some();
-        // A task's default route is on its first network that is not internal.
-        let networks = self.networks_of(&service.spec).into_iter();
-        let mut external =
-            networks.filter(|id| self.network(*id).is_some_and(|it| !it.spec.internal));
-        let is_routed_elsewhere = external.next().is_some_and(|id| id != network);
         for port in &service.endpoint.ports {
             if port.publish_mode == PublishMode::Ingress {
                 let target = (port.protocol, port.target_port);
@@ -85,11 +78,7 @@ impl State {
                     host_ips: extension.map(|it| it.host_ips.clone()).unwrap_or_default(),
                     proxy_protocol: extension.and_then(|it| it.proxy_protocol),
                     network,
-                    // A UDP socket replies from the address of the interface that has the route
-                    // to the client, which may differ from the address that received the
-                    // request.
-                    masquerade: masquerade
-                        || (is_routed_elsewhere && port.protocol == Protocol::Udp),
+                    masquerade: self.needs_masquerade(&service.spec, network, port.protocol),
                     backends: serving.clone().map(|(_, address)| *address).collect(),
                     backends6: serving
                         .filter(|(task, _)| speaks_ipv6 && takes_ipv6(task, port.protocol))
@@ -99,6 +88,26 @@ impl State {
             }
         }
         published
+    }
+
+    /// Returns whether tasks of `spec` would not reply through `network` to a client outside it.
+    pub(super) fn needs_masquerade(
+        &self,
+        spec: &ServiceSpec,
+        network: NetworkId,
+        protocol: Protocol,
+    ) -> bool {
+        // A task's default route is on its first network that is not internal.
+        let is_routed_elsewhere = || {
+            let mut networks = self.networks_of(spec).into_iter();
+            let first = networks.find(|id| self.network(*id).is_some_and(|it| !it.spec.internal));
+            first.is_some_and(|id| id != network)
+        };
+        // A UDP socket replies from the address of the interface that has the route to the client,
+        // which may differ from the address that received the request.
+        spec.combines_default_bridge()
+            || self.local_networks_of(spec).next().is_some()
+            || (protocol == Protocol::Udp && is_routed_elsewhere())
     }
 }
 

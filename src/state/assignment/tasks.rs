@@ -1,17 +1,19 @@
 //! The tasks in an assignment, and the specs that they refer to.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use swarmr_spec::device::Device;
 use swarmr_spec::generic::GenericResource;
+use swarmr_spec::nullable::is_default;
 use swarmr_spec::service::{PortConfig, PublishMode};
 use swarmr_spec::{ServiceId, ServiceSpec, TaskId};
 
 use crate::State;
 use crate::objects::level::ClusterVersion;
 use crate::objects::node::Node;
+use crate::objects::service::Service;
 use crate::objects::task::{Attachment, DesiredState, PreparationDelay, Slot, Task};
 
 /// A service and a version of its spec.
@@ -24,12 +26,16 @@ pub struct AssignedSpec {
     pub spec: Arc<ServiceSpec>,
     /// Ports published on the task's own node only.
     pub host_ports: Vec<PortConfig>,
+    /// Empty for `default`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub namespace: String,
 }
 
 /// Compares specs by pointer first, because they can be large and are compared on every change.
 impl PartialEq for AssignedSpec {
     fn eq(&self, other: &Self) -> bool {
         (self.service, self.spec_version) == (other.service, other.spec_version)
+            && self.namespace == other.namespace
             && (Arc::ptr_eq(&self.spec, &other.spec)
                 || (self.spec == other.spec && self.host_ports == other.host_ports))
     }
@@ -83,6 +89,7 @@ impl State {
             service: key.0,
             spec_version: key.1,
             spec: spec.clone(),
+            namespace: self.assigned_namespace(&spec.name),
             host_ports: spec
                 .ports()
                 .iter()
@@ -94,9 +101,20 @@ impl State {
 
     /// Returns a spec, even if its service has been removed.
     pub(super) fn spec_by_key(&self, (service, version): SpecKey) -> Option<&Arc<ServiceSpec>> {
-        let known = self.services.get(&service);
-        let known = known.or_else(|| self.departed.get(&service))?;
-        known.spec_at(version)
+        self.service_or_departed(service)?.spec_at(version)
+    }
+
+    /// Returns a service's tasks that occupy nodes, grouped by their spec.
+    pub(super) fn placed_tasks_by_spec<'a>(
+        &'a self,
+        service: &'a Service,
+    ) -> impl Iterator<Item = (&'a ServiceSpec, Vec<&'a Task>)> {
+        let mut groups: BTreeMap<u64, Vec<&Task>> = BTreeMap::new();
+        for task in self.tasks_of(service.id).filter(|it| it.occupies_node()) {
+            groups.entry(task.spec_version).or_default().push(task);
+        }
+        let groups = groups.into_iter();
+        groups.filter_map(|(version, tasks)| Some((&**service.spec_at(version)?, tasks)))
     }
 }
 

@@ -26,6 +26,11 @@ impl Subject {
             name: name.into(),
         }
     }
+
+    /// Describes a write that creates an object if it has no `version`, and otherwise updates it.
+    fn written([create, update]: [&'static str; 2], version: Option<u64>, name: &str) -> Self {
+        Self::new(version.map_or(create, |_| update), &"", name)
+    }
 }
 
 impl State {
@@ -137,6 +142,22 @@ impl State {
                 let user = self.session(id).map_or("", |session| &*session.user);
                 Subject::new("sign-out", &"", user)
             }
+
+            Op::WriteNamespace { version, spec } => Subject::written(
+                ["namespace create", "namespace update"],
+                *version,
+                &spec.name,
+            ),
+            Op::RemoveNamespace { name } => Subject::new("namespace rm", &"", &**name),
+            Op::WriteSelectorService { version, spec } => {
+                Subject::written(["selector create", "selector update"], *version, &spec.name)
+            }
+            Op::RemoveSelectorService { name } => Subject::new("selector rm", &"", &**name),
+            Op::WriteNetworkPolicy { version, spec } => {
+                let actions = ["network policy create", "network policy update"];
+                Subject::written(actions, *version, &spec.name)
+            }
+            Op::RemoveNetworkPolicy { name } => Subject::new("network policy rm", &"", &**name),
 
             Op::ChangeVolume { name, action } => {
                 let action = match action {

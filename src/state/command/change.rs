@@ -73,6 +73,9 @@ pub enum Change {
     /// Keeps a task that was replaced while its node was down, after that node has returned, and
     /// removes the newer tasks of its slot. Skipped if one of those newer tasks has run.
     Reinstate { task: TaskId },
+    /// Stops a task to make room for a service of higher priority. Skipped unless
+    /// [`crate::State::is_preemptible`] holds, or if that service is gone.
+    Preempt { task: TaskId, by: ServiceId },
 }
 
 impl Change {

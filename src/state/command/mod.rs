@@ -10,9 +10,12 @@ use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
 use swarmr_spec::local_network::LocalNetworkSpec;
+use swarmr_spec::namespace::{NamespaceRoles, NamespaceSpec};
 use swarmr_spec::network::Subnet;
+use swarmr_spec::network_policy::NetworkPolicySpec;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::secret::SecretPayload;
+use swarmr_spec::selector::SelectorServiceSpec;
 use swarmr_spec::{
     ClientId, ClusterId, ClusterSpec, ConfigId, ConfigSpec, Nanos, NetworkId, NetworkSpec, NodeId,
     NodeSpec, RequestId, Role, SecretId, SecretSpec, ServiceId, ServiceSpec, TaskId, Timestamp,
@@ -183,6 +186,8 @@ pub enum Op {
         name: String,
         role: ClientRole,
         expires_at: Timestamp,
+        #[serde(default, skip_serializing_if = "NamespaceRoles::is_cluster_wide")]
+        namespaces: NamespaceRoles,
     },
     /// Revokes a client's access.
     RemoveClient {
@@ -301,7 +306,7 @@ pub enum Op {
     /// How long nodes had been unresponsive when they were declared down.
     NoteSilences(Vec<(NodeId, Nanos)>),
     /// An operation that was authorized against the state at log index `seen`. It is rejected if the
-    /// cluster's settings, or the spec of a service that it affects, have changed since.
+    /// cluster's settings, a namespace, or the spec of a service that it affects, have changed since.
     Conditional {
         seen: u64,
         op: Box<Self>,
@@ -324,12 +329,17 @@ pub enum Op {
         name: String,
         role: ClientRole,
         password_hash: SecretPayload,
+        #[serde(default, skip_serializing_if = "NamespaceRoles::is_cluster_wide")]
+        namespaces: NamespaceRoles,
     },
     /// Changes the fields that are `Some`. A new password ends the user's sessions.
     UpdateUser {
         name: String,
         role: Option<ClientRole>,
         password_hash: Option<SecretPayload>,
+        /// If this is `None`, a new role applies in each namespace that the user already has.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        namespaces: Option<NamespaceRoles>,
     },
     RemoveUser {
         name: String,
@@ -343,6 +353,32 @@ pub enum Op {
     /// Signs a user out. Does nothing if the session has already ended.
     RemoveSession {
         id: String,
+    },
+
+    /// Creates a namespace if `version` is `None`, and otherwise replaces its spec. `default` accepts
+    /// any version until it has been written.
+    WriteNamespace {
+        version: Option<u64>,
+        spec: Box<NamespaceSpec>,
+    },
+    RemoveNamespace {
+        name: String,
+    },
+    /// Creates a selector service if `version` is `None`, and otherwise replaces its spec.
+    WriteSelectorService {
+        version: Option<u64>,
+        spec: Box<SelectorServiceSpec>,
+    },
+    RemoveSelectorService {
+        name: String,
+    },
+    /// Creates a network policy if `version` is `None`, and otherwise replaces its spec.
+    WriteNetworkPolicy {
+        version: Option<u64>,
+        spec: Box<NetworkPolicySpec>,
+    },
+    RemoveNetworkPolicy {
+        name: String,
     },
 }
 
@@ -465,6 +501,13 @@ pub struct TaskReport {
     pub message: String,
     pub err: String,
     pub container: Option<ContainerStatus>,
+}
+
+impl TaskReport {
+    /// Returns the number that orders the reports of one state, if the task reports its readiness.
+    pub fn sequence(&self) -> Option<u64> {
+        Some(self.container.as_ref()?.detail.as_ref()?.sequence)
+    }
 }
 
 /// The result of a command.

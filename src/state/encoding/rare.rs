@@ -47,6 +47,18 @@ impl<T: SharedDefault> DerefMut for DefaultBox<T> {
     }
 }
 
+impl<'a, T> IntoIterator for &'a DefaultBox<Vec<T>>
+where
+    Vec<T>: SharedDefault,
+{
+    type Item = &'a T;
+    type IntoIter = std::slice::Iter<'a, T>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.iter()
+    }
+}
+
 impl<T: SharedDefault> PartialEq for DefaultBox<T> {
     fn eq(&self, other: &Self) -> bool {
         **self == **other

@@ -1,6 +1,7 @@
 //! Remote API clients.
 
 use serde::{Deserialize, Serialize};
+use swarmr_spec::namespace::NamespaceRoles;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{ClientId, Timestamp};
 
@@ -14,4 +15,7 @@ pub struct Client {
     pub name: String,
     pub role: ClientRole,
     pub expires_at: Timestamp,
+    /// The namespaces to which the role is limited. `role` is then the highest of their roles.
+    #[serde(default, skip_serializing_if = "NamespaceRoles::is_cluster_wide")]
+    pub namespaces: NamespaceRoles,
 }

@@ -27,6 +27,8 @@ pub enum DrainBlocker {
     /// It cannot move to another node, so it is stopped last, after the tasks that can move have
     /// left.
     Last,
+    /// Its service's disruption budget requires as many available tasks as there are, or more.
+    Budget { available: u64, required: u64 },
 }
 
 impl DrainBlocker {
@@ -48,6 +50,14 @@ impl fmt::Display for DrainBlocker {
             Self::Delay(until) => write!(f, "leaves its node at {until} at the earliest"),
             Self::Successor(task) => write!(f, "leaves its node once task {task} is running"),
             Self::Last => f.write_str("stops once the other tasks have left its node"),
+            Self::Budget {
+                available,
+                required,
+            } => write!(
+                f,
+                "waiting to leave its node: the disruption budget requires {required} available \
+                 tasks, and there are {available}"
+            ),
         }
     }
 }

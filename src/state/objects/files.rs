@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
-use swarmr_spec::file::FileId;
+use swarmr_spec::file::{FileId, FileKind};
 use swarmr_spec::service::Labels;
 use swarmr_spec::{ConfigId, ConfigSpec, SecretId, SecretSpec};
 
@@ -22,6 +22,10 @@ pub type Secret = File<SecretSpec>;
 pub trait FileSpec: Clone + Eq + fmt::Debug {
     type Id: Copy + Ord + fmt::Debug + fmt::Display + Into<FileId>;
     const KIND: Kind;
+    const FILE_KIND: FileKind = match Self::KIND {
+        Kind::Secret => FileKind::Secret,
+        _ => FileKind::Config,
+    };
     fn name(&self) -> &str;
     fn labels(&self) -> &Labels;
     /// Returns a copy with the labels of `by`, or `None` if `by` also changes anything else.

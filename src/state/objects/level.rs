@@ -29,7 +29,8 @@ impl ClusterVersion {
     /// Adds subnet allocation that avoids the hosts' networks, node-local networks, standalone
     /// containers on overlays, changes of node addresses, access from tasks to their host, volume
     /// bindings and moves, keeping a task when its node returns after being down, clock jumps, HTTP
-    /// routes, users, and webhook formats.
+    /// routes, users, webhook formats, tasks of several containers, probes, namespaces, selector
+    /// services, network policies, ordered services and preemption.
     pub const THIRD: Self = Self(3);
     /// The newest level that this build supports.
     pub const NEWEST: Self = Self::THIRD;

@@ -75,6 +75,8 @@ pub enum Holder {
     Reserved,
     /// Standalone containers of that node.
     Container(NodeId),
+    /// A selector service's virtual address.
+    Selector,
 }
 
 /// A network's addresses in use, by their offset in the subnet.
@@ -94,7 +96,7 @@ impl Held {
         match holder {
             Holder::Gateway(node) => drop(self.gateways.insert(node, offset)),
             Holder::Container(node) => drop(self.containers.insert((node, offset))),
-            Holder::Service(_) | Holder::Task(_) | Holder::Reserved => {}
+            Holder::Service(_) | Holder::Task(_) | Holder::Reserved | Holder::Selector => {}
         }
         self.holders.insert(offset, holder);
     }

@@ -48,6 +48,9 @@ pub struct Node {
     /// When the remaining tasks of a drain are stopped. `None` waits indefinitely.
     #[serde(default)]
     pub drain_deadline: Option<Timestamp>,
+    /// Whether its drain was given a limit of zero. Set only at format level 3 or higher.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub drain_forced: bool,
     /// When its availability last changed.
     #[serde(default)]
     pub availability_since: Timestamp,
@@ -127,6 +130,11 @@ impl Node {
     /// shutting down.
     pub fn is_drained(&self) -> bool {
         self.spec.availability == Availability::Drain || self.goes_down()
+    }
+
+    /// Returns whether its drain stops tasks regardless of their disruption budgets.
+    pub const fn drain_is_forced(&self) -> bool {
+        self.drain_forced
     }
 
     /// Returns when the remaining tasks of a drain are stopped. `None` waits indefinitely.

@@ -22,12 +22,12 @@ pub struct RegistryAuth {
 /// Credentials by registry.
 pub type RegistryAuths = BTreeMap<String, SecretPayload>;
 
-/// Returns the registries of a spec's images, including those of its init containers.
+/// Returns the registries of a spec's images, for all of its containers.
 pub fn registries(spec: &ServiceSpec) -> BTreeSet<&str> {
     let inits = spec.swarmr.iter().flat_map(|it| &it.init_containers);
     let images = inits.map(|init| init.image.as_str());
     images
-        .chain([spec.task_template.container_spec.image.as_str()])
+        .chain(spec.containers().map(|it| it.spec.image.as_str()))
         .map(image::registry)
         .collect()
 }

@@ -2,7 +2,8 @@
 //!
 //! `apply` stores the text of an error that prevents an automatic rollback or aborts a volume move.
 //! Managers of different releases must therefore render these variants identically: `NotFound`,
-//! `PortTaken`, `PortsExhausted`, `AddressesExhausted`, `NoPreviousSpec`, `Invalid` and `Volume`.
+//! `PortTaken`, `PortsExhausted`, `AddressesExhausted`, `NoPreviousSpec`, `Invalid`, `Volume`,
+//! `QuotaExceeded` and `Conflict`.
 
 use serde::{Deserialize, Serialize};
 use swarmr_spec::network::Subnet;
@@ -10,6 +11,7 @@ use swarmr_spec::subnet6::Subnet6;
 use swarmr_spec::{OperationId, TaskId};
 
 use super::level::ClusterVersion;
+use super::quota::QuotaWait;
 
 /// The reason why a command was rejected, with the remedy if the state can determine one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
@@ -160,6 +162,11 @@ pub enum Rejected {
     /// A route contradicts another one, or the proxy and a service need the same port.
     #[error("{problem}")]
     RouteConflict { problem: String },
+    #[error("{0}; remove something, or have an admin raise the quota")]
+    QuotaExceeded(Box<QuotaWait>),
+    /// A write contradicts a namespace, a selector service or a network policy.
+    #[error("{problem}")]
+    Conflict { problem: String },
 }
 
 /// Returns Docker's wording for an attempt to change an immutable field. Docker's clients match on
@@ -193,6 +200,9 @@ pub enum Kind {
     Webhook,
     Volume,
     User,
+    Namespace,
+    SelectorService,
+    NetworkPolicy,
 }
 
 impl Kind {
@@ -212,6 +222,9 @@ impl Kind {
             Self::Webhook => "webhook",
             Self::Volume => "volume",
             Self::User => "user",
+            Self::Namespace => "namespace",
+            Self::SelectorService => "selector service",
+            Self::NetworkPolicy => "network policy",
         }
     }
 }

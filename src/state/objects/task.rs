@@ -11,14 +11,15 @@ use swarmr_spec::service::Protocol;
 use swarmr_spec::{NetworkId, NodeId, ServiceId, TaskId, Timestamp};
 
 use super::container::ContainerId;
-use super::dependency::Unmet;
-use super::drain_blocker::DrainBlocker;
 use super::meta::Meta;
-use super::volume::VolumeWait;
 use crate::encoding::rare::{DefaultBox, SharedDefault};
 use crate::encoding::text::Text;
 use crate::objects::claims::Claims;
 use crate::objects::usage::Reserved;
+
+pub use super::quota::QuotaWait;
+pub use super::task_detail::{ContainerPhase, ContainerReport, PreviousContainer, TaskDetail};
+pub use super::waiting::{CrashLoop, Fence, NodeRejection, Replacement, Waiting};
 
 /// One task.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,6 +67,9 @@ pub struct Task {
     /// Set if it was replaced because its node was declared down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub displaced: Option<Displaced>,
+    /// The service of higher priority for which it was stopped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub preempted_by: Option<Box<ServiceId>>,
 }
 
 /// Whether the replacement of a task whose node was declared down can still be undone.
@@ -131,7 +135,13 @@ impl Task {
     pub fn preparation_delay(&self) -> Option<PreparationDelay> {
         let has_elapsed = matches!(
             self.waiting.as_deref(),
-            Some(Waiting::Predecessor(_) | Waiting::Fence(_) | Waiting::Dependency(_))
+            Some(
+                Waiting::Predecessor(_)
+                    | Waiting::Fence(_)
+                    | Waiting::Dependency(_)
+                    | Waiting::Ordered(_)
+                    | Waiting::Recreate
+            )
         );
         let is_delayed =
             self.desired == DesiredState::Ready && self.gate.not_before.is_some() && !has_elapsed;
@@ -151,7 +161,19 @@ impl Task {
 
     /// Returns whether it is serving requests, according to its agent's last report.
     pub fn is_serving(&self) -> bool {
-        self.desired == DesiredState::Running && self.status.state == TaskState::Running
+        self.desired == DesiredState::Running
+            && self.status.state == TaskState::Running
+            && self.is_ready()
+    }
+
+    /// Returns whether it passed its readiness checks. A task that reports none counts as ready.
+    pub fn is_ready(&self) -> bool {
+        self.detail().is_none_or(|detail| detail.ready)
+    }
+
+    /// Returns its readiness and the status of each container, if its agent reports them.
+    pub fn detail(&self) -> Option<&TaskDetail> {
+        self.status.container.as_ref()?.detail.as_deref()
     }
 }
 
@@ -246,8 +268,8 @@ pub struct TaskStatus {
     pub state: TaskState,
     /// When the state was reached, by the clock of the node that observed it.
     pub at: Timestamp,
-    /// When the managers learned of the state. Failure windows and monitor periods are measured
-    /// from this time.
+    /// When the managers learned of the state, or of the last change of readiness within it. Failure
+    /// windows and monitor periods are measured from this time.
     pub applied_at: Timestamp,
     /// The status message, in Docker's wording, such as `preparing` or `started`.
     pub message: Text,
@@ -258,6 +280,7 @@ pub struct TaskStatus {
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct ContainerStatus {
+    /// The ID of the main container. Empty until it exists.
     pub id: ContainerId,
     pub pid: i64,
     pub exit_code: i64,
@@ -268,6 +291,8 @@ pub struct ContainerStatus {
     /// waiting for the remaining ports to open.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub open_ports: Vec<(Protocol, u16)>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub detail: Option<Box<TaskDetail>>,
 }
 
 /// A task's address on one network.
@@ -331,177 +356,4 @@ impl SharedDefault for Restarts {
         streak: 0,
         rejections: 0,
     };
-}
-
-/// Why a task waits. Shown by `service ps`, the API's `Status.Err` and `status`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Waiting {
-    /// No node passes the filters. Lists each reason with the number of nodes that it rejects,
-    /// highest count first.
-    NoSuitableNode(Vec<(NodeRejection, u64)>),
-    /// The task is in a restart delay until this time.
-    RestartDelay(Timestamp),
-    /// The slot's previous task has not stopped yet.
-    Predecessor(TaskId),
-    /// The network has no free address.
-    AddressesExhausted(NetworkId),
-    /// A dependency has not reached the required state.
-    Dependency(Box<Unmet>),
-    /// It is running, but has to leave its node.
-    Leaving(DrainBlocker),
-    /// It is in a restart delay after several consecutive restarts.
-    CrashLoop(Box<CrashLoop>),
-    /// The previous task of its strict service may still be running on an unresponsive node.
-    Fence(Box<Fence>),
-    /// The node that holds the task's volume cannot run the task, or the volume keeps the task from
-    /// leaving that node.
-    Volume(Box<VolumeWait>),
-    /// Its node is down, and it has not been replaced.
-    NodeDown(Replacement),
-}
-
-/// When a task on a node that is down will be replaced.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Replacement {
-    At(Timestamp),
-    /// When another node can run it.
-    WhenPossible,
-    Never,
-}
-
-/// A task that may still be running on an unresponsive node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Fence {
-    pub task: TaskId,
-    pub node: NodeId,
-    /// The time by which the node will have stopped the task on its own (self-fencing).
-    pub until: Timestamp,
-}
-
-/// A task that keeps exiting.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CrashLoop {
-    /// When it is restarted.
-    pub until: Timestamp,
-    /// The ordinal number of the upcoming restart in the current series of consecutive restarts.
-    pub restart: u64,
-    /// How the last attempt ended.
-    pub last: String,
-}
-
-/// The reason why a node is not eligible for a task.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum NodeRejection {
-    NotAvailable,
-    InsufficientResources,
-    DeviceUnavailable,
-    MissingPlugin,
-    ConstraintNotSatisfied,
-    UnsupportedPlatform,
-    HostPortInUse,
-    MaxReplicasPerNode,
-    AffinityNotSatisfied,
-    AntiAffinity,
-    NetworkConflict,
-    NodeTooOld,
-}
-
-impl fmt::Display for NodeRejection {
-    /// Uses Docker's wording, without the node count, because clients show it verbatim.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::NotAvailable => "not available for new tasks",
-            Self::InsufficientResources => "insufficient resources",
-            Self::DeviceUnavailable => "device missing or in use",
-            Self::MissingPlugin => "missing plugin",
-            Self::ConstraintNotSatisfied => "scheduling constraints not satisfied",
-            Self::UnsupportedPlatform => "unsupported platform",
-            Self::HostPortInUse => "host-mode port already in use",
-            Self::MaxReplicasPerNode => "max replicas per node limit exceed",
-            Self::AffinityNotSatisfied => "affinity not satisfied",
-            Self::AntiAffinity => "anti-affinity not satisfied",
-            Self::NetworkConflict => "network subnet conflicts with the host",
-            Self::NodeTooOld => "swarmr too old for the service's networks",
-        })
-    }
-}
-
-impl fmt::Display for Waiting {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoSuitableNode(rejections) if rejections.is_empty() => {
-                f.write_str("no suitable node (the cluster has no node)")
-            }
-            Self::NoSuitableNode(rejections) => {
-                f.write_str("no suitable node (")?;
-                for (place, (rejection, count)) in rejections.iter().enumerate() {
-                    let comma = if place == 0 { "" } else { "; " };
-                    let plural = if *count == 1 { "" } else { "s" };
-                    match rejection {
-                        NodeRejection::NotAvailable => {
-                            write!(f, "{comma}{count} node{plural} {rejection}")?;
-                        }
-                        _ => write!(f, "{comma}{rejection} on {count} node{plural}")?,
-                    }
-                }
-                f.write_str(")")
-            }
-            Self::Dependency(unmet) => unmet.fmt(f),
-            Self::Leaving(stay) => stay.fmt(f),
-            Self::Volume(wait) => wait.fmt(f),
-            Self::NodeDown(Replacement::At(at)) => {
-                let at = at.whole_seconds();
-                write!(
-                    f,
-                    "its node is down; it is replaced at {at} unless the node returns"
-                )
-            }
-            Self::NodeDown(Replacement::WhenPossible) => {
-                f.write_str("its node is down, and no other node can run it")
-            }
-            Self::NodeDown(Replacement::Never) => {
-                f.write_str("its node is down, and the service has --replace-after never")
-            }
-            Self::RestartDelay(until) => write!(f, "restart delay until {until}"),
-            Self::CrashLoop(crash_loop) => crash_loop.fmt(f),
-            Self::Predecessor(task) => write!(f, "waiting for task {task} to stop"),
-            Self::Fence(fence) => {
-                let Fence { task, node, until } = &**fence;
-                let until = until.whole_seconds();
-                write!(
-                    f,
-                    "task {task} may still run on node {node}, which is unreachable and will stop it by {until}"
-                )
-            }
-            Self::AddressesExhausted(network) => {
-                write!(
-                    f,
-                    "no free address in network {network}: remove services from it or create a larger one"
-                )
-            }
-        }
-    }
-}
-
-impl fmt::Display for CrashLoop {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (restart, th) = (self.restart, ordinal(self.restart));
-        let until = self.until.whole_seconds();
-        write!(f, "restarting at {until}, {restart}{th} time in a row")?;
-        if self.last.is_empty() {
-            Ok(())
-        } else {
-            write!(f, ", last exit: {}", self.last)
-        }
-    }
-}
-
-const fn ordinal(number: u64) -> &'static str {
-    match (number % 10, number % 100) {
-        (_, 11..=13) => "th",
-        (1, _) => "st",
-        (2, _) => "nd",
-        (3, _) => "rd",
-        _ => "th",
-    }
 }

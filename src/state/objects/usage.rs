@@ -10,6 +10,7 @@ use swarmr_spec::{NodeId, ServiceSpec};
 
 use super::claims::{ClaimedResources, Claims};
 use super::task::Task;
+use crate::encoding::rare::{DefaultBox, SharedDefault};
 
 /// The resources that one task reserves.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -19,13 +20,17 @@ pub struct Reserved {
     pub nano_cpus: i64,
     pub memory_bytes: i64,
     /// Ports published on the node itself.
-    pub host_ports: Box<[PortBinding]>,
+    pub host_ports: DefaultBox<Vec<PortBinding>>,
+}
+
+impl SharedDefault for Vec<PortBinding> {
+    const USUAL: &'static Self = &Self::new();
 }
 
 impl Reserved {
     /// Returns the reservations of a task of `spec`.
     pub fn of(spec: &ServiceSpec) -> Self {
-        let reservations = spec.task_template.reservations();
+        let reservations = spec.task_reservations();
         Self {
             nano_cpus: reservations.nano_cpus.max(0),
             memory_bytes: reservations.memory_bytes.max(0),
@@ -34,7 +39,8 @@ impl Reserved {
                 .iter()
                 .filter(|port| port.publish_mode == PublishMode::Host && port.published_port != 0)
                 .flat_map(|port| spec.bindings(port))
-                .collect(),
+                .collect::<Vec<_>>()
+                .into(),
         }
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use swarmr_spec::Timestamp;
+use swarmr_spec::namespace::NamespaceRoles;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::secret::SecretPayload;
 
@@ -18,6 +19,9 @@ pub struct User {
     pub role: ClientRole,
     /// A PHC string.
     pub password_hash: SecretPayload,
+    /// The namespaces to which the role is limited. `role` is then the highest of their roles.
+    #[serde(default, skip_serializing_if = "NamespaceRoles::is_cluster_wide")]
+    pub namespaces: NamespaceRoles,
 }
 
 /// A sign-in. It has no role of its own, so a change of the user's role takes effect at once.

@@ -57,6 +57,7 @@ pub fn check(state: &State) -> Vec<Violation> {
             });
         }
     }
+    selectors(state, &mut found);
     attachments(state, &mut found);
     members(state, &mut found);
     certificates(state, &mut found);
@@ -143,6 +144,18 @@ fn indexes(state: &State, found: &mut Violations) {
     same(fresh.service_names == state.service_names, "service_names");
     same(fresh.service_index == state.service_index, "service_index");
     same(fresh.route_index == state.route_index, "route_index");
+    same(
+        fresh.selector_index == state.selector_index,
+        "selector_index",
+    );
+    same(
+        fresh.namespace_index == state.namespace_index,
+        "namespace_index",
+    );
+    same(
+        fresh.file_followers == state.file_followers,
+        "file_followers",
+    );
     same(fresh.balanced == state.balanced, "balanced");
     same(fresh.dependents == state.dependents, "dependents");
     same(fresh.network_names == state.network_names, "network_names");
@@ -225,6 +238,12 @@ fn addresses(state: &State, network: &Network, found: &mut Violations) {
                 !task.has_ended() && attached(task, network.id) == Some(address)
             }),
             Holder::Reserved => true,
+            Holder::Selector => {
+                let selectors = state.selector_services();
+                let own =
+                    selectors.filter(|it| (it.network, it.address) == (network.id, Some(address)));
+                own.count() == 1
+            }
             Holder::Container(node) => state.attachments.get(node).is_some_and(|attachments| {
                 attachments.addresses().contains(&(network.id, address))
                     && network.gateway(*node).is_some()
@@ -247,6 +266,39 @@ fn addresses(state: &State, network: &Network, found: &mut Violations) {
             Object("service", service.name()),
             || format!("has virtual address {address}, which is not allocated to it"),
         );
+    }
+}
+
+/// Checks that each selector service has its name, its address and its published ports to itself.
+fn selectors(state: &State, found: &mut Violations) {
+    let mut ports = BTreeSet::new();
+    for selector in state.selector_services() {
+        let object = Object("selector service", selector.name());
+        found.unless(
+            !state.service_names.contains_key(selector.name()),
+            object,
+            || "has the name of a service".to_owned(),
+        );
+        let is_allocated = state.network(selector.network).is_some_and(|network| {
+            let offset = selector.address.and_then(|it| network.subnet.offset(it));
+            let holder = offset.and_then(|offset| network.held.get(&offset));
+            holder == (!selector.spec.headless).then_some(&Holder::Selector)
+        });
+        found.unless(is_allocated, object, || {
+            format!("is not allocated in network {}", selector.network)
+        });
+        for (protocol, port) in selector.published_ports() {
+            let is_own = port != 0
+                && ports.insert((protocol, port))
+                && state
+                    .service_index
+                    .publishers(protocol, port)
+                    .next()
+                    .is_none();
+            found.unless(is_own, object, || {
+                format!("published port {port}/{protocol} is not allocated to it")
+            });
+        }
     }
 }
 

@@ -7,9 +7,12 @@ use imbl::ordmap::DiffItem;
 
 use crate::objects::files::{Config, FileSpec, Files, Secret};
 use crate::objects::local_network::LocalNetwork;
+use crate::objects::namespace::Namespace;
 use crate::objects::network::Network;
+use crate::objects::network_policy::NetworkPolicy;
 use crate::objects::node::Node;
 use crate::objects::routing::RouteCertificate;
+use crate::objects::selector::SelectorService;
 use crate::objects::service::Service;
 use crate::objects::task::Task;
 use crate::{State, Table};
@@ -17,7 +20,7 @@ use crate::{State, Table};
 /// An object's old and new value. Each is `None` if the object did not exist in that state.
 pub type Difference<'a, T> = (Option<&'a Arc<T>>, Option<&'a Arc<T>>);
 
-/// The objects that changed since `former`, ordered by ID. Only the newest version of a secret or
+/// The objects that changed since `former`, ordered by ID or name. Only the newest version of a secret or
 /// config is considered.
 impl State {
     pub fn changed_nodes<'a>(
@@ -60,6 +63,27 @@ impl State {
         former: &'a Self,
     ) -> impl Iterator<Item = Difference<'a, Config>> {
         between_files(&former.configs, &self.configs)
+    }
+
+    pub fn changed_namespaces<'a>(
+        &'a self,
+        former: &'a Self,
+    ) -> impl Iterator<Item = Difference<'a, Namespace>> {
+        between(&former.namespaces, &self.namespaces)
+    }
+
+    pub fn changed_selector_services<'a>(
+        &'a self,
+        former: &'a Self,
+    ) -> impl Iterator<Item = Difference<'a, SelectorService>> {
+        between(&former.selector_services, &self.selector_services)
+    }
+
+    pub fn changed_network_policies<'a>(
+        &'a self,
+        former: &'a Self,
+    ) -> impl Iterator<Item = Difference<'a, NetworkPolicy>> {
+        between(&former.network_policies, &self.network_policies)
     }
 
     /// Returns the changed certificates of routes, ordered by host.

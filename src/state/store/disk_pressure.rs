@@ -88,6 +88,8 @@ impl Op {
             | Self::CreateToken(_)
             | Self::SetRegistry { .. }
             | Self::CreateUser { .. }
+            | Self::WriteNamespace { version: None, .. }
+            | Self::WriteSelectorService { .. }
             | Self::CreateWebhook { .. } => true,
             Self::Conditional { op, .. } => op.takes_room(),
             Self::SteerService { steer, .. } => {
@@ -113,6 +115,12 @@ impl Op {
             | Self::FailRollout { .. }
             | Self::UpdateUser { .. }
             | Self::RemoveUser { .. }
+            // A lower quota or a new policy may be needed to contain a service.
+            | Self::WriteNamespace { .. }
+            | Self::WriteNetworkPolicy { .. }
+            | Self::RemoveNamespace { .. }
+            | Self::RemoveSelectorService { .. }
+            | Self::RemoveNetworkPolicy { .. }
             // An admin may have to sign in to free space.
             | Self::CreateSession { .. }
             | Self::RemoveSession { .. }

@@ -3,8 +3,11 @@
 pub mod check;
 pub(crate) mod difference;
 pub mod disk_pressure;
+pub(crate) mod file_followers;
 pub(crate) mod find;
+pub(crate) mod namespace_index;
 pub(crate) mod route_index;
+pub(crate) mod selector_index;
 pub mod service_index;
 pub mod snapshot;
 pub(crate) mod tasks;

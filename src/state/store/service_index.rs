@@ -81,6 +81,8 @@ pub(crate) struct ServiceIndex {
     ports: OrdSet<(Protocol, u16, ServiceId)>,
     /// Each network of the routing mesh with the services that are reached through it.
     meshed: OrdSet<(NetworkId, ServiceId)>,
+    /// The services whose priority is not 0, lowest first.
+    priorities: OrdSet<(i32, ServiceId)>,
     entries: OrdMap<ServiceId, Entry>,
     total: Footprint,
 }
@@ -89,6 +91,7 @@ pub(crate) struct ServiceIndex {
 struct Entry {
     footprint: Footprint,
     mesh_network: Option<NetworkId>,
+    priority: i32,
 }
 
 impl ServiceIndex {
@@ -119,6 +122,17 @@ impl State {
         self.service_index.total
     }
 
+    /// Returns whether any service has a priority other than 0.
+    pub fn has_priorities(&self) -> bool {
+        !self.service_index.priorities.is_empty()
+    }
+
+    /// Returns the lowest priority of any service, and at most 0.
+    pub fn lowest_priority(&self) -> i32 {
+        let lowest = self.service_index.priorities.get_min();
+        lowest.map_or(0, |it| it.0.min(0))
+    }
+
     /// Returns a service's footprint, which is zero if the service does not exist.
     pub fn footprint(&self, id: ServiceId) -> Footprint {
         let entry = self.service_index.entries.get(&id);
@@ -132,6 +146,7 @@ impl State {
         let new = service.as_deref().map(|service| Entry {
             footprint: Footprint::of(&service.spec),
             mesh_network: self.mesh_network(service),
+            priority: service.spec.priority(),
         });
         let index = &mut self.service_index;
         let old = match new {
@@ -140,6 +155,12 @@ impl State {
         };
         let (old, new) = (old.unwrap_or_default(), new.unwrap_or_default());
         index.total = index.total.replacing(old.footprint, new.footprint);
+        if old.priority != 0 {
+            index.priorities.remove(&(old.priority, id));
+        }
+        if new.priority != 0 {
+            index.priorities.insert((new.priority, id));
+        }
         if let Some(network) = old.mesh_network {
             index.meshed.remove(&(network, id));
         }
@@ -155,6 +176,7 @@ impl State {
             index.ports.insert((port.protocol, port.published_port, id));
         }
         self.index_routes(id);
+        self.index_file_follower(id);
     }
 
     pub(crate) fn rebuild_service_index(&mut self) {

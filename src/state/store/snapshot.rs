@@ -13,12 +13,15 @@ use crate::objects::client::Client;
 use crate::objects::cluster::Cluster;
 use crate::objects::files::{Config, Secret};
 use crate::objects::local_network::LocalNetwork;
+use crate::objects::namespace::Namespace;
 use crate::objects::network::Network;
+use crate::objects::network_policy::NetworkPolicy;
 use crate::objects::node::Node;
 use crate::objects::registry::Registry;
 use crate::objects::routing::{
     AcmeAccount, Challenge, RouteAuthority, RouteCertificate, RouteCertificates,
 };
+use crate::objects::selector::SelectorService;
 use crate::objects::service::Service;
 use crate::objects::standalone::NodeAttachments;
 use crate::objects::task::Task;
@@ -75,6 +78,12 @@ struct Stored {
     users: Vec<Arc<User>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     sessions: Vec<Arc<Session>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    namespaces: Vec<Arc<Namespace>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    selector_services: Vec<Arc<SelectorService>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    network_policies: Vec<Arc<NetworkPolicy>>,
 }
 
 impl State {
@@ -113,6 +122,9 @@ impl State {
             challenges: self.certificates.challenges.values().cloned().collect(),
             users: self.users.values().cloned().collect(),
             sessions: self.sessions.values().cloned().collect(),
+            namespaces: self.namespaces.values().cloned().collect(),
+            selector_services: self.selector_services.values().cloned().collect(),
+            network_policies: self.network_policies.values().cloned().collect(),
         };
         codec::encode_into(&stored, output)
     }
@@ -154,6 +166,9 @@ impl State {
             },
             users: table(stored.users, |it| it.name.clone()),
             sessions: table(stored.sessions, |it| it.id.clone()),
+            namespaces: table(stored.namespaces, |it| it.name().to_owned()),
+            selector_services: table(stored.selector_services, |it| it.name().to_owned()),
+            network_policies: table(stored.network_policies, |it| it.name().to_owned()),
             ..Self::default()
         };
         state.rebuild_indexes();

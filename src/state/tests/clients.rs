@@ -13,6 +13,7 @@ fn client(id: u128, expires_at: i64) -> Op {
         name: "alice".to_owned(),
         role: ClientRole::Viewer,
         expires_at: Timestamp(expires_at),
+        namespaces: swarmr_spec::namespace::NamespaceRoles::default(),
     }
 }
 

@@ -9,6 +9,7 @@ mod clock;
 mod fence;
 mod files;
 mod host_networks;
+mod isolation;
 mod level;
 mod networks;
 mod recovery;

@@ -155,3 +155,9 @@ fn usage_follows_the_tasks() {
         crate::objects::usage::Usage::default()
     );
 }
+
+/// The allocator's next size class is 384 bytes, and a cluster may have a million tasks.
+#[test]
+fn a_task_with_its_reference_counts_fits_into_320_bytes() {
+    assert!(size_of::<crate::Task>() + 2 * size_of::<usize>() <= 320);
+}

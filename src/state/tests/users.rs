@@ -18,6 +18,7 @@ pub(super) fn create_user(name: &str) -> Op {
         name: name.to_owned(),
         role: ClientRole::Viewer,
         password_hash: SecretPayload::new("first-hash"),
+        namespaces: swarmr_spec::namespace::NamespaceRoles::default(),
     }
 }
 
@@ -41,6 +42,7 @@ fn update(role: Option<ClientRole>, password: Option<&'static str>) -> Op {
         name: "alice".to_owned(),
         role,
         password_hash: password.map(SecretPayload::new),
+        namespaces: None,
     }
 }
 

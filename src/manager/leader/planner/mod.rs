@@ -181,6 +181,7 @@ fn service_of(change: &Change, state: &State) -> Option<ServiceId> {
         | Change::DeleteTask { task }
         | Change::BindVolumes { task }
         | Change::SetDisplaced { task, .. }
+        | Change::Preempt { task, .. }
         | Change::Reinstate { task } => state.task(*task).map(|task| task.service),
     }
 }

@@ -30,6 +30,12 @@ impl State {
         name: &str,
         action: VolumeAction,
     ) -> Applied {
+        if matches!(
+            action,
+            VolumeAction::Bind { .. } | VolumeAction::Restore { .. }
+        ) {
+            self.check_volume_quota(name)?;
+        }
         match action {
             VolumeAction::Bind { node } => self.bind_by_user(index, at, name, node),
             VolumeAction::Release => self.release_volume(index, at, name),

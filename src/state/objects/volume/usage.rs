@@ -77,8 +77,7 @@ impl State {
 
     /// Returns the volumes of a task, even if its service has been removed.
     pub fn task_volumes(&self, task: &Task) -> Vec<VolumeUse> {
-        let service = self.services.get(&task.service);
-        let Some(service) = service.or_else(|| self.departed.get(&task.service)) else {
+        let Some(service) = self.service_or_departed(task.service) else {
             return Vec::new();
         };
         let spec = service.spec_at(task.spec_version).unwrap_or(&service.spec);

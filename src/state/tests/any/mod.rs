@@ -3,6 +3,7 @@
 //! `SWARMR_TEST_ROUNDS` sets the number of histories.
 
 mod changes;
+mod isolation;
 mod operations;
 mod routing;
 
@@ -12,6 +13,7 @@ use proptest::prelude::*;
 use proptest::test_runner::Config;
 use swarmr_spec::OperationId;
 
+use self::isolation::{assert_isolated, some_isolation_op};
 use self::operations::some_op;
 use super::*;
 use crate::assignment::Stamp;
@@ -59,9 +61,15 @@ fn tells_only_what_is_needed(state: &State, to: NodeId) -> bool {
     let given = assignment.map_or_else(Vec::new, |assignment| assignment.files);
     given.iter().all(|file| {
         state.tasks_on(to).any(|task| {
-            let spec = state.service(task.service);
-            let spec = spec.and_then(|service| service.spec_at(task.spec_version));
-            spec.is_some_and(|it| it.task_template.container_spec.refers_to(&[file.id].into()))
+            state.spec_of(task).is_some_and(|spec| {
+                let named = spec
+                    .value_refs()
+                    .filter_map(|it| state.file_named(it.kind, &it.name));
+                spec.files()
+                    .map(|it| it.id)
+                    .chain(named)
+                    .any(|id| id == file.id)
+            })
         })
     })
 }
@@ -88,11 +96,13 @@ proptest! {
     #[test]
     fn any_commands_leave_a_sound_state(
         begun in prop::bool::weighted(0.9),
+        isolated in prop::bool::weighted(0.4),
         dice in prop::collection::vec(any::<Dice>(), 1..120),
         times in prop::collection::vec(0..5_000i64, 120),
         cut in 0..120usize,
     ) {
         let mut state = match begun {
+            _ if isolated => isolation::start(cut),
             false => State::default(),
             true if cut.is_multiple_of(8) => level::older_managers(1).state,
             true => Log::started().state,
@@ -104,7 +114,7 @@ proptest! {
         for (place, (dice, time)) in dice.into_iter().zip(times).enumerate() {
             let command = Command {
                 at: Timestamp(time),
-                op: some_op(&state, dice),
+                op: if isolated { some_isolation_op(&state, dice) } else { some_op(&state, dice) },
                 origin: some_origin(dice),
             };
             let packed = codec::encode(&command).unwrap();
@@ -113,6 +123,9 @@ proptest! {
             let index = state.index() + 1;
             let reply = state.apply(index, command.clone());
             prop_assert_eq!(state.index(), index);
+            if isolated {
+                assert_isolated(&before, &state, &command.op);
+            }
             if matches!(reply, Reply::Rejected(_)) {
                 before.index = index;
                 if command.origin.is_some() {

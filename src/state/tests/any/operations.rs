@@ -300,7 +300,7 @@ fn some_files(state: &State, spec: ServiceSpec, die: u8) -> ServiceSpec {
     }
 }
 
-fn some_secret_op(state: &State, [a, b, c, d, ..]: [u8; 6]) -> Op {
+pub(super) fn some_secret_op(state: &State, [a, b, c, d, ..]: [u8; 6]) -> Op {
     let id = secret(few(a, 4));
     let known = state.secret(id);
     let version = version(known.map(|it| it.meta.version), b);

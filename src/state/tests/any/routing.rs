@@ -57,6 +57,7 @@ pub(super) fn some_user_op(state: &State, [a, b, c, d, ..]: [u8; 6]) -> Op {
             name,
             role: (b % 2 == 0).then_some(ClientRole::Admin),
             password_hash: (d % 2 == 0).then(|| SecretPayload::new("another hash")),
+            namespaces: None,
         },
         3 => Op::RemoveUser { name },
         4 => Op::RemoveSession { id },

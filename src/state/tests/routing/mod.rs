@@ -18,7 +18,7 @@ use crate::command::ServiceChange;
 use crate::objects::routing::{CertificateChange, IssueFailure, IssuedCertificate, RouteAuthority};
 use crate::{ClusterVersion, Rejected};
 
-fn routed(name: &str, routes: &[&str]) -> ServiceSpec {
+pub(super) fn routed(name: &str, routes: &[&str]) -> ServiceSpec {
     let mut spec = named(name);
     let routes = routes.iter().map(|route| route.parse().unwrap());
     spec.swarmr.get_or_insert_default().routes = routes.collect();
@@ -26,17 +26,17 @@ fn routed(name: &str, routes: &[&str]) -> ServiceSpec {
 }
 
 #[track_caller]
-fn accepted(reply: Reply) {
+pub(super) fn accepted(reply: Reply) {
     assert!(!matches!(reply, Reply::Rejected(_)), "{reply:?}");
 }
 
 #[track_caller]
-fn refused(reply: Reply, reason: &str) {
+pub(super) fn refused(reply: Reply, reason: &str) {
     let why = rejected(reply).to_string();
     assert!(why.contains(reason), "{why}");
 }
 
-fn respecify(log: &mut Log, id: u128, spec: ServiceSpec) -> Reply {
+pub(super) fn respecify(log: &mut Log, id: u128, spec: ServiceSpec) -> Reply {
     update(log, id, ServiceChange::Spec(spec))
 }
 

@@ -9,6 +9,7 @@ use swarmr_spec::generic::GenericResource;
 
 use super::{ClaimedDevice, ClaimedResources, Claims};
 use crate::objects::node::NodeDescription;
+use crate::objects::quota::generic_amount;
 
 /// The generic resources and devices that each task of a spec requires. Empty for most specs.
 #[derive(Debug, Clone, Copy, Default)]
@@ -85,6 +86,16 @@ impl<'a> ResourceRequest<'a> {
 
     pub const fn is_empty(&self) -> bool {
         self.generic.is_empty() && self.mappings.is_empty() && self.requests.is_empty()
+    }
+
+    /// Returns the requested amounts with their kinds. Devices that are mapped by path have no kind
+    /// until they are allocated.
+    pub(crate) fn amounts(self) -> impl Iterator<Item = (&'a str, i64)> {
+        let devices = self.requests.iter().map(|request| {
+            let named = i64::try_from(request.device_ids.len()).unwrap_or(i64::MAX);
+            (request.kind(), named.max(request.count).max(1))
+        });
+        self.generic.iter().map(generic_amount).chain(devices)
     }
 
     /// Returns whether a node has enough free resources.

@@ -1,0 +1,190 @@
+//! Creates, changes and removes namespaces, and checks roles in them.
+
+use std::sync::Arc;
+
+use swarmr_spec::namespace::{DEFAULT, NamespaceRoles, NamespaceSpec};
+use swarmr_spec::remote::ClientRole;
+use swarmr_spec::routing::HttpRoute;
+use swarmr_spec::{ServiceSpec, Timestamp};
+
+use super::{Applied, not_found, written_meta};
+use crate::State;
+use crate::command::Reply;
+use crate::objects::meta::Meta;
+use crate::objects::namespace::{Namespace, prefix_of};
+use crate::objects::rejected::{Kind, Rejected};
+use crate::objects::service::{Rollout, Service};
+
+/// The most objects that an error lists.
+const LISTED_MAX: usize = 10;
+
+impl State {
+    pub(super) fn write_namespace(
+        &mut self,
+        index: u64,
+        at: Timestamp,
+        version: Option<u64>,
+        spec: NamespaceSpec,
+    ) -> Applied {
+        let name = spec.name.as_str();
+        let stored = self.namespaces.get(name).map(|it| it.meta);
+        let meta = match stored {
+            None if name == DEFAULT => Meta::new(index, at),
+            _ => written_meta((Kind::Namespace, name), stored, version, index, at)?,
+        };
+        if stored.is_none() && name != DEFAULT {
+            self.check_prefix_is_free(name)?;
+        }
+        let is_first = self.namespaces.is_empty();
+        self.namespaces
+            .insert(spec.name.clone(), Arc::new(Namespace { meta, spec }));
+        // A new namespace is empty, so the other totals stay valid.
+        if is_first {
+            self.rebuild_namespace_index();
+        }
+        self.namespaces_changed(index);
+        Ok(Reply::Written { version: index })
+    }
+
+    pub(super) fn remove_namespace(&mut self, index: u64, at: Timestamp, name: &str) -> Applied {
+        if name == DEFAULT {
+            return Err(Rejected::Conflict {
+                problem: format!("namespace {DEFAULT} is built in and cannot be removed"),
+            });
+        }
+        if !self.namespaces.contains_key(name) {
+            return Err(not_found(Kind::Namespace, &name));
+        }
+        let mut users = self.objects_with_prefix(name);
+        let clients = self.clients().filter(|it| it.expires_at > at);
+        let clients = clients.map(|it| (Kind::Client, &it.name, &it.namespaces));
+        let people = self
+            .users()
+            .map(|it| (Kind::User, &it.name, &it.namespaces));
+        let granted = clients.chain(people).filter(|it| it.2.0.contains_key(name));
+        users.extend(granted.map(|(kind, name, _)| format!("{kind} {name}")));
+        if !users.is_empty() {
+            return Err(Rejected::InUse {
+                kind: Kind::Namespace,
+                name: name.to_owned(),
+                by: listed(&users),
+            });
+        }
+        self.namespaces.remove(name);
+        if self.namespaces.is_empty() {
+            self.rebuild_namespace_index();
+        }
+        self.namespaces_changed(index);
+        Ok(Reply::Done)
+    }
+
+    /// Quotas and weights decide which tasks are placed, and labels which peers a policy allows.
+    fn namespaces_changed(&mut self, index: u64) {
+        self.touch_waiting(index);
+        self.touched.everything(index);
+    }
+
+    /// Rejects a new namespace that would take over objects, or data that services of `default` use.
+    fn check_prefix_is_free(&self, name: &str) -> Result<(), Rejected> {
+        if prefix_of(&format!("{name}_")).is_none_or(|prefix| prefix != name) {
+            return Err(Rejected::Invalid {
+                field: "namespace name".to_owned(),
+                problem: "it must have no upper-case letter and no underscore".to_owned(),
+            });
+        }
+        let mut found = self.objects_with_prefix(name);
+        for service in self.services().filter(|it| !has_prefix(it.name(), name)) {
+            let mut names = self.referenced_names(service).into_iter();
+            let used = names.find(|it| has_prefix(it, name));
+            found.extend(used.map(|it| format!("{it} in the spec of service {}", service.name())));
+        }
+        match found.is_empty() {
+            true => Ok(()),
+            false => Err(Rejected::Conflict {
+                problem: format!(
+                    "namespace {name} cannot be created, because names that begin with {name}_ are \
+                     in use: {}; remove them, or choose another name",
+                    listed(&found)
+                ),
+            }),
+        }
+    }
+
+    /// Describes the objects that belong to a namespace, or would if it existed.
+    fn objects_with_prefix(&self, namespace: &str) -> Vec<String> {
+        let mut found = Vec::new();
+        let mut add = |kind: &str, names: &mut dyn Iterator<Item = &str>| {
+            let own = names.filter(|name| has_prefix(name, namespace));
+            found.extend(own.map(|name| format!("{kind} {name}")));
+        };
+        add("service", &mut self.services().map(|it| it.name()));
+        let mut departed = self.departed.values().map(|it| it.name());
+        add("the stopping tasks of service", &mut departed);
+        let mut selectors = self.selector_services().map(|it| it.name());
+        add("selector service", &mut selectors);
+        let mut policies = self.network_policies().map(|it| it.name());
+        add("network policy", &mut policies);
+        add("network", &mut self.networks().map(|it| it.name()));
+        add("network", &mut self.local_networks().map(|it| it.name()));
+        add("secret", &mut self.secrets.names.keys().map(|it| &**it));
+        add("config", &mut self.configs.names.keys().map(|it| &**it));
+        add("volume", &mut self.volume_names().into_iter());
+        found
+    }
+
+    /// Returns the names, of objects that need not exist yet, that a service uses or would use after
+    /// an automatic rollback.
+    fn referenced_names(&self, service: &Service) -> Vec<String> {
+        let may_roll_back = service.rollout.as_ref().is_some_and(Rollout::is_update);
+        let previous = service.previous.as_ref().filter(|_| may_roll_back);
+        let mut specs: Vec<&ServiceSpec> = self.specs_in_use(service);
+        specs.extend(previous.map(|it| &*it.spec));
+        let mut names = Vec::new();
+        for spec in specs {
+            names.extend(self.planned_volumes(service.id, spec));
+            names.extend(spec.named_volumes().map(|it| it.source.clone()));
+            names.extend(spec.value_refs().map(|it| it.name.clone()));
+            let dependencies = spec.swarmr.iter().flat_map(|it| &it.depends_on);
+            names.extend(dependencies.map(|it| it.service.clone()));
+            let routes = self.effective_routes(spec);
+            let secrets = routes.iter().flat_map(HttpRoute::secrets);
+            names.extend(secrets.map(str::to_owned));
+        }
+        names
+    }
+
+    /// Returns the role to store with `namespaces`: the highest of their roles, or `role` if it holds
+    /// cluster-wide.
+    pub(super) fn checked_role(
+        &self,
+        role: ClientRole,
+        namespaces: &NamespaceRoles,
+    ) -> Result<ClientRole, Rejected> {
+        for (name, role) in &namespaces.0 {
+            if self.namespace(name).is_none() {
+                return Err(not_found(Kind::Namespace, name));
+            }
+            if *role == ClientRole::Admin {
+                return Err(Rejected::Invalid {
+                    field: "role".to_owned(),
+                    problem: format!(
+                        "an admin cannot be limited to namespace {name}: use viewer or operator"
+                    ),
+                });
+            }
+        }
+        Ok(namespaces.0.values().copied().max().unwrap_or(role))
+    }
+}
+
+fn has_prefix(name: &str, namespace: &str) -> bool {
+    prefix_of(name).is_some_and(|prefix| prefix == namespace)
+}
+
+fn listed(objects: &[String]) -> String {
+    let (first, rest) = objects.split_at(objects.len().min(LISTED_MAX));
+    match rest.len() {
+        0 => first.join(", "),
+        more => format!("{} and {more} more", first.join(", ")),
+    }
+}

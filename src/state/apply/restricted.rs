@@ -1,0 +1,165 @@
+//! The view of the state for a client whose role holds only in some namespaces.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use swarmr_spec::NetworkId;
+use swarmr_spec::namespace::NamespaceRoles;
+use swarmr_spec::secret::SecretPayload;
+
+use crate::objects::cluster::Cluster;
+use crate::objects::condition::Condition;
+use crate::objects::files::{FileSpec, Files};
+use crate::objects::network::{Holder, Network};
+use crate::objects::node::Node;
+use crate::objects::routing::{RouteAuthority, RouteCertificates};
+use crate::{State, Table};
+
+impl State {
+    /// Returns what a client of these namespaces may see: their objects and tasks, the networks that
+    /// they use or may use, the nodes, and the cluster without its keys and tokens. Every table that
+    /// is not copied here is empty. Commands must not be applied to the result.
+    #[must_use]
+    pub fn restricted_to(&self, namespaces: &NamespaceRoles) -> Self {
+        if namespaces.is_cluster_wide() {
+            return self.clone();
+        }
+        let is_granted = |namespace: &str| namespaces.0.contains_key(namespace);
+        let owns = |name: &str| is_granted(self.namespace_of(name));
+        let hidden = self.namespaces().map(|it| it.name());
+        let mut view = Self {
+            index: self.index,
+            clock: self.clock,
+            cluster: self.cluster.as_deref().map(without_keys).map(Arc::new),
+            namespaces: filtered(&self.namespaces, |it| is_granted(it.name())),
+            hidden_namespaces: hidden.filter(|it| !is_granted(it)).collect(),
+            services: filtered(&self.services, |it| owns(it.name())),
+            departed: filtered(&self.departed, |it| owns(it.name())),
+            selector_services: filtered(&self.selector_services, |it| owns(it.name())),
+            network_policies: filtered(&self.network_policies, |it| owns(it.name())),
+            secrets: filtered_files(&self.secrets, owns),
+            configs: filtered_files(&self.configs, owns),
+            volumes: filtered(&self.volumes, |it| owns(&it.name)),
+            volume_moves: filtered(&self.volume_moves, |it| {
+                it.volumes.keys().all(|name| owns(name))
+            }),
+            backed_up_at: self.backed_up_at,
+            ..Self::default()
+        };
+        view.hidden_namespaces
+            .extend(self.hidden_namespaces.iter().cloned());
+        let services = view.services_and_departed();
+        let tasks = services.flat_map(|service| self.tasks_of(service.id));
+        view.tasks = tasks.cloned().collect();
+        self.copy_networks(&mut view, owns);
+        for node in self.nodes() {
+            let node = view.restricted_node(node, owns);
+            view.nodes.insert(node.id, Arc::new(node));
+        }
+        for volume in self.volumes().filter(|it| owns(&it.name)) {
+            if !volume.separate.keys().all(|service| owns(service)) {
+                let mut volume = volume.clone();
+                Arc::make_mut(&mut volume).separate.retain(|it, _| owns(it));
+                view.volumes.insert(volume.name.clone(), volume);
+            }
+        }
+        view.rebuild_indexes();
+
+        let serves = |host: &str| !view.routes_for_host(host).is_empty();
+        let authority = self.route_authority().map(|it| RouteAuthority {
+            certificate: it.certificate.clone(),
+            key: SecretPayload::default(),
+        });
+        let certificates = RouteCertificates {
+            authority: authority.map(Arc::new),
+            account: None,
+            by_host: filtered(&self.certificates.by_host, |it| serves(&it.host)),
+            challenges: filtered(&self.certificates.challenges, |it| serves(&it.host)),
+        };
+        let alerts = filtered(&self.alerts, |alert| {
+            let about = alert.about.as_str();
+            let is_object = view.service_names.contains_key(about)
+                || view.network_names.contains_key(about)
+                || view.volumes.contains_key(about)
+                || view.selector_services.contains_key(about);
+            (is_object && owns(about)) || serves(about) || is_granted(about)
+        });
+        Self {
+            certificates,
+            alerts,
+            ..view
+        }
+    }
+
+    /// Adds the view's own and shared networks, the ingress network, and those to which an admin has
+    /// attached its services.
+    fn copy_networks(&self, view: &mut Self, owns: impl Fn(&str) -> bool) {
+        let shared = view.namespaces().flat_map(|it| &it.spec.shared_networks);
+        let shared: BTreeSet<&str> = shared.map(String::as_str).collect();
+        let specs = (view.services_and_departed()).flat_map(|it| view.specs_in_use(it));
+        let used: BTreeSet<NetworkId> = specs
+            .flat_map(|spec| self.all_networks_of(spec))
+            .chain(view.selector_services().map(|it| it.network))
+            .collect();
+        let shows = |id, name: &str| owns(name) || shared.contains(name) || used.contains(&id);
+        let overlays = self.networks();
+        let overlays = overlays.filter(|it| it.spec.ingress || shows(it.id, it.name()));
+        let overlays = overlays.map(|it| (it.id, Arc::new(view.restricted_network(it))));
+        let local = filtered(&self.local_networks, |it| shows(it.id, it.name()));
+        (view.networks, view.local_networks) = (overlays.collect(), local);
+    }
+
+    /// Returns a network without the addresses of objects that are not in this state.
+    fn restricted_network(&self, network: &Network) -> Network {
+        let selectors = self.selector_services();
+        let selectors = selectors.filter(|it| it.network == network.id);
+        let selectors: BTreeSet<u32> = selectors
+            .filter_map(|it| network.subnet.offset(it.address?))
+            .collect();
+        let held = network.held.iter().filter(|(offset, holder)| match holder {
+            Holder::Gateway(_) | Holder::Reserved => true,
+            Holder::Service(id) => self.services.contains_key(id),
+            Holder::Task(id) => self.task(*id).is_some(),
+            Holder::Selector => selectors.contains(offset),
+            Holder::Container(_) => false,
+        });
+        Network {
+            held: held.map(|(offset, holder)| (*offset, *holder)).collect(),
+            ..network.clone()
+        }
+    }
+
+    fn restricted_node(&self, node: &Node, owns: impl Fn(&str) -> bool) -> Node {
+        let mut node = node.clone();
+        if let Some(volumes) = &mut node.description.volumes {
+            volumes.retain(|volume| owns(&volume.name));
+        }
+        node.blocked_networks
+            .retain(|id, _| self.any_network(*id).is_some());
+        // The texts of faults name networks and hosts.
+        node.description.condition = Condition::default();
+        node
+    }
+}
+
+fn without_keys(cluster: &Cluster) -> Cluster {
+    let mut cluster = cluster.clone();
+    cluster.authority.key_pem.clear();
+    cluster.join_tokens.worker.clear();
+    cluster.join_tokens.manager.clear();
+    cluster.tokens.clear();
+    cluster.unlock_key = None;
+    cluster.rotation = None;
+    cluster
+}
+
+fn filtered<K: Ord + Clone, V>(table: &Table<K, V>, keeps: impl Fn(&V) -> bool) -> Table<K, V> {
+    let kept = table.iter().filter(|(_, object)| keeps(object));
+    kept.map(|(key, object)| (key.clone(), object.clone()))
+        .collect()
+}
+
+fn filtered_files<S: FileSpec>(files: &Files<S>, owns: impl Fn(&str) -> bool) -> Files<S> {
+    let own = files.all.values().filter(|file| owns(file.spec.name()));
+    own.cloned().collect()
+}

@@ -1,0 +1,109 @@
+//! Namespaces. An object's name determines its namespace, so no object stores one.
+
+use std::borrow::Cow;
+use std::sync::{Arc, LazyLock};
+
+use serde::{Deserialize, Serialize};
+use swarmr_spec::ServiceId;
+use swarmr_spec::namespace::{DEFAULT, NAME_LABEL, NamespaceSpec};
+
+use super::meta::Meta;
+use crate::State;
+
+/// One namespace, identified by its name.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Namespace {
+    pub meta: Meta,
+    pub spec: NamespaceSpec,
+}
+
+/// The `default` namespace until it is first written.
+static UNSTORED_DEFAULT: LazyLock<Arc<Namespace>> = LazyLock::new(|| {
+    Arc::new(Namespace {
+        meta: Meta::default(),
+        spec: NamespaceSpec {
+            name: DEFAULT.to_owned(),
+            ..NamespaceSpec::default()
+        },
+    })
+});
+
+impl Namespace {
+    pub fn name(&self) -> &str {
+        &self.spec.name
+    }
+
+    /// Returns a label, including the implied one that holds the namespace's name.
+    pub fn label(&self, key: &str) -> Option<&str> {
+        match key == NAME_LABEL {
+            true => Some(self.name()),
+            false => self.spec.labels.get(key).map(String::as_str),
+        }
+    }
+}
+
+impl State {
+    /// Returns whether any namespace is stored. If not, everything is in `default` and has no quota.
+    pub fn has_namespaces(&self) -> bool {
+        !self.namespaces.is_empty() || !self.hidden_namespaces.is_empty()
+    }
+
+    pub fn namespace(&self, name: &str) -> Option<&Arc<Namespace>> {
+        let stored = self.namespaces.get(name);
+        stored.or_else(|| self.unstored_default().filter(|_| name == DEFAULT))
+    }
+
+    /// Returns all namespaces including `default`, ordered by name.
+    pub fn namespaces(&self) -> impl Iterator<Item = &Arc<Namespace>> {
+        let before = self.namespaces.values().filter(|it| it.name() < DEFAULT);
+        let rest = self.namespaces.values().filter(|it| it.name() >= DEFAULT);
+        before.chain(self.unstored_default()).chain(rest)
+    }
+
+    fn unstored_default(&self) -> Option<&Arc<Namespace>> {
+        let is_absent =
+            self.namespaces.contains_key(DEFAULT) || self.hidden_namespaces.contains(DEFAULT);
+        (!is_absent).then(|| &*UNSTORED_DEFAULT)
+    }
+
+    /// Returns the namespace of the object with this name, whether or not that object exists.
+    pub fn namespace_of(&self, object_name: &str) -> &str {
+        if !self.has_namespaces() {
+            return DEFAULT;
+        }
+        let Some(prefix) = prefix_of(object_name) else {
+            return DEFAULT;
+        };
+        if let Some(namespace) = self.namespaces.get(&*prefix) {
+            return namespace.name();
+        }
+        let hidden = self.hidden_namespaces.get_next(&*prefix);
+        hidden.filter(|it| **it == prefix).map_or(DEFAULT, |it| it)
+    }
+
+    /// Returns the namespace of a service, even if it has been removed and only its tasks remain.
+    pub fn namespace_of_service(&self, id: ServiceId) -> &str {
+        if !self.has_namespaces() {
+            return DEFAULT;
+        }
+        let service = self.service_or_departed(id);
+        service.map_or(DEFAULT, |service| self.namespace_of(service.name()))
+    }
+
+    /// Returns the namespace of an object as assignments write it: empty for `default`.
+    pub(crate) fn assigned_namespace(&self, object_name: &str) -> String {
+        match self.namespace_of(object_name) {
+            DEFAULT => String::new(),
+            name => name.to_owned(),
+        }
+    }
+}
+
+/// Returns the namespace to which an object with this name belongs if that namespace exists.
+pub(crate) fn prefix_of(object_name: &str) -> Option<Cow<'_, str>> {
+    let (prefix, _) = object_name.split_once('_')?;
+    Some(match prefix.bytes().any(|it| it.is_ascii_uppercase()) {
+        true => prefix.to_ascii_lowercase().into(),
+        false => prefix.into(),
+    })
+}

@@ -1,0 +1,64 @@
+//! Network policies.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use swarmr_spec::ServiceId;
+use swarmr_spec::network_policy::NetworkPolicySpec;
+
+use super::meta::Meta;
+use super::selector::TaskLabels;
+use crate::State;
+
+/// Rules for the connections of the tasks with certain labels, identified by its name.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct NetworkPolicy {
+    pub meta: Meta,
+    pub spec: NetworkPolicySpec,
+}
+
+impl NetworkPolicy {
+    pub fn name(&self) -> &str {
+        &self.spec.name
+    }
+}
+
+impl State {
+    pub fn network_policy(&self, name: &str) -> Option<&Arc<NetworkPolicy>> {
+        self.network_policies.get(name)
+    }
+
+    /// Returns all network policies, ordered by name.
+    pub fn network_policies(&self) -> impl ExactSizeIterator<Item = &Arc<NetworkPolicy>> {
+        self.network_policies.values()
+    }
+
+    /// Returns the policies that select a service's current spec or one of its unfinished tasks.
+    pub fn policies_of(&self, service: ServiceId) -> Vec<&Arc<NetworkPolicy>> {
+        if self.network_policies.is_empty() {
+            return Vec::new();
+        }
+        let Some(service) = self.service_or_departed(service) else {
+            return Vec::new();
+        };
+        let current = &*service.spec;
+        let specs = self.specs_in_use(service);
+        let selects = |policy: &&Arc<NetworkPolicy>| {
+            let mut labels = specs.iter().map(|spec| TaskLabels { current, spec });
+            labels.any(|it| it.satisfy(&policy.spec.selector))
+        };
+        self.policies_beside(service.name())
+            .filter(selects)
+            .collect()
+    }
+
+    /// Returns the policies in the namespace of the object with this name.
+    pub(crate) fn policies_beside<'a>(
+        &'a self,
+        object_name: &str,
+    ) -> impl Iterator<Item = &'a Arc<NetworkPolicy>> + use<'a> {
+        let namespace = self.namespace_of(object_name);
+        self.network_policies()
+            .filter(move |it| self.namespace_of(it.name()) == namespace)
+    }
+}

@@ -1,0 +1,55 @@
+//! The index of the services whose tasks need their secrets and configs for as long as they live,
+//! so that other clusters never look for such tasks.
+
+use swarmr_spec::file::{FileId, FileKind};
+use swarmr_spec::{ServiceId, ServiceSpec};
+
+use crate::State;
+use crate::objects::service::Service;
+
+/// Returns whether a task creates containers or rewrites files after it has started.
+pub(crate) fn follows_files(spec: &ServiceSpec) -> bool {
+    spec.needs_sandbox() || spec.value_refs().next().is_some()
+}
+
+/// Returns whether a variable or a directory of `spec` refers to a secret or config by name.
+pub(crate) fn names_file(spec: &ServiceSpec, kind: FileKind, name: &str) -> bool {
+    spec.value_refs()
+        .any(|it| it.kind == kind && it.name == name)
+}
+
+impl State {
+    /// Returns the newest version of the secret or config with this name.
+    pub fn file_named(&self, kind: FileKind, name: &str) -> Option<FileId> {
+        match kind {
+            FileKind::Secret => self.secrets.names.get(name).copied().map(FileId::Secret),
+            FileKind::Config => self.configs.names.get(name).copied().map(FileId::Config),
+        }
+    }
+
+    /// Returns whether a service's current spec, or that of one of its tasks, refers to a secret or
+    /// config by name.
+    pub(crate) fn is_file_followed(&self, kind: FileKind, name: &str) -> bool {
+        let ids = self.file_followers.iter();
+        let services = ids.filter_map(|id| self.service_or_departed(*id));
+        let mut specs = services.flat_map(|service| service.specs.values());
+        specs.any(|spec| names_file(spec, kind, name))
+    }
+
+    /// Updates the index after the stored specs of a service changed, or the service was deleted.
+    pub(crate) fn index_file_follower(&mut self, id: ServiceId) {
+        match self.service_or_departed(id).is_some_and(|it| follows(it)) {
+            true => drop(self.file_followers.insert(id)),
+            false => drop(self.file_followers.remove(&id)),
+        }
+    }
+
+    pub(crate) fn rebuild_file_followers(&mut self) {
+        let followers = self.services_and_departed().filter(|it| follows(it));
+        self.file_followers = followers.map(|it| it.id).collect();
+    }
+}
+
+fn follows(service: &Service) -> bool {
+    service.specs.values().any(|spec| follows_files(spec))
+}
