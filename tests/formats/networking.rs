@@ -157,6 +157,7 @@ fn state() -> State {
             exit_code: 0,
             takes_ipv6: false,
             open_ports: vec![(Protocol::Tcp, 80)],
+            detail: None,
         }),
     }]));
     state

@@ -96,6 +96,7 @@ pub(super) fn operations() -> Vec<Op> {
         name: name.to_owned(),
         role: ClientRole::Operator,
         password_hash: SecretPayload::new("a hash"),
+        namespaces: swarmr_spec::namespace::NamespaceRoles::default(),
     };
     let mut operations = vec![
         create_user("alice"),
@@ -104,6 +105,7 @@ pub(super) fn operations() -> Vec<Op> {
             name: "bob".to_owned(),
             role: Some(ClientRole::Viewer),
             password_hash: Some(SecretPayload::new("another hash")),
+            namespaces: None,
         },
         Op::RemoveUser {
             name: "bob".to_owned(),

@@ -244,6 +244,7 @@ pub(super) fn story() -> Vec<Op> {
                 exit_code: 0,
                 takes_ipv6: true,
                 open_ports: Vec::new(),
+                detail: None,
             }),
         }]),
         Op::CreateClient {
@@ -251,6 +252,7 @@ pub(super) fn story() -> Vec<Op> {
             name: "alice".to_owned(),
             role: ClientRole::Operator,
             expires_at: Timestamp(2_000_000_000_000_000_000),
+            namespaces: swarmr_spec::namespace::NamespaceRoles::default(),
         },
         Op::CreateToken(Box::new(JoinToken {
             id: TokenId::from_bits(1),
