@@ -21,12 +21,14 @@ use crate::commands::file::FileCommand;
 use crate::commands::image::ImageCommand;
 use crate::commands::import::ImportArgs;
 use crate::commands::load::TopArgs;
+use crate::commands::namespace::NamespaceCommand;
 use crate::commands::network::NetworkCommand;
 use crate::commands::node::NodeCommand;
 use crate::commands::operation::OperationArgs;
 use crate::commands::ps::PsArgs;
 use crate::commands::registry::RegistryCommand;
 use crate::commands::route::RouteCommand;
+use crate::commands::selector::SelectorCommand;
 use crate::commands::service::ServiceCommand;
 use crate::commands::service::logs::LogsArgs;
 use crate::commands::service::run::RunArgs;
@@ -155,7 +157,17 @@ pub(crate) enum Command {
         #[command(subcommand)]
         command: StackCommand,
     },
-    /// Manage networks
+    /// Manage selector services, which give one name and address to the tasks with given labels
+    Selector {
+        #[command(subcommand)]
+        command: SelectorCommand,
+    },
+    /// Manage namespaces and their quotas
+    Namespace {
+        #[command(subcommand)]
+        command: NamespaceCommand,
+    },
+    /// Manage networks and network policies
     Network {
         #[command(subcommand)]
         command: NetworkCommand,
@@ -214,6 +226,27 @@ pub(crate) enum Command {
 }
 
 impl Command {
+    /// Returns whether the command names or lists objects that belong to namespaces.
+    pub(crate) const fn takes_namespace(&self) -> bool {
+        match self {
+            Self::Run(_)
+            | Self::Ps(_)
+            | Self::Logs(_)
+            | Self::Events(_)
+            | Self::Service { .. }
+            | Self::Selector { .. }
+            | Self::Volume { .. }
+            | Self::Config { .. }
+            | Self::Secret { .. } => true,
+            Self::Top(args) => !args.nodes,
+            Self::Node { command } => matches!(command, NodeCommand::Ps(_) | NodeCommand::Stats(_)),
+            Self::Route { command } => !matches!(command, RouteCommand::Ca),
+            Self::Stack { command } => !matches!(command, StackCommand::Config(_)),
+            Self::Network { command } => !matches!(command, NetworkCommand::Doctor(_)),
+            _ => false,
+        }
+    }
+
     /// Returns whether the command acts on the local host, rather than only on the cluster.
     pub(crate) const fn acts_on_local_host(&self) -> bool {
         matches!(
@@ -251,6 +284,45 @@ mod tests {
     fn exit_codes_are_in_the_help() {
         let help = Cli::command().render_long_help().to_string();
         assert!(help.contains("130  interrupted"), "{help}");
+    }
+
+    fn namespace(line: &str) -> Result<Option<String>, String> {
+        let words: Vec<_> = line.split(' ').map(std::ffi::OsString::from).collect();
+        let cli = crate::parse_from(&words).map_err(|error| error.to_string())?;
+        Ok(cli.global.namespace)
+    }
+
+    #[test]
+    fn the_namespace_goes_anywhere_and_logs_keeps_its_short_flag() {
+        for line in [
+            "swarmr -n team service ls",
+            "swarmr service ls -n team",
+            "swarmr service create -n team alpine echo -n other",
+            "swarmr service exec -n team web echo -n other",
+            "swarmr -n team logs -n 5 web",
+            "swarmr service -n team logs -n 5 web",
+            "swarmr service logs --namespace team -n 5 web",
+            "swarmr logs web --namespace=team",
+        ] {
+            assert_eq!(namespace(line), Ok(Some("team".to_owned())), "{line}");
+        }
+    }
+
+    #[test]
+    fn the_namespace_is_refused_where_it_has_no_meaning() {
+        for line in [
+            "swarmr -n team node ls",
+            "swarmr -n team daemon",
+            "swarmr status -n team",
+            "swarmr top --nodes -n team",
+            "swarmr namespace ls -n team",
+            "swarmr client create -n team --role operator ci",
+        ] {
+            let error = namespace(line).unwrap_err();
+            assert!(error.contains("cannot be used with this command"), "{line}");
+        }
+        let error = namespace("swarmr service rm --namespace= web").unwrap_err();
+        assert!(error.contains("--namespace is empty"), "{error}");
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use bytes::BytesMut;
 
+use crate::commands::service::ContainerOption;
 use crate::commands::service::run::values;
 use crate::output::data::Data;
 use crate::output::frames::next_frame;
@@ -24,13 +25,14 @@ pub fn streams(bytes: &[u8]) -> Option<()> {
     (frames > 0).then_some(())
 }
 
-/// Parses text as the value of `run --volume`, `--file` and `--restart`.
+/// Parses text as the value of `run --volume`, `--file`, `--restart` and `--container-opt`.
 pub fn run_option(bytes: &[u8]) -> Option<()> {
     let text = std::str::from_utf8(bytes).ok()?;
     let accepted = [
         values::volume(text).is_ok(),
         values::file(text).is_ok(),
         values::restart(text).is_ok(),
+        text.parse::<ContainerOption>().is_ok(),
     ];
     accepted.contains(&true).then_some(())
 }

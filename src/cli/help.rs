@@ -15,13 +15,22 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
     (
         "Workloads",
         &[
-            "service", "stack", "route", "config", "secret", "network", "volume", "image",
-            "registry",
+            "service", "stack", "route", "selector", "config", "secret", "network", "volume",
+            "image", "registry",
         ],
     ),
     (
         "Cluster",
-        &["init", "join", "leave", "node", "update", "swarm", "import"],
+        &[
+            "init",
+            "join",
+            "leave",
+            "node",
+            "namespace",
+            "update",
+            "swarm",
+            "import",
+        ],
     ),
     (
         "Monitoring",

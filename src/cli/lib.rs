@@ -18,17 +18,21 @@ mod reference;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
+use clap::error::ErrorKind;
+use clap::parser::ValueSource;
 use clap::{CommandFactory as _, FromArgMatches as _};
 
 use self::commands::{
-    audit, backup, client, cluster, events, file, image, import, load, network, node, operation,
-    ps, registry, route, service, stack, status, system, ui, uninstall, user, volume, webhook,
+    audit, backup, client, cluster, events, file, image, import, load, namespace, network, node,
+    operation, ps, registry, route, selector, service, stack, status, system, ui, uninstall, user,
+    volume, webhook,
 };
 use self::connect::{endpoint, options};
 use self::host::check;
 use args::{Cli, Command};
 use connect::context::Context;
-use connect::global::Global;
+use connect::global::{self, Global};
+use connect::scope::Scope;
 use output::failure::{Exit, Failure};
 use output::{SafeText, escape_controls};
 
@@ -99,7 +103,21 @@ fn parse_from(arguments: &[OsString]) -> Result<Cli, clap::Error> {
     let mut matches = command
         .try_get_matches_from_mut(arguments)
         .map_err(|error| help::suggest_add_flag(error, arguments))?;
-    Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
+    // SWARMR_NAMESPACE applies only where it has a meaning, so that it can stay set.
+    let names_namespace = matches.value_source(global::NAMESPACE) == Some(ValueSource::CommandLine);
+    let cli =
+        Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))?;
+    let problem = match cli.global.namespace.as_deref().filter(|_| names_namespace) {
+        Some("") => "--namespace is empty",
+        Some(_) if !cli.command.takes_namespace() => {
+            "--namespace cannot be used with this command, because it does not work within a namespace"
+        }
+        _ => return Ok(cli),
+    };
+    Err(clap::Error::raw(
+        ErrorKind::ArgumentConflict,
+        format!("{problem}\n"),
+    ))
 }
 
 /// Runs one command to completion.
@@ -122,10 +140,8 @@ pub fn run(command: ClientCommand, openapi: fn() -> serde_json::Value) -> ExitCo
     let ClientCommand { global, command } = command;
     let debug = global.log_level.contains("debug") || global.log_level.contains("trace");
     let context = match endpoint::client(&global, &request_id) {
-        Ok(client) if global.stale => Context {
-            client: client.that_waits_for_nobody(),
-        },
-        Ok(client) => Context { client },
+        Ok(client) if global.stale => Context::new(client.that_waits_for_nobody()),
+        Ok(client) => Context::new(client),
         Err(failure) => return finish(&failure, &request_id, debug),
     };
     let done = runtime.block_on(dispatch(&context, &global, command, openapi));
@@ -169,6 +185,11 @@ async fn dispatch(
         )
         .next("Omit -H tcp://… and --context, or run the command on that host."));
     }
+    let mut context = context.clone();
+    if command.takes_namespace() {
+        context.scope = Scope::select(&context.client, global.namespace.as_deref()).await?;
+    }
+    let context = &context;
     match command {
         // `parse` returns these separately.
         Command::Daemon(_) | Command::Dataplane(_) => Err(Failure::usage(
@@ -206,6 +227,8 @@ async fn dispatch(
         Command::Service { command } => service::run(context, command).await,
         Command::Stack { command } => stack::run(context, command).await,
         Command::Network { command } => network::run(context, command).await,
+        Command::Namespace { command } => namespace::run(context, command).await,
+        Command::Selector { command } => selector::run(context, command).await,
         Command::Image { command } => image::run(context, command).await,
         Command::Volume { command } => volume::run(context, command).await,
         Command::Registry { command } => registry::run(context, command).await,

@@ -99,6 +99,25 @@ impl Canned {
         self.run(&line.split(' ').collect::<Vec<_>>())
     }
 
+    /// Like [`Self::run_line`], for a command that must succeed. Returns its output.
+    pub(super) fn output(&self, line: &str) -> String {
+        let ran = self.run_line(line);
+        assert_eq!(ran.code, 0, "{line}: {}", ran.stderr);
+        ran.stdout
+    }
+
+    /// Asserts that a command fails with this exit code, and with this text in its message.
+    pub(super) fn assert_fails(&self, line: &str, code: i32, says: &str) {
+        let ran = self.run_line(line);
+        assert_eq!(ran.code, code, "{line}: {}", ran.stderr);
+        assert!(ran.stderr.contains(says), "{line}: {}", ran.stderr);
+    }
+
+    /// Returns the line of the last request.
+    pub(super) fn last_line(&self) -> String {
+        self.asked().pop().unwrap().line
+    }
+
     pub(super) fn socket(&self) -> PathBuf {
         self.dir.path().join("docker.sock")
     }
@@ -144,6 +163,7 @@ pub(super) fn run_with(socket: &std::path::Path, arguments: &[&str]) -> Ran {
         stderr,
     } = Command::new(env!("CARGO_BIN_EXE_swarmr"))
         .env_remove("SWARMR_LOG_LEVEL")
+        .env_remove("SWARMR_NAMESPACE")
         .env("SWARMR_SOCKET", socket)
         .env("DOCKER_CONFIG", docker_config.path())
         .args(arguments)

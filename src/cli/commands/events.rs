@@ -11,6 +11,7 @@ use swarmr_client::{Streamed, target};
 use swarmr_spec::Timestamp;
 
 use crate::connect::context::{Context, filter, filters};
+use crate::connect::scope::Scope;
 use crate::output::data::Data;
 use crate::output::failure::Failure;
 use crate::output::template::Template;
@@ -55,7 +56,7 @@ pub(crate) async fn run(context: &Context, args: EventsArgs) -> Result<(), Failu
         Some("json" | "{{json .}}") => Style::Json,
         Some(template) => Style::Template(Template::parse(template)?),
     };
-    let filters = filters(&args.filters);
+    let filters = filters(&context.scoped_filters(&args.filters).await?);
     let open = async |since: &Option<String>| {
         let mut query = vec![("tasks", "1")];
         for (key, value) in [
@@ -98,10 +99,28 @@ async fn print(
             if let Some(cursor) = event.as_ref().and_then(Event::cursor) {
                 return Ok(Some(cursor.to_owned()));
             }
-            context.print(&style.write(&line)?)?;
+            if event.is_none_or(|event| is_in_scope(&event, &context.scope)) {
+                context.print(&style.write(&line)?)?;
+            }
         }
     }
     Ok(None)
+}
+
+/// With a namespace, only the events of its objects and of their tasks are shown.
+fn is_in_scope(event: &Event, scope: &Scope) -> bool {
+    let attributes = &event.actor.attributes;
+    let name = match event.kind.as_str() {
+        _ if scope.name().is_none() => return true,
+        "task" | "container" => attributes.get("com.docker.swarm.service.name"),
+        "volume" => Some(&event.actor.id),
+        "service" | "network" | "secret" | "config" | "selector-service" | "network-policy" => {
+            attributes.get("name")
+        }
+        "namespace" => return attributes.get("name").map(String::as_str) == scope.name(),
+        _ => None,
+    };
+    name.is_some_and(|name| scope.contains(name))
 }
 
 impl Style {

@@ -165,8 +165,16 @@ struct FileRequest {
 pub(crate) async fn run(
     context: &Context,
     kind: Kind,
-    command: FileCommand,
+    mut command: FileCommand,
 ) -> Result<(), Failure> {
+    match &mut command {
+        FileCommand::Create(args) => args.name = context.scope.own(&args.name)?,
+        FileCommand::Ls(args) => args.filters = context.scoped_filters(&args.filters).await?,
+        FileCommand::Update(args) => args.name = context.resolve(kind.path(), &args.name).await?,
+        FileCommand::Inspect(InspectArgs { names, .. }) | FileCommand::Rm(RemoveArgs { names }) => {
+            context.resolve_all(kind.path(), names).await?;
+        }
+    }
     match command {
         FileCommand::Create(args) => create(context, kind, args).await,
         FileCommand::Ls(args) => list(context, kind, args).await,
@@ -253,7 +261,8 @@ async fn update(context: &Context, kind: Kind, args: UpdateArgs) -> Result<(), F
 }
 
 async fn list(context: &Context, kind: Kind, args: ListArgs) -> Result<(), Failure> {
-    let files: Vec<File> = context.list(&[kind.path()], &args.filters).await?;
+    let mut files: Vec<File> = context.list(&[kind.path()], &args.filters).await?;
+    context.scope.narrow(&mut files, |it| &mut it.spec.name);
     let rows = rows(files, context.now());
     context.print(&format::list(kind.columns(), &rows, args.wanted())?)
 }

@@ -12,13 +12,14 @@ use swarmr_spec::service::PublishMode;
 use swarmr_spec::{ServiceId, Timestamp};
 
 use super::route;
-use super::task_table::{Names, cause_first, container_id};
+use super::task_table::{self, Names, cause_first, container_id};
 use crate::connect::context::{Context, ListArgs};
 use crate::output::data::Data;
 use crate::output::failure::Failure;
 use crate::output::format::{self, Columns};
 use crate::output::template::LABEL;
 use crate::output::{capitalised, familiar_image, short_id, truncate_words, word};
+use crate::progress::trouble;
 
 /// Width of the STATUS column, in characters.
 const STATUS_WIDTH: usize = 50;
@@ -80,7 +81,7 @@ pub(crate) struct PsArgs {
 
 pub(crate) async fn run(context: &Context, args: &PsArgs) -> Result<(), Failure> {
     let mut tasks = tasks(context, args).await?;
-    let services: Vec<Service> = context.get(&["services"], &[]).await?;
+    let services = task_table::services(context, &[]).await?;
     let nodes: Vec<Node> = context.get(&["nodes"], &[]).await?;
     let mut urls = BTreeMap::<_, Vec<String>>::new();
     if services.iter().any(|service| service.spec.has_routes()) {
@@ -108,9 +109,9 @@ pub(crate) async fn run(context: &Context, args: &PsArgs) -> Result<(), Failure>
 /// Fetches the tasks to list. The daemon applies all filters except `status`.
 async fn tasks(context: &Context, args: &PsArgs) -> Result<Vec<Task>, Failure> {
     let (mut statuses, mut filters) = (Vec::new(), Vec::new());
-    for (key, value) in &args.list.filters {
+    for (key, value) in &context.scoped_filters(&args.list.filters).await? {
         match key.as_str() {
-            "status" => statuses.push(known_status(value)?),
+            "status" => statuses.push(known_status(value)?.to_owned()),
             "node" => filters.push((key.clone(), context.node_name(value).await?)),
             known if FILTERS.contains(&known) => filters.push((key.clone(), value.clone())),
             _ => {
@@ -122,6 +123,7 @@ async fn tasks(context: &Context, args: &PsArgs) -> Result<Vec<Task>, Failure> {
     }
     let all = args.all || filters.iter().any(|(key, _)| key == "desired-state");
     let mut tasks: Vec<Task> = context.list(&["tasks"], &filters).await?;
+    task_table::keep_in_scope(context, &mut tasks).await?;
     tasks.retain(|task| match statuses.is_empty() {
         true => all || is_current(task),
         false => statuses.iter().any(|status| has_status(task, status)),
@@ -171,11 +173,14 @@ fn status(task: &Task, now: Timestamp) -> String {
         }
         (true, None) => format!("{} {}", capitalised(&state), age::ago(since, now)),
         _ if !is_current(task) => "Stopping".to_owned(),
+        _ if state == "running" && !task.is_ready() => {
+            format!("Up {} (not ready)", age::in_words(now - since))
+        }
         _ if state == "running" => format!("Up {}", age::in_words(now - since)),
         _ if has_status(task, "restarting") => "Restarting".to_owned(),
         _ => capitalised(&state),
     };
-    match task.status.err.as_str() {
+    match trouble(task) {
         "" => summary,
         error => format!("{summary}: {}", cause_first(error)),
     }

@@ -1,9 +1,12 @@
 //! The task table of `service ps` and `node ps`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use clap::Args;
+use swarmr_api_types::format::task::{container_state, readiness};
 use swarmr_api_types::format::{age, natural, ports};
+use swarmr_api_types::task::TaskContainerStatus;
 use swarmr_api_types::{Node, Service, Task};
 use swarmr_spec::Timestamp;
 use swarmr_spec::service::PublishMode;
@@ -13,6 +16,7 @@ use crate::output::data::Data;
 use crate::output::failure::Failure;
 use crate::output::format::{self, Columns};
 use crate::output::{capitalised, familiar_image, short_id, truncate_words, word};
+use crate::progress::trouble;
 
 /// Width of the ERROR column, in characters.
 const ERROR_WIDTH: usize = 30;
@@ -30,7 +34,17 @@ const COLUMNS: Columns = Columns {
         ("CurrentState", "CURRENT STATE"),
         ("Error", "ERROR"),
         ("Ports", "PORTS"),
+        ("Ready", "READY"),
+        ("Restarts", "RESTARTS"),
+        ("Containers", "CONTAINERS"),
     ],
+};
+
+/// The default columns if a task has probes or several containers, or restarts in place.
+const POD_COLUMNS: Columns = Columns {
+    default: "{{.ID}}\t{{.Name}}\t{{.Image}}\t{{.Node}}\t{{.DesiredState}}\t{{.CurrentState}}\t\
+        {{.Ready}}\t{{.Restarts}}\t{{.Containers}}\t{{.Error}}\t{{.Ports}}",
+    ..COLUMNS
 };
 
 #[derive(Debug, Clone, Args)]
@@ -51,7 +65,7 @@ pub(crate) async fn show(
     mut wanted: Vec<(String, String)>,
     args: &TaskListArgs,
 ) -> Result<(), Failure> {
-    for (key, value) in &args.list.filters {
+    for (key, value) in &context.scoped_filters(&args.list.filters).await? {
         let value = match key.as_str() {
             "node" => context.node_name(value).await?,
             _ => value.clone(),
@@ -59,7 +73,11 @@ pub(crate) async fn show(
         wanted.push((key.clone(), value));
     }
     let filters = filters(&wanted).unwrap_or_default();
-    let tasks: Vec<Task> = context.get(&["tasks"], &[("filters", &filters)]).await?;
+    let tasks = tasks(context, &[("filters", &filters)]).await?;
+    let columns = match tasks.iter().any(|task| !task.containers().is_empty()) {
+        true => POD_COLUMNS,
+        false => COLUMNS,
+    };
     let names = if args.no_resolve {
         Names::default()
     } else {
@@ -75,7 +93,34 @@ pub(crate) async fn show(
             .is_none_or(|format| format.trim_start().starts_with("table")),
     };
     let rows = rows(tasks, &names, shape, context.now());
-    context.print(&format::list(COLUMNS, &rows, args.list.wanted())?)
+    context.print(&format::list(columns, &rows, args.list.wanted())?)
+}
+
+/// Lists the services that are in scope, with the names to display.
+pub(crate) async fn services(
+    context: &Context,
+    query: &[(&str, &str)],
+) -> Result<Vec<Service>, Failure> {
+    let mut services: Vec<Service> = context.get(&["services"], query).await?;
+    let scope = &context.scope;
+    scope.narrow(&mut services, |it| &mut Arc::make_mut(&mut it.spec).name);
+    Ok(services)
+}
+
+/// Lists the tasks that are in scope.
+pub(crate) async fn tasks(context: &Context, query: &[(&str, &str)]) -> Result<Vec<Task>, Failure> {
+    let mut tasks: Vec<Task> = context.get(&["tasks"], query).await?;
+    keep_in_scope(context, &mut tasks).await?;
+    Ok(tasks)
+}
+
+pub(crate) async fn keep_in_scope(context: &Context, tasks: &mut Vec<Task>) -> Result<(), Failure> {
+    if context.scope.name().is_some() {
+        let services = services(context, &[]).await?;
+        let services: BTreeSet<_> = services.iter().map(|it| it.id).collect();
+        tasks.retain(|task| services.contains(&task.service_id));
+    }
+    Ok(())
 }
 
 /// Maps service and node IDs to names.
@@ -87,7 +132,7 @@ pub(crate) struct Names {
 
 impl Names {
     pub(crate) async fn fetch(context: &Context) -> Result<Self, Failure> {
-        let services: Vec<Service> = context.get(&["services"], &[]).await?;
+        let services = services(context, &[]).await?;
         let nodes: Vec<Node> = context.get(&["nodes"], &[]).await?;
         Ok(Self::new(&services, &nodes))
     }
@@ -178,6 +223,7 @@ fn row(task: &Task, name: String, names: &Names, whole: bool, now: Timestamp) ->
         capitalised(&word(&task.status.state)),
         age::ago(task.status.timestamp, now)
     );
+    let containers = task.containers().iter().map(|it| container(it, whole));
     format::row([
         ("ID", if whole { id.as_str() } else { short_id(&id) }.into()),
         ("Name", name.into()),
@@ -191,12 +237,28 @@ fn row(task: &Task, name: String, names: &Names, whole: bool, now: Timestamp) ->
             capitalised(&word(&task.desired_state)).into(),
         ),
         ("CurrentState", current_state.into()),
-        ("Error", quoted(&task.status.err, whole).into()),
+        ("Error", quoted(trouble(task), whole).into()),
+        ("Ready", readiness(task).into()),
+        ("Restarts", task.restarts().to_string().into()),
+        (
+            "Containers",
+            containers.collect::<Vec<_>>().join(", ").into(),
+        ),
         (
             "Ports",
             ports::published(&task.status.port_status.ports, PublishMode::Host, |_| &[]).into(),
         ),
     ])
+}
+
+/// Names a container, and adds its state unless it is ready. With `whole`, also adds the reason.
+fn container(status: &TaskContainerStatus, whole: bool) -> String {
+    let (name, state) = (&status.name, container_state(status));
+    match status.reason.as_str() {
+        _ if status.ready => name.clone(),
+        reason if whole && !reason.is_empty() => format!("{name} [{state}: {reason}]"),
+        _ => format!("{name} [{state}]"),
+    }
 }
 
 /// Moves the cause of a crash loop before the time of the next restart, which would fill the column.

@@ -7,6 +7,7 @@ use swarmr_client::target;
 use swarmr_spec::Nanos;
 
 use super::client::{RoleWord, lifetime};
+use super::grants::{GrantFlags, role_text};
 use crate::connect::context::Context;
 use crate::output::failure::Failure;
 use crate::output::{SafeText, safe_format};
@@ -17,14 +18,18 @@ pub(crate) struct UiArgs {
     /// access) [default: your own role]
     #[arg(long)]
     role: Option<RoleWord>,
+    #[command(flatten)]
+    grants: GrantFlags,
     /// Lifetime of the login session, such as 8h or 7d
     #[arg(long, value_name = "DURATION", value_parser = lifetime, default_value = "8h")]
     expires: Nanos,
 }
 
 pub(crate) async fn run(context: &Context, args: UiArgs) -> Result<(), Failure> {
+    let (role, namespaces) = args.grants.roles(args.role)?;
     let request = PageOpen {
-        role: args.role.map(Into::into),
+        role,
+        namespaces,
         lifetime: Some(args.expires),
     };
     let target = target(&["swarmr", "v1", "page"], &[]);
@@ -40,7 +45,7 @@ fn advice(opened: &PageLinks) -> SafeText {
     let lifetime = age::in_words(opened.lifetime).to_lowercase();
     let mut advice = safe_format!(
         "\nOpen it in a browser within 10 minutes. It signs in one browser, as {}, for {}.",
-        opened.role,
+        role_text(opened.role, &opened.namespaces),
         lifetime
     );
     let local = opened.links.iter().find_map(|link| {
@@ -75,6 +80,7 @@ mod tests {
             advice(&PageLinks {
                 links: links.iter().map(|&link| link.to_owned()).collect(),
                 role: ClientRole::Viewer,
+                namespaces: swarmr_spec::namespace::NamespaceRoles::default(),
                 lifetime: PageOpen::LIFETIME,
             })
         };

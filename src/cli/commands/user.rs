@@ -5,8 +5,10 @@ use swarmr_api_types::format::{age, natural};
 use swarmr_api_types::user::{UserCreate, UserInfo, UserUpdate};
 use swarmr_client::target;
 use swarmr_spec::Timestamp;
+use swarmr_spec::remote::ClientRole;
 
 use super::client::RoleWord;
+use super::grants::{GrantFlags, role_text};
 use crate::connect::context::Context;
 use crate::connect::input;
 use crate::output::data::Data;
@@ -34,7 +36,7 @@ pub(crate) enum UserCommand {
     /// List users
     #[command(visible_alias = "list")]
     Ls(ListArgs),
-    /// Change a user's role or password; a new password signs the user out everywhere
+    /// Change a user's roles or password; a new password signs the user out everywhere
     Update(UpdateArgs),
     /// Remove one or more users, and sign them out
     #[command(visible_alias = "remove")]
@@ -46,8 +48,10 @@ pub(crate) struct CreateArgs {
     /// Name to sign in with
     name: String,
     /// Role: viewer (read only), operator (run services, no host access) or admin (full access)
-    #[arg(long)]
-    role: RoleWord,
+    #[arg(long, required_unless_present = "grant")]
+    role: Option<RoleWord>,
+    #[command(flatten)]
+    grants: GrantFlags,
     /// Read the password from standard input
     #[arg(long)]
     password_stdin: bool,
@@ -64,13 +68,22 @@ pub(crate) struct ListArgs {
 }
 
 #[derive(Debug, Args)]
-#[command(group = ArgGroup::new("change").required(true).multiple(true))]
+#[command(
+    group = ArgGroup::new("change").required(true).multiple(true).arg("grant"),
+    after_help = "--grant replaces all of the user's roles. For a user with roles in namespaces, --role alone sets \
+    the role in each of them."
+)]
 pub(crate) struct UpdateArgs {
     /// User name
     name: String,
     /// New role: viewer (read only), operator (run services, no host access) or admin (full access)
     #[arg(long, group = "change")]
     role: Option<RoleWord>,
+    #[command(flatten)]
+    grants: GrantFlags,
+    /// Make --role hold in the whole cluster, in place of the user's roles in namespaces
+    #[arg(long, requires = "role", conflicts_with = "grant")]
+    cluster_wide: bool,
     /// Ask for a new password on the terminal
     #[arg(long, group = "change", conflicts_with = "password_stdin")]
     password_prompt: bool,
@@ -96,9 +109,11 @@ pub(crate) async fn run(context: &Context, command: UserCommand) -> Result<(), F
 }
 
 async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
+    let (role, namespaces) = args.grants.required_roles(args.role)?;
     let user = UserCreate {
         name: args.name,
-        role: args.role.into(),
+        role,
+        namespaces,
         password: password(context, args.password_stdin).await?,
     };
     let path = [&PATH[..], &["create"]].concat();
@@ -110,8 +125,23 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
 }
 
 async fn update(context: &Context, args: UpdateArgs) -> Result<(), Failure> {
+    let (role, mut namespaces) = args.grants.roles(args.role)?;
+    if let Some(role) = role.filter(|_| namespaces.is_cluster_wide() && !args.cluster_wide) {
+        let users: Vec<UserInfo> = context.get(&PATH, &[]).await?;
+        let user = users.into_iter().find(|user| user.name == args.name);
+        namespaces = user.map(|user| user.namespaces).unwrap_or_default();
+        if role == ClientRole::Admin && !namespaces.is_cluster_wide() {
+            let message = format!(
+                "user {} is limited to namespaces, which have no admins",
+                args.name
+            );
+            return Err(Failure::usage(message).next("Add --cluster-wide."));
+        }
+        namespaces.0.values_mut().for_each(|own| *own = role);
+    }
     let change = UserUpdate {
-        role: args.role.map(Into::into),
+        role,
+        namespaces: Some(namespaces).filter(|it| args.cluster_wide || !it.is_cluster_wide()),
         password: match args.password_prompt || args.password_stdin {
             true => Some(password(context, args.password_stdin).await?),
             false => None,
@@ -168,7 +198,7 @@ fn row(user: &UserInfo, now: Timestamp) -> Data {
     let aged = |at: Timestamp| format!("{} ago", age::in_words(now - at));
     format::row([
         ("Name", user.name.clone().into()),
-        ("Role", user.role.to_string().into()),
+        ("Role", role_text(user.role, &user.namespaces).into()),
         ("CreatedAt", aged(user.created_at).into()),
         ("UpdatedAt", aged(user.updated_at).into()),
     ])

@@ -1,12 +1,52 @@
 //! Parsers of option values that several commands share.
 
+use std::str::FromStr;
+
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use swarmr_api_types::webhook::WebhookFormat;
-use swarmr_spec::extension::{Rebalance, StepUnit, Strategy};
+use swarmr_spec::extension::{ContainerRole, Rebalance, StepUnit, Strategy};
 use swarmr_spec::policy::RestartCondition;
 use swarmr_spec::schedule::Concurrency;
 use swarmr_spec::service::EndpointMode;
 use swarmr_spec::{Availability, FailureAction, Role, UpdateOrder};
+
+/// A flag's value, or `none`, which clears the setting.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Clearable<T>(pub(crate) Option<T>);
+
+impl<T: Clone> Clearable<T> {
+    /// Returns the values of a repeated flag, without `none`.
+    pub(crate) fn all(given: &[Self]) -> Vec<T> {
+        given.iter().filter_map(|it| it.0.clone()).collect()
+    }
+
+    /// Changes `setting` if the flag was given.
+    pub(crate) fn apply(flag: Option<&Self>, setting: &mut Option<T>) {
+        if let Some(Self(value)) = flag {
+            setting.clone_from(value);
+        }
+    }
+}
+
+impl<T: FromStr> FromStr for Clearable<T> {
+    type Err = T::Err;
+
+    fn from_str(text: &str) -> Result<Self, T::Err> {
+        or_none(str::parse)(text)
+    }
+}
+
+/// Extends a parser by the word `none`.
+pub(crate) fn or_none<T, E>(
+    parse: fn(&str) -> Result<T, E>,
+) -> impl Fn(&str) -> Result<Clearable<T>, E> + Clone {
+    move |text| {
+        (text != "none")
+            .then(|| parse(text))
+            .transpose()
+            .map(Clearable)
+    }
+}
 
 /// Returns a parser that maps a fixed set of keywords to values.
 fn words<T: Clone + Send + Sync + 'static>(
@@ -36,6 +76,14 @@ pub(crate) fn role() -> impl TypedValueParser<Value = Role> {
 /// Parses the desired number of managers. With 0, users promote and demote managers themselves.
 pub(crate) fn manager_count() -> impl TypedValueParser<Value = u8> {
     words(&[("0", 0_u8), ("1", 1), ("3", 3), ("5", 5), ("7", 7)])
+}
+
+pub(crate) fn container_role() -> impl TypedValueParser<Value = ContainerRole> {
+    words(&[
+        ("init", ContainerRole::Init),
+        ("sidecar", ContainerRole::Sidecar),
+        ("peer", ContainerRole::Peer),
+    ])
 }
 
 pub(crate) fn rebalance() -> impl TypedValueParser<Value = Rebalance> {

@@ -5,6 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde::de::DeserializeOwned;
 
+use super::scope::Scope;
 use crate::output::Printable;
 use crate::output::data::Data;
 use crate::output::failure::{Exit, Failure};
@@ -19,13 +20,20 @@ use swarmr_spec::Timestamp;
 #[derive(Debug, Clone)]
 pub(crate) struct Context {
     pub(crate) client: Client,
+    pub(crate) scope: Scope,
 }
 
 impl Context {
+    pub(crate) fn new(client: Client) -> Self {
+        let scope = Scope::default();
+        Self { client, scope }
+    }
+
     /// Returns a copy whose requests carry the given registry credentials.
     pub(crate) fn with_login(&self, login: &str) -> Self {
         Self {
             client: self.client.with_login(login),
+            scope: self.scope.clone(),
         }
     }
 

@@ -2,10 +2,21 @@
 
 use std::path::PathBuf;
 
-use clap::Args;
+use clap::{Arg, Args};
 
 use super::endpoint::Host;
 use super::options;
+
+/// The ID of the `--namespace` argument.
+pub(crate) const NAMESPACE: &str = "namespace";
+const NAMESPACE_HELP: &str = "Namespace of the objects that the command names or lists [default: a remote client's only \
+    namespace; otherwise all, with full names]";
+
+/// Returns `--namespace` for a command whose `-n` means something else. It replaces the global option.
+pub(crate) fn long_namespace_option() -> Arg {
+    let option = Arg::new(NAMESPACE).long(NAMESPACE);
+    option.value_name("NAME").help(NAMESPACE_HELP)
+}
 
 /// Options that apply to every command.
 #[derive(Debug, Clone, Args)]
@@ -20,6 +31,15 @@ pub(crate) struct Global {
         value_parser = options::socket_path
     )]
     socket: PathBuf,
+    #[arg(
+        short,
+        long,
+        global = true,
+        env = "SWARMR_NAMESPACE",
+        value_name = "NAME",
+        help = NAMESPACE_HELP
+    )]
+    pub(crate) namespace: Option<String>,
     /// Daemon to connect to; for tcp://, set DOCKER_CERT_PATH to the directory from "swarmr client
     /// create"
     #[arg(short = 'H', long, value_name = "unix://PATH|tcp://HOST:PORT")]

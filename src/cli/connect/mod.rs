@@ -7,3 +7,4 @@ pub(crate) mod global;
 pub(crate) mod input;
 pub(crate) mod login;
 pub(crate) mod options;
+pub(crate) mod scope;

@@ -5,24 +5,26 @@
 
 mod decide;
 mod draw;
+mod snapshot;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
-use swarmr_api_types::service::{HoldReason, UpdateStatus};
+use swarmr_api_types::service::UpdateStatus;
 use swarmr_api_types::{Node, Service, Task};
-use swarmr_spec::{Mode, Nanos, Schedule, parse};
+use swarmr_spec::{Nanos, Schedule, parse};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
 
 use crate::connect::context::{Context, filters};
 use crate::output::failure::{Exit, Failure};
-use crate::output::word;
 pub(crate) use decide::Line;
 pub(crate) use draw::ProgressRenderer;
+pub(crate) use snapshot::trouble;
 
-use decide::{Goal, RunView, Snapshot, TaskView, Tracker, Update, Verdict};
+use decide::{Snapshot, Tracker, Verdict};
+use snapshot::{paused_before, snapshot};
 
 const POLL_PERIOD: Duration = Duration::from_millis(200);
 /// How long polls may fail consecutively. A leader election takes far less time.
@@ -311,10 +313,17 @@ impl Watcher<'_> {
             wanted.push(("_up-to-date".to_owned(), "true".to_owned()));
         }
         let filters = filters(&wanted).unwrap_or_default();
-        let tasks: Vec<Task> = self
+        let mut tasks: Vec<Task> = self
             .context
             .get(&["tasks"], &[("filters", &filters)])
             .await?;
+        // The slots up to an ordered service's partition keep their old tasks, which count as done.
+        if let Some(ordered) = service.spec.ordered().filter(|it| it.partition > 0) {
+            let is_kept = |task: &Task| task.slot.is_some_and(|slot| slot <= ordered.partition);
+            let all: Vec<Task> = self.context.list(&["tasks"], &wanted[..1]).await?;
+            tasks.retain(|task| !is_kept(task));
+            tasks.extend(all.into_iter().filter(is_kept));
+        }
         let nodes: Vec<Node> = self.context.get(&["nodes"], &[]).await?;
         let snapshot = snapshot(&service, &tasks, &nodes, &self.operation);
         Ok((service, snapshot))
@@ -345,140 +354,5 @@ fn next_run(schedule: &Schedule, service: &Service) -> String {
         _ if schedule.suspended => "the schedule is suspended: no run is due".to_owned(),
         (Ok(clock), Some(next)) => format!("next run at {}", clock.show(next)),
         _ => "no run is due within eight years".to_owned(),
-    }
-}
-
-/// Returns the job run being waited for.
-fn run_view(service: &Service, number: Option<u64>) -> Option<RunView> {
-    let status = service.job_status.as_ref()?;
-    let number = number.unwrap_or(status.job_iteration.index);
-    let run = status.runs.iter().find(|run| run.run == Some(number))?;
-    Some(RunView {
-        number,
-        state: word(&run.state),
-        failed: run.failed_tasks,
-        message: run.message.clone(),
-    })
-}
-
-/// Returns an update that began before this operation and is paused, which keeps old tasks in
-/// place.
-fn paused_before<'a>(service: &'a Service, operation: &Operation) -> Option<&'a UpdateStatus> {
-    let update = service.update_status.as_ref()?;
-    (update.state.is_paused() && operation.before == Some(began(update))).then_some(update)
-}
-
-/// Builds a snapshot from the three API responses, ignoring any update that predates the operation.
-fn snapshot(service: &Service, tasks: &[Task], nodes: &[Node], operation: &Operation) -> Snapshot {
-    let before = operation.before.as_deref();
-    let spec = &service.spec;
-    let active: BTreeSet<String> = nodes
-        .iter()
-        .filter(|node| word(&node.status.state) != "down")
-        .map(|node| node.id.to_string())
-        .collect();
-    let is_on_live_node = |task: &Task| {
-        task.node_id
-            .is_none_or(|node| active.contains(&node.to_string()))
-    };
-    // A replica that is kept on a down node is not running, and its error explains why.
-    let is_kept = |task: &Task| {
-        !spec.is_global() && word(&task.desired_state) == "running" && !task.status.err.is_empty()
-    };
-    Snapshot {
-        name: spec.name.clone(),
-        goal: match &spec.mode {
-            _ if service.swarmr.stopped => Goal::Replicas(0),
-            Mode::Replicated(_) => Goal::Replicas(spec.replicas().unwrap_or(1)),
-            Mode::Global(_) => Goal::EveryNode,
-            Mode::ReplicatedJob(job) => Goal::Completions(job.total_completions()),
-            Mode::GlobalJob(_) => Goal::CompletionOnEveryNode,
-        },
-        update: service
-            .update_status
-            .as_ref()
-            .filter(|update| before != Some(began(update).as_str()))
-            .filter(|_| !service.swarmr.stopped)
-            .map(|update| Update {
-                state: word(&update.state),
-                awaits_promotion: service.swarmr.hold == Some(HoldReason::Promotion),
-                message: update.message.clone(),
-            }),
-        paused_before: paused_before(service, operation).map(|it| it.message.clone()),
-        settled: service.swarmr.settled,
-        run: run_view(service, operation.run),
-        monitor: if spec.mode.is_job() {
-            Duration::ZERO
-        } else {
-            spec.update_policy().monitor.to_std()
-        },
-        tasks: tasks
-            .iter()
-            .filter(|task| is_on_live_node(task) || is_kept(task))
-            .map(|task| TaskView {
-                slot: match (task.slot, task.node_id) {
-                    (Some(slot), _) => slot.to_string(),
-                    (None, node) => node.map(|node| node.to_string()).unwrap_or_default(),
-                },
-                desired: word(&task.desired_state),
-                state: match is_on_live_node(task) {
-                    true => word(&task.status.state),
-                    false => "pending".to_owned(),
-                },
-                error: task.status.err.clone(),
-            })
-            .collect(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn a_snapshot_omits_down_nodes_and_earlier_updates() {
-        let id = |letter: char| letter.to_string().repeat(25);
-        let service: Service = serde_json::from_value(json!({
-            "ID": id('c'), "Version": {"Index": 1},
-            "CreatedAt": "2026-11-23T02:29:50Z", "UpdatedAt": "2026-11-23T02:29:50Z",
-            "Spec": {"Name": "web", "Mode": {"Replicated": {"Replicas": 2}},
-                "UpdateConfig": {"Parallelism": 1, "Monitor": 2_000_000_000_i64}},
-            "Endpoint": {"Spec": {}},
-            "UpdateStatus": {"State": "rollback_completed", "StartedAt": "2026-11-23T02:30:00Z",
-                "Message": "rollback completed"}
-        }))
-        .unwrap();
-        let node = |letter, state: &str| -> Node {
-            serde_json::from_value(json!({
-                "ID": id(letter), "Version": {"Index": 1},
-                "CreatedAt": "2026-11-23T02:29:50Z", "UpdatedAt": "2026-11-23T02:29:50Z",
-                "Spec": {"Role": "worker", "Availability": "active"}, "Status": {"State": state}
-            }))
-            .unwrap()
-        };
-        let task = |letter, slot: u64, node| -> Task {
-            serde_json::from_value(json!({
-                "ID": id(letter), "Version": {"Index": 1},
-                "CreatedAt": "2026-11-23T02:29:50Z", "UpdatedAt": "2026-11-23T02:29:50Z",
-                "ServiceID": id('c'), "Slot": slot, "NodeID": node,
-                "Status": {"Timestamp": "2026-11-23T02:29:50Z", "State": "running"},
-                "DesiredState": "running"
-            }))
-            .unwrap()
-        };
-        let nodes = [node('a', "ready"), node('b', "down")];
-        let tasks = [task('d', 1, id('a')), task('e', 2, id('b'))];
-        let fresh = snapshot(&service, &tasks, &nodes, &Operation::create());
-        assert_eq!(fresh.tasks.len(), 1);
-        assert_eq!(fresh.goal, Goal::Replicas(2));
-        assert_eq!(fresh.monitor, Duration::from_secs(2));
-        assert_eq!(fresh.update.unwrap().state, "rollback_completed");
-        let old = {
-            let operation = Operation::update(service.update_status.clone());
-            snapshot(&service, &tasks, &nodes, &operation)
-        };
-        assert_eq!(old.update, None);
     }
 }

@@ -13,6 +13,7 @@ use swarmr_spec::remote::{ClientRole, RemoteApi, validate_client_name};
 use swarmr_spec::{Nanos, Timestamp, parse};
 
 use self::bundle::Bundle;
+use super::grants::{GrantFlags, role_text};
 use crate::connect::context::{Context, ListArgs};
 use crate::output::data::Data;
 use crate::output::failure::{Exit, Failure};
@@ -50,8 +51,10 @@ pub(crate) struct CreateArgs {
     /// Name of the client, as it appears in the audit log
     name: String,
     /// Role: viewer (read only), operator (run services, no host access) or admin (full access)
-    #[arg(long)]
-    role: RoleWord,
+    #[arg(long, required_unless_present = "grant")]
+    role: Option<RoleWord>,
+    #[command(flatten)]
+    grants: GrantFlags,
     /// Validity period of the certificate, such as 720h or 90d
     #[arg(long, value_name = "DURATION", value_parser = lifetime, default_value = "365d")]
     expires: Nanos,
@@ -100,6 +103,7 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
     if let Some(problem) = validate_client_name(&args.name) {
         return Err(Failure::usage(problem.to_string()));
     }
+    let (role, namespaces) = args.grants.required_roles(args.role)?;
     let swarm: Swarm = context.get(&["swarm"], &[]).await?;
     let Some(remote) = swarm.spec.remote_api() else {
         return Err(Failure::new(
@@ -117,7 +121,8 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
     let bundle = Bundle::prepare(folder)?;
     let request = ClientCreate {
         name: args.name,
-        role: args.role.into(),
+        role,
+        namespaces,
         lifetime: args.expires,
     };
     let created: ClientCreated = context.client.post(&target(&PATH, &[]), &request).await?;
@@ -130,11 +135,20 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
             .next("Specify one with --address.")
     })?;
     bundle.write(&created, &address)?;
-    let Client { name, role, .. } = &created.client;
+    let Client {
+        name,
+        role,
+        namespaces,
+        ..
+    } = &created.client;
+    let role = match namespaces.is_cluster_wide() {
+        true => format!("the {role} role"),
+        false => format!("access to {}", role_text(*role, namespaces)),
+    };
     let lifetime = age::in_words(request.lifetime).to_lowercase();
     context.print(&bundle.instructions(name, &address))?;
     context.print(&safe_format!(
-        "\n{} has the {} role for {}. Anyone with these files can authenticate as {}.\n",
+        "\n{} has {} for {}. Anyone with these files can authenticate as {}.\n",
         name,
         role,
         lifetime,
@@ -159,7 +173,7 @@ fn row(client: &Client, now: Timestamp) -> Data {
     format::row([
         ("ID", client.id.to_string().into()),
         ("Name", client.name.clone().into()),
-        ("Role", client.role.to_string().into()),
+        ("Role", role_text(client.role, &client.namespaces).into()),
         ("CreatedAt", created.into()),
         ("ExpiresAt", expires.into()),
     ])

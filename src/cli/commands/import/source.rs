@@ -43,9 +43,10 @@ pub(super) enum Source {
 impl SourceFlags {
     pub(super) fn open(&self, context: &Context) -> Result<Source, Failure> {
         match (&self.from_docker_swarm, &self.from_file) {
-            (Some(socket), _) => Ok(Source::Live(Context {
-                client: Client::new(socket, context.client.request_id()),
-            })),
+            (Some(socket), _) => Ok(Source::Live(Context::new(Client::new(
+                socket,
+                context.client.request_id(),
+            )))),
             (None, Some(file)) => Ok(Source::File(file.clone())),
             (None, None) => Err(Failure::usage(
                 "no source: specify --from-docker-swarm or --from-file",

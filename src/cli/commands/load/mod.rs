@@ -39,7 +39,7 @@ pub(crate) struct TopArgs {
     services: bool,
     /// Show nodes
     #[arg(long, group = "kind")]
-    nodes: bool,
+    pub(crate) nodes: bool,
     /// Metric to sort by, highest first
     #[arg(long, value_name = "METRIC", value_enum, default_value = "cpu")]
     sort: SortMetric,
@@ -66,7 +66,7 @@ pub(crate) async fn top(context: &Context, args: &TopArgs) -> Result<(), Failure
         return Err(Failure::usage("requests are not counted for each task")
             .next("Add --services or --nodes."));
     }
-    let report = context.get(&PATH, &[]).await?;
+    let report = fetch(context, &[]).await?;
     if terminal::is_output() {
         let _screen = Screen::open(context)?;
         return tokio::select! {
@@ -80,8 +80,25 @@ pub(crate) async fn top(context: &Context, args: &TopArgs) -> Result<(), Failure
     Ok(())
 }
 
+/// Fetches the usage of the nodes, and of the services and tasks that are in scope.
+async fn fetch(context: &Context, query: &[(&str, &str)]) -> Result<LoadReport, Failure> {
+    let mut report: LoadReport = context.get(&PATH, query).await?;
+    context
+        .scope
+        .narrow(&mut report.services, |it| &mut it.name);
+    context.scope.narrow(&mut report.tasks, |it| &mut it.name);
+    Ok(report)
+}
+
 async fn print_json(context: &Context, query: &[(&str, &str)]) -> Result<(), Failure> {
-    let report: Data = context.get(&PATH, query).await?;
+    let mut report: Data = context.get(&PATH, query).await?;
+    if let Data::Map(fields) = &mut report {
+        for (key, value) in fields {
+            if let ("Services" | "Tasks", Data::List(objects)) = (key.as_str(), value) {
+                objects.retain(|object| context.scope.has(object, "Name"));
+            }
+        }
+    }
     context.print(&SafeText::exact(report.to_pretty_json() + "\n"))
 }
 
@@ -106,7 +123,7 @@ async fn watch(context: &Context, args: &TopArgs, mut report: LoadReport) -> Res
         let text = render(args, &report, trouble.take(), &mut history);
         context.print(&frame(&text, terminal::size()))?;
         sleep(REFRESH_INTERVAL).await;
-        match context.get(&PATH, &[]).await {
+        match fetch(context, &[]).await {
             Ok(newer) => report = newer,
             Err(failure) => trouble = Some(failure.message),
         }

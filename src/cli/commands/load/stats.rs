@@ -1,11 +1,14 @@
 //! `swarmr service stats` and `swarmr node stats`: current and past resource usage.
 
 use clap::Args;
-use swarmr_api_types::format::load::{HISTORY_METRICS, mean, most};
-use swarmr_api_types::load::LoadReport;
+use swarmr_api_types::Service;
+use swarmr_api_types::format::load::{HISTORY_METRICS, bytes, mean, most, number};
+use swarmr_api_types::format::natural;
+use swarmr_api_types::load::{ContainerUsage, LoadReport};
 
 use super::table::{Kind, SortMetric, aligned, rows};
-use super::{PATH, bars, print_json, warn_missing};
+use super::{bars, fetch, print_json, warn_missing};
+use crate::commands::service::check_container;
 use crate::connect::context::Context;
 use crate::output::failure::Failure;
 use crate::output::{SafeText, safe_format, table, terminal};
@@ -14,7 +17,13 @@ use crate::output::{SafeText, safe_format, table, terminal};
 pub(crate) struct ServiceStatsArgs {
     /// Service ID or name
     #[arg(value_name = "SERVICE")]
-    service: String,
+    pub(crate) service: String,
+    /// Show only the current usage of this container in each task
+    #[arg(short, long, value_name = "NAME", conflicts_with_all = ["all_containers", "since", "json"])]
+    container: Option<String>,
+    /// Show only the current usage of each container in each task
+    #[arg(long, conflicts_with_all = ["since", "json"])]
+    all_containers: bool,
     #[command(flatten)]
     stats: StatsArgs,
 }
@@ -40,7 +49,29 @@ struct StatsArgs {
 }
 
 pub(crate) async fn of_service(context: &Context, args: &ServiceStatsArgs) -> Result<(), Failure> {
-    show(context, ("service", &args.service), &args.stats).await
+    if args.container.is_none() && !args.all_containers {
+        return show(context, ("service", &args.service), &args.stats).await;
+    }
+    let service: Service = context.get(&["services", &args.service], &[]).await?;
+    if let Some(name) = &args.container {
+        check_container(&service.spec, name)?;
+    }
+    let mut report = fetch(context, &[("service", &args.service)]).await?;
+    for task in &mut report.tasks {
+        // The usage of a task with one container is not broken down.
+        if !service.spec.needs_sandbox() {
+            task.usage.containers = vec![ContainerUsage {
+                name: service.spec.main_container().name.to_owned(),
+                cores: task.usage.cores,
+                memory_bytes: task.usage.memory_bytes,
+            }];
+        }
+        let is_wanted = |it: &ContainerUsage| args.container.iter().all(|name| *name == it.name);
+        task.usage.containers.retain(is_wanted);
+    }
+    context.print(&containers(&report))?;
+    warn_missing(context, &report);
+    Ok(())
 }
 
 pub(crate) async fn of_node(context: &Context, args: &NodeStatsArgs) -> Result<(), Failure> {
@@ -53,7 +84,7 @@ async fn show(context: &Context, subject: (&str, &str), args: &StatsArgs) -> Res
     if args.json {
         return print_json(context, &query).await;
     }
-    let report: LoadReport = context.get(&PATH, &query).await?;
+    let report = fetch(context, &query).await?;
     context.print(&screen(&report, terminal::shows_bars()))?;
     warn_missing(context, &report);
     Ok(())
@@ -85,7 +116,25 @@ fn screen(report: &LoadReport, with_bars: bool) -> SafeText {
     }));
     let tasks = rows(report, Kind::Tasks, SortMetric::Cpu);
     let tasks = aligned(Kind::Tasks, &tasks, &[]);
-    SafeText::join([table::align(&lines), tasks], "\n")
+    let mut tables = vec![table::align(&lines), tasks];
+    if report.tasks.iter().any(|it| it.usage.containers.len() > 1) {
+        tables.push(containers(report));
+    }
+    SafeText::join(tables, "\n")
+}
+
+/// Renders the usage of each container that is reported separately.
+fn containers(report: &LoadReport) -> SafeText {
+    let mut tasks: Vec<_> = report.tasks.iter().collect();
+    tasks.sort_by(|left, right| natural::compare(&left.name, &right.name));
+    let mut lines = vec![safe_format!("TASK\tCONTAINER\tCORES\tMEMORY")];
+    for task in tasks {
+        lines.extend(task.usage.containers.iter().map(|it| {
+            let (cores, memory) = (number(it.cores), bytes(it.memory_bytes));
+            safe_format!("{}\t{}\t{}\t{}", task.name, it.name, cores, memory)
+        }));
+    }
+    table::align(&lines)
 }
 
 #[cfg(test)]

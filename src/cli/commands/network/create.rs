@@ -70,7 +70,11 @@ pub(crate) struct CreateArgs {
     label: Vec<(String, String)>,
 }
 
-pub(super) async fn run(context: &Context, args: CreateArgs) -> Result<(), Failure> {
+pub(super) async fn run(context: &Context, mut args: CreateArgs) -> Result<(), Failure> {
+    args.name = context.scope.own(&args.name)?;
+    context
+        .resolve_all("networks", &mut args.config_from)
+        .await?;
     let created: NetworkCreated = context
         .client
         .post(&target(&["networks", "create"], &[]), &request(args)?)

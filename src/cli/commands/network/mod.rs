@@ -1,6 +1,7 @@
 //! `swarmr network …`.
 
 mod create;
+mod policy;
 
 use clap::{Args, Subcommand};
 use swarmr_api_types::Network;
@@ -46,6 +47,11 @@ pub(crate) enum NetworkCommand {
     Rm(RemoveArgs),
     /// Remove all unused networks
     Prune(PruneArgs),
+    /// Manage network policies, which limit the connections of tasks
+    Policy {
+        #[command(subcommand)]
+        command: policy::PolicyCommand,
+    },
     /// Compare each node's network setup with the desired state, and repair any differences
     Doctor(DoctorArgs),
 }
@@ -92,19 +98,31 @@ pub(crate) struct PruneArgs {
     force: bool,
 }
 
-pub(crate) async fn run(context: &Context, command: NetworkCommand) -> Result<(), Failure> {
+pub(crate) async fn run(context: &Context, mut command: NetworkCommand) -> Result<(), Failure> {
+    if let NetworkCommand::Inspect(InspectArgs { networks, .. })
+    | NetworkCommand::Rm(RemoveArgs { networks, .. }) = &mut command
+    {
+        context.resolve_all("networks", networks).await?;
+    }
     match command {
         NetworkCommand::Create(args) => create::run(context, *args).await,
         NetworkCommand::Ls(args) => list(context, args).await,
         NetworkCommand::Inspect(args) => inspect(context, args).await,
         NetworkCommand::Rm(args) => remove(context, args).await,
         NetworkCommand::Prune(args) => prune(context, args).await,
+        NetworkCommand::Policy { command } => policy::run(context, command).await,
         NetworkCommand::Doctor(args) => doctor::run(context, args).await,
     }
 }
 
 async fn list(context: &Context, args: NetworkListArgs) -> Result<(), Failure> {
-    let networks: Vec<Network> = context.list(&["networks"], &args.list.filters).await?;
+    // The name filter matches any part of a name, so it needs no prefix.
+    let mut networks: Vec<Network> = context.list(&["networks"], &args.list.filters).await?;
+    let scope = &context.scope;
+    networks.retain(|it| scope.contains(&it.name) || scope.is_common_network(&it.name));
+    for network in &mut networks {
+        network.name = scope.short_network(&network.name).to_owned();
+    }
     let rows = rows(networks, args.no_trunc);
     context.print(&format::list(COLUMNS, &rows, args.list.wanted())?)
 }
@@ -172,7 +190,7 @@ async fn remove(context: &Context, args: RemoveArgs) -> Result<(), Failure> {
     Failure::join(failures)
 }
 
-async fn prune(context: &Context, args: PruneArgs) -> Result<(), Failure> {
+async fn prune(context: &Context, mut args: PruneArgs) -> Result<(), Failure> {
     #[derive(serde::Deserialize)]
     #[serde(rename_all = "PascalCase")]
     struct Pruned {
@@ -181,6 +199,10 @@ async fn prune(context: &Context, args: PruneArgs) -> Result<(), Failure> {
     }
     if !args.force && !confirmed(context)? {
         return Err(Failure::new(Exit::Error, "nothing was removed"));
+    }
+    if let Some(namespace) = context.scope.name() {
+        args.filters
+            .push(("namespace".to_owned(), namespace.to_owned()));
     }
     let filters = filters(&args.filters);
     let query: Vec<(&str, &str)> = filters

@@ -3,6 +3,7 @@
 use clap::Args;
 use swarmr_api_types::Node;
 use swarmr_client::target;
+use swarmr_spec::taint::{Taint, Toleration};
 use swarmr_spec::{Availability, Nanos, NodeSpec, Role, parse};
 
 use crate::commands::values;
@@ -30,9 +31,25 @@ pub(crate) struct UpdateArgs {
     /// Remove a label
     #[arg(long, value_name = "KEY")]
     label_rm: Vec<String>,
+    /// Keep off the services that lack a matching --toleration; the EFFECT is NoSchedule,
+    /// PreferNoSchedule, or NoExecute, which also moves running tasks away
+    #[arg(long, value_name = "KEY[=VALUE]:EFFECT")]
+    taint_add: Vec<Taint>,
+    /// Remove the taints with this key, or only the one with this effect
+    #[arg(long, value_name = "KEY[:EFFECT]", value_parser = taint_pattern)]
+    taint_rm: Vec<Toleration>,
     /// With --availability drain, stop all tasks at once, without waiting for replacements
     #[arg(short, long)]
     force: bool,
+}
+
+/// Parses `--taint-rm`. It matches taints as a toleration does, but needs a key.
+fn taint_pattern(text: &str) -> Result<Toleration, &'static str> {
+    let pattern = text
+        .parse()
+        .ok()
+        .filter(|it: &Toleration| !it.key.is_empty());
+    pattern.ok_or("expected KEY, or KEY:EFFECT with NoSchedule, PreferNoSchedule or NoExecute")
 }
 
 impl UpdateArgs {
@@ -45,7 +62,17 @@ impl UpdateArgs {
                 ));
             }
         }
+        for pattern in &self.taint_rm {
+            let taints = spec.taints().filter(|taint| pattern.tolerates(taint));
+            let keys: Vec<String> = taints.map(|taint| taint.label().0).collect();
+            if keys.is_empty() {
+                let message = format!("node {} has no taint {pattern}", self.node);
+                return Err(Failure::new(Exit::NotFound, message));
+            }
+            spec.labels.retain(|key, _| !keys.contains(key));
+        }
         spec.labels.extend(self.label_add.iter().cloned());
+        spec.labels.extend(self.taint_add.iter().map(Taint::label));
         if let Some(availability) = self.availability {
             spec.availability = availability;
         }
@@ -173,6 +200,8 @@ mod tests {
             availability: Some(Availability::Drain),
             role: None,
             label_add: vec![("zone".into(), "b".into())],
+            taint_add: Vec::new(),
+            taint_rm: Vec::new(),
             label_rm: vec!["old".into()],
             force: false,
         };

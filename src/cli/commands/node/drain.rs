@@ -22,7 +22,7 @@ const MAX_FAILED_POLLS: u32 = 60;
 #[command(
     after_help = "Tasks are replaced as in a rolling update, with their service's update order and parallelism. \
     A task that cannot be rescheduled keeps running and reports why, until capacity becomes available, the timeout \
-    expires or you use --force. A task that is bound to a volume stays, unless you use \
+    expires or you use --force. Only --force overrides a disruption budget. A task that is bound to a volume stays, unless you use \
     --move-volumes."
 )]
 pub(crate) struct DrainArgs {
@@ -30,7 +30,7 @@ pub(crate) struct DrainArgs {
     #[arg(value_name = "NODE", required = true)]
     nodes: Vec<String>,
     /// Stop the remaining tasks after this time, such as 10m, even if they cannot run on another
-    /// node [default: no limit]
+    /// node, unless a disruption budget protects them [default: no limit]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration, conflicts_with = "force")]
     timeout: Option<Nanos>,
     /// Stop all tasks at once, without waiting for replacements

@@ -28,7 +28,7 @@ pub(crate) enum NodeCommand {
     Ps(PsArgs),
     /// Show a node's current and past resource usage, and its tasks
     Stats(NodeStatsArgs),
-    /// Update a node's role, availability or labels
+    /// Update a node's role, availability, labels or taints
     Update(change::UpdateArgs),
     /// Move tasks off one or more nodes, and schedule no new tasks on them
     Drain(drain::DrainArgs),

@@ -24,6 +24,12 @@ fn write_node(text: &mut SafeText, node: &Node) {
             safe_writeln!(text, " - {}={}", key, value);
         }
     }
+    if node.spec.taints().next().is_some() {
+        safe_writeln!(text, "Taints:");
+        for taint in node.spec.taints() {
+            safe_writeln!(text, " - {}", taint);
+        }
+    }
     safe_writeln!(text, "Hostname:              \t{}", description.hostname);
     safe_writeln!(
         text,

@@ -58,8 +58,8 @@ pub(crate) async fn run(context: &Context, command: RouteCommand) -> Result<(), 
 }
 
 async fn list(context: &Context, args: &ListArgs) -> Result<(), Failure> {
-    let mut query = Vec::new();
-    for (key, value) in &args.filters {
+    let (mut query, filters) = (Vec::new(), context.scoped_filters(&args.filters).await?);
+    for (key, value) in &filters {
         let is_repeated = query.iter().any(|(seen, _)| *seen == key.as_str());
         if !matches!(key.as_str(), "service" | "host") || is_repeated {
             return Err(Failure::usage(format!(
@@ -71,12 +71,27 @@ async fn list(context: &Context, args: &ListArgs) -> Result<(), Failure> {
     if !args.quiet {
         query.push(FROM_NODES);
     }
-    let routes: Vec<RouteInfo> = context.get(&PATH, &query).await?;
+    let mut routes: Vec<RouteInfo> = context.get(&PATH, &query).await?;
+    if context.scope.name().is_some() {
+        for route in &mut routes {
+            context
+                .scope
+                .narrow(&mut route.targets, |it| &mut it.service_name);
+        }
+        routes.retain(|route| !route.targets.is_empty());
+    }
     context.print(&show::table(&routes, args.wanted(), context.now())?)
 }
 
 async fn inspect(context: &Context, args: &InspectArgs) -> Result<(), Failure> {
-    let all: Vec<Data> = context.get(&PATH, &[FROM_NODES]).await?;
+    let mut all: Vec<Data> = context.get(&PATH, &[FROM_NODES]).await?;
+    // All targets of a route are in one namespace.
+    all.retain(|route| match route.get("Targets") {
+        Some(Data::List(targets)) => targets
+            .iter()
+            .all(|it| context.scope.has(it, "ServiceName")),
+        _ => true,
+    });
     let (mut found, mut failures) = (Vec::new(), Vec::new());
     for name in &args.routes {
         let wanted = parse_address(name)?;

@@ -11,7 +11,7 @@ use crate::progress::{self, Operation, ProgressFlags};
 #[derive(Debug, Args)]
 pub(crate) struct PromoteArgs {
     /// Service ID or name
-    service: String,
+    pub(super) service: String,
     /// Update all remaining tasks, without waiting at the later --update-steps
     #[arg(long)]
     full: bool,
@@ -22,7 +22,7 @@ pub(crate) struct PromoteArgs {
 #[derive(Debug, Args)]
 pub(crate) struct ActionArgs {
     /// Service ID or name
-    service: String,
+    pub(super) service: String,
     #[command(flatten)]
     progress: ProgressFlags,
 }
@@ -31,7 +31,7 @@ pub(crate) struct ActionArgs {
 pub(crate) struct NamesArgs {
     /// Service IDs or names
     #[arg(value_name = "SERVICE", required = true)]
-    services: Vec<String>,
+    pub(super) services: Vec<String>,
 }
 
 pub(super) async fn promote(context: &Context, args: PromoteArgs) -> Result<(), Failure> {

@@ -24,6 +24,9 @@ const RESIZE_PAUSE: Duration = Duration::from_millis(20);
 #[derive(Debug, Args)]
 #[command(after_help = locate::HELP)]
 pub(crate) struct ExecArgs {
+    /// Container of the task to run the command in [default: the main container]
+    #[arg(short, long, value_name = "NAME")]
+    container: Option<String>,
     /// Keep standard input open
     #[arg(short, long)]
     interactive: bool,
@@ -98,7 +101,7 @@ pub(super) async fn run(context: &Context, args: ExecArgs) -> Result<(), Failure
         return Err(Failure::usage("--tty: standard input is not a terminal")
             .next("Omit -t when the input comes from a file or a pipe."));
     }
-    let remote = locate::find(context, &args.task).await?;
+    let remote = locate::find(context, &args.task, args.container.as_deref()).await?;
     let path = target(&["containers", &remote.container, "exec"], &[]);
     let created: ExecCreated = context.client.post(&path, &request_body(&args)?).await?;
     let start = target(&["exec", &created.id, "start"], &[]);

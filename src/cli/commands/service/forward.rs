@@ -69,7 +69,7 @@ struct Forwarder {
 }
 
 pub(super) async fn run(context: &Context, args: ForwardArgs) -> Result<(), Failure> {
-    let remote = locate::find(context, &args.task).await?;
+    let remote = locate::find(context, &args.task, None).await?;
     let mut listeners = Vec::new();
     for ports in &args.ports {
         let address = SocketAddr::new(args.address, ports.local);
@@ -142,7 +142,7 @@ impl Forwarder {
                     Exit::NotFound | Exit::Conflict | Exit::Unreachable
                 ) =>
             {
-                let found = locate::find(&self.context, &self.reference).await?;
+                let found = locate::find(&self.context, &self.reference, None).await?;
                 if found == remote {
                     return Err(failure);
                 }

@@ -26,7 +26,7 @@ const COLUMNS: Columns = Columns {
 #[derive(Debug, Args)]
 pub(crate) struct HistoryArgs {
     /// Service ID or name
-    service: String,
+    pub(super) service: String,
     /// Output format: table, "table TEMPLATE", json, or a Go template
     #[arg(long, value_name = "FORMAT")]
     format: Option<String>,

@@ -4,6 +4,8 @@ use swarmr_client::deploy;
 use swarmr_spec::ServiceSpec;
 
 use crate::connect::context::Context;
+use crate::connect::login;
+use crate::output::failure::Failure;
 
 /// Pins the spec's image to a digest and adds its platforms. If the tag cannot be resolved, prints
 /// a warning and leaves the image unchanged.
@@ -11,4 +13,23 @@ pub(super) async fn pin(context: &Context, spec: &mut ServiceSpec) {
     if let Err(why) = deploy::pin(&context.client, spec, |text| context.say(text)).await {
         context.say(&deploy::unpinned_warning(&why));
     }
+}
+
+/// Pins the image of a container other than the main one. `context` must carry no credentials,
+/// because the image may be in another registry.
+pub(super) async fn pin_other(
+    context: &Context,
+    image: &mut String,
+    logs_in: bool,
+) -> Result<(), Failure> {
+    let login = match logs_in {
+        true => login::known_for_image(image).await?,
+        false => None,
+    };
+    let context = &login.map_or_else(|| context.clone(), |it| context.with_login(&it));
+    let mut spec = ServiceSpec::default();
+    spec.task_template.container_spec.image.clone_from(image);
+    pin(context, &mut spec).await;
+    *image = spec.task_template.container_spec.image;
+    Ok(())
 }

@@ -1,7 +1,8 @@
 //! Resolves `SERVICE[.SLOT]` to a task and its container.
 
+use swarmr_api_types::task::TaskContainerState;
 use swarmr_api_types::{Node, Service, Task};
-use swarmr_spec::TaskId;
+use swarmr_spec::{ServiceSpec, TaskId};
 
 use crate::connect::context::{Context, filters};
 use crate::output::failure::{Exit, Failure};
@@ -29,8 +30,23 @@ enum Selector {
     Task(TaskId),
 }
 
-/// Finds the task that `reference` names, and its container.
-pub(super) async fn find(context: &Context, reference: &str) -> Result<TaskContainer, Failure> {
+/// Fails unless the spec has a container of this name.
+pub(crate) fn check_container(spec: &ServiceSpec, name: &str) -> Result<(), Failure> {
+    let names: Vec<&str> = spec.containers().map(|it| it.name).collect();
+    if names.contains(&name) {
+        return Ok(());
+    }
+    let message = format!("service {} has no container {name}", spec.name);
+    let next = format!("Its containers are: {}.", names.join(", "));
+    Err(Failure::new(Exit::NotFound, message).next(next))
+}
+
+/// Finds the task that `reference` names, and its container: the named one, or else the main one.
+pub(super) async fn find(
+    context: &Context,
+    reference: &str,
+    container: Option<&str>,
+) -> Result<TaskContainer, Failure> {
     let (service, selector) = read(context, reference).await?;
     let wanted = [("service".to_owned(), service.id.to_string())];
     let filters = filters(&wanted).unwrap_or_default();
@@ -39,28 +55,35 @@ pub(super) async fn find(context: &Context, reference: &str) -> Result<TaskConta
         Selector::In(_) => context.get(&["nodes"], &[]).await?,
         Selector::Healthy | Selector::Task(_) => Vec::new(),
     };
-    choose(&service.spec.name, &selector, tasks, &nodes)
+    let name = &service.spec.name;
+    let Some(container) = container else {
+        return choose(name, &selector, tasks, &nodes);
+    };
+    // During an update, old tasks may have a container that the spec no longer has.
+    let mut reported = tasks.iter().flat_map(Task::containers);
+    if !reported.any(|it| it.name == container) {
+        check_container(&service.spec, container)?;
+        if service.spec.main_container().name == container {
+            return choose(name, &selector, tasks, &nodes);
+        }
+    }
+    choose_container(name, &selector, tasks, &nodes, container)
 }
 
 async fn read(context: &Context, reference: &str) -> Result<(Service, Selector), Failure> {
-    let service = async |name: &str| match context.get(&["services", name], &[]).await {
-        Ok(service) => Ok(Some(service)),
-        Err(failure) if failure.exit == Exit::NotFound => Ok(None),
-        Err(failure) => Err(failure),
-    };
-    if let Some(service) = service(reference).await? {
+    if let Some(service) = service_in_scope(context, reference).await? {
         return Ok((service, Selector::Healthy));
     }
     // A container's name ends with its task's ID.
     let last = reference.rsplit('.').next().unwrap_or(reference);
     if let Ok(id) = last.parse::<TaskId>() {
         let task: Task = context.get(&["tasks", last], &[]).await?;
-        if let Some(service) = service(&task.service_id.to_string()).await? {
+        if let Some(service) = service_in_scope(context, &task.service_id.to_string()).await? {
             return Ok((service, Selector::Task(id)));
         }
     }
     if let Some((name, slot)) = reference.split_once('.')
-        && let Some(service) = service(name).await?
+        && let Some(service) = service_in_scope(context, name).await?
     {
         return Ok((service, Selector::In(slot.to_owned())));
     }
@@ -70,13 +93,74 @@ async fn read(context: &Context, reference: &str) -> Result<(Service, Selector),
     ))
 }
 
-/// Picks the best matching task: running tasks first, then the newest.
+async fn service_in_scope(context: &Context, name: &str) -> Result<Option<Service>, Failure> {
+    let name = context.resolve("services", name).await?;
+    match context.get(&["services", &name], &[]).await {
+        Ok(service) => Ok(Some(service)),
+        Err(failure) if failure.exit == Exit::NotFound => Ok(None),
+        Err(failure) => Err(failure),
+    }
+}
+
+/// Returns the main container of the best matching task.
 fn choose(
+    service: &str,
+    selector: &Selector,
+    tasks: Vec<Task>,
+    nodes: &[Node],
+) -> Result<TaskContainer, Failure> {
+    let (name, task) = best(service, selector, tasks, nodes, is_running)?;
+    let container = task.status.container_status.as_ref();
+    let container = container.filter(|container| {
+        (*selector != Selector::Healthy || is_running(&task)) && !container.container_id.is_empty()
+    });
+    match container {
+        Some(container) => Ok(TaskContainer {
+            name,
+            container: container.container_id.clone(),
+        }),
+        None => Err(unreachable_task(service, &name, &task)),
+    }
+}
+
+/// Returns a container by its name. Its task need not be running yet, as is usual for an init container.
+fn choose_container(
+    service: &str,
+    selector: &Selector,
+    tasks: Vec<Task>,
+    nodes: &[Node],
+    container: &str,
+) -> Result<TaskContainer, Failure> {
+    let runs_it = |task: &Task| {
+        let mut containers = task.containers().iter();
+        containers.any(|it| it.name == container && it.state == TaskContainerState::Running)
+    };
+    let (name, task) = best(service, selector, tasks, nodes, runs_it)?;
+    let status = task.containers().iter().find(|it| it.name == container);
+    match status {
+        Some(status) if !status.container_id.is_empty() => Ok(TaskContainer {
+            name,
+            container: status.container_id.clone(),
+        }),
+        _ => {
+            let why = status.map(|it| &it.reason).filter(|it| !it.is_empty());
+            let why = why.map(|why| format!(" ({why})")).unwrap_or_default();
+            let message = format!("container {container} of {name} has not been created{why}");
+            let next = format!("See \"swarmr service ps --no-trunc {service}\".");
+            Err(Failure::new(Exit::Conflict, message).next(next))
+        }
+    }
+}
+
+/// Picks a matching task and returns it with its name: usable tasks first, then ready ones, then the
+/// newest.
+fn best(
     service: &str,
     selector: &Selector,
     mut tasks: Vec<Task>,
     nodes: &[Node],
-) -> Result<TaskContainer, Failure> {
+    is_usable: impl Fn(&Task) -> bool,
+) -> Result<(String, Task), Failure> {
     tasks.retain(|task| match selector {
         Selector::Healthy => true,
         Selector::Task(id) => task.id == *id,
@@ -91,8 +175,14 @@ fn choose(
             }
         }
     });
-    tasks.sort_by_key(|task| (!is_running(task), std::cmp::Reverse(task.meta.created_at)));
-    let Some(task) = tasks.first() else {
+    tasks.sort_by_key(|task| {
+        (
+            !is_usable(task),
+            !task.is_ready(),
+            std::cmp::Reverse(task.meta.created_at),
+        )
+    });
+    let Some(task) = tasks.into_iter().next() else {
         return Err(match selector {
             Selector::In(selected) => Failure::new(
                 Exit::NotFound,
@@ -109,17 +199,7 @@ fn choose(
         (None, Some(node)) => format!("{service}.{node}"),
         (None, None) => format!("{service}.{}", task.id),
     };
-    let container = task.status.container_status.as_ref();
-    let container = container.filter(|container| {
-        (*selector != Selector::Healthy || is_running(task)) && !container.container_id.is_empty()
-    });
-    match container {
-        Some(container) => Ok(TaskContainer {
-            name,
-            container: container.container_id.clone(),
-        }),
-        None => Err(unreachable_task(service, &name, task)),
-    }
+    Ok((name, task))
 }
 
 /// Returns whether the task is running. With a health check, that implies that it is healthy.

@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 
 use bytes::BytesMut;
 use clap::Args;
+use swarmr_api_types::task_detail::CONTAINER_DETAIL;
 use swarmr_api_types::{Service, Task};
 use swarmr_client::{Streamed, target};
 use swarmr_spec::{Timestamp, parse};
 
-use crate::commands::task_table::{Names, container_id};
+use crate::commands::task_table::{self, Names, container_id};
 use crate::connect::context::Context;
+use crate::connect::global::long_namespace_option;
 use crate::output::failure::{Exit, Failure};
 use crate::output::frames::{next_frame, write};
 use crate::output::{SafeText, escape_controls, short_id, word};
@@ -18,10 +20,20 @@ use crate::output::{SafeText, escape_controls, short_id, word};
 const FROM_DAEMON: u8 = 3;
 
 #[derive(Debug, Args)]
+#[command(arg = long_namespace_option())]
 pub(crate) struct LogsArgs {
     /// Service ID or name, task ID or name (web.1), or container ID or name
     #[arg(value_name = "SERVICE|TASK")]
     name: String,
+    /// Container of each task to show [default: the main container]
+    #[arg(short, long, value_name = "NAME", conflicts_with = "all_containers")]
+    container: Option<String>,
+    /// Show all containers of each task
+    #[arg(long)]
+    all_containers: bool,
+    /// Show the container that the last restart in place replaced
+    #[arg(short, long)]
+    previous: bool,
     /// Also show the attributes that the logging driver attached to each line
     #[arg(long)]
     details: bool,
@@ -60,7 +72,7 @@ pub(super) async fn run(context: &Context, args: LogsArgs) -> Result<(), Failure
 pub(crate) async fn run_like_docker(context: &Context, mut args: LogsArgs) -> Result<(), Failure> {
     let source = find(context, &args.name).await?;
     let shapes_prefix = args.details || args.no_resolve || args.no_task_ids || args.no_trunc;
-    args.raw |= source.is_single && !shapes_prefix;
+    args.raw |= source.is_single && !args.all_containers && !shapes_prefix;
     show(context, &source, args).await
 }
 
@@ -100,7 +112,8 @@ struct Source {
 }
 
 async fn find(context: &Context, name: &str) -> Result<Source, Failure> {
-    if let Some(service) = found(context.get::<Service>(&["services", name], &[]).await)? {
+    let service = context.resolve("services", name).await?;
+    if let Some(service) = found(context.get::<Service>(&["services", &service], &[]).await)? {
         let spec = &service.spec;
         return Ok(Source {
             kind: "services",
@@ -108,9 +121,11 @@ async fn find(context: &Context, name: &str) -> Result<Source, Failure> {
             is_single: spec.replicas().is_some_and(|it| it <= 1) && spec.autoscale().is_none(),
         });
     }
-    let task = match found(context.get::<Task>(&["tasks", name], &[]).await)? {
+    let mut by_id = Vec::from_iter(found(context.get::<Task>(&["tasks", name], &[]).await)?);
+    task_table::keep_in_scope(context, &mut by_id).await?;
+    let task = match by_id.pop() {
         Some(task) => Some(task),
-        None => found(find_by_name(context, name).await)?.flatten(),
+        None => found(find_by_name(context, context.scope.short(name)).await)?.flatten(),
     };
     let task = task
         .ok_or_else(|| Failure::new(Exit::NotFound, format!("no such service or task: {name}")))?;
@@ -131,7 +146,7 @@ fn found<T>(result: Result<T, Failure>) -> Result<Option<T>, Failure> {
 /// Finds a task by its name (`web.1`), its container's name (`web.1.TASK`) or its container's ID.
 async fn find_by_name(context: &Context, name: &str) -> Result<Option<Task>, Failure> {
     let names = Names::fetch(context).await?;
-    let mut tasks: Vec<Task> = context.get(&["tasks"], &[]).await?;
+    let mut tasks = task_table::tasks(context, &[]).await?;
     tasks.retain(|task| {
         let own = names.task(task);
         let id = name.strip_prefix(&own).and_then(|it| it.strip_prefix('.'));
@@ -175,6 +190,15 @@ fn query(args: &LogsArgs, now: Timestamp) -> Result<Vec<(&'static str, String)>,
     }
     if args.timestamps {
         query.push(("timestamps", yes()));
+    }
+    if let Some(container) = &args.container {
+        query.push(("container", container.clone()));
+    }
+    for (key, is_set) in [
+        ("all-containers", args.all_containers),
+        ("previous", args.previous),
+    ] {
+        query.extend(is_set.then(|| (key, "true".to_owned())));
     }
     if let Some(since) = &args.since {
         query.push(("since", instant(since, now)?));
@@ -255,7 +279,8 @@ impl Labels {
         })
     }
 
-    /// Formats a line as `web.1.abc@host    | the line`. Only the prefix is escaped.
+    /// Formats a line as `web.1.abc@host    | the line`, with `/CONTAINER` after the task if the line
+    /// names one. Only the prefix is escaped.
     fn line(&self, line: &str, args: &LogsArgs) -> String {
         let (timestamp, details, message) = split(line, args.timestamps);
         let detail = |key: &str| {
@@ -272,9 +297,14 @@ impl Labels {
             (Some(name), false) => format!("{name}.{id}"),
             (None, _) => id.to_owned(),
         };
+        let name = match detail(CONTAINER_DETAIL) {
+            "" => name,
+            container => format!("{name}/{container}"),
+        };
         let shown: Vec<String> = details
             .iter()
             .filter(|(name, _)| args.details && !name.starts_with("com.docker.swarm."))
+            .filter(|(name, _)| name != CONTAINER_DETAIL)
             .map(|(name, value)| format!("{name}={value}"))
             .collect();
         let details = if shown.is_empty() {

@@ -8,7 +8,7 @@ use swarmr_spec::service::PortConfig;
 
 /// Removes the items whose key is in `remove`, then inserts those in `add`. An added item replaces
 /// an existing one with the same key in place.
-pub(super) fn by_key<T: Clone, K: PartialEq>(
+pub(crate) fn by_key<T: Clone, K: PartialEq>(
     items: &mut Vec<T>,
     remove: &[K],
     add: &[T],

@@ -16,6 +16,7 @@ mod locate;
 pub(crate) mod logs;
 mod merge;
 mod planning;
+mod pod;
 mod pretty;
 mod references;
 mod routes;
@@ -38,6 +39,10 @@ use crate::output::data::Data;
 use crate::output::failure::Failure;
 
 pub(crate) use list::table;
+pub(crate) use locate::check_container;
+pub(crate) use merge::by_key;
+pub(crate) use pod::ContainerOption;
+pub(crate) use pretty::write_amounts;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ServiceCommand {
@@ -143,7 +148,37 @@ pub(crate) struct RebalanceArgs {
     all: bool,
 }
 
-pub(crate) async fn run(context: &Context, command: ServiceCommand) -> Result<(), Failure> {
+impl ServiceCommand {
+    /// Returns the arguments that name existing services.
+    fn services_mut(&mut self) -> Vec<&mut String> {
+        match self {
+            Self::Ps(PsArgs { services, .. })
+            | Self::Inspect(InspectArgs { services, .. })
+            | Self::Explain(planning::ExplainArgs { services, .. })
+            | Self::Pause(action::NamesArgs { services })
+            | Self::Stop(action::NamesArgs { services })
+            | Self::Rebalance(RebalanceArgs { services, .. })
+            | Self::Rm(RemoveArgs { services }) => services.iter_mut().collect(),
+            Self::Update(args) | Self::Plan(args) => vec![&mut args.service],
+            Self::Resume(args) | Self::Restart(args) | Self::Start(args) => vec![&mut args.service],
+            Self::Rollback(args) => vec![&mut args.service],
+            Self::History(args) => vec![&mut args.service],
+            Self::Promote(args) => vec![&mut args.service],
+            Self::RunNow(args) => vec![&mut args.service],
+            Self::Runs(args) => vec![&mut args.service],
+            Self::Stats(args) => vec![&mut args.service],
+            Self::Scale(args) => args.scales.iter_mut().map(|(name, _)| name).collect(),
+            Self::Create(_) | Self::Ls(_) => Vec::new(),
+            // These may name a task instead, and resolve their argument themselves.
+            Self::Logs(_) | Self::Exec(_) | Self::Cp(_) | Self::PortForward(_) => Vec::new(),
+        }
+    }
+}
+
+pub(crate) async fn run(context: &Context, mut command: ServiceCommand) -> Result<(), Failure> {
+    context
+        .resolve_all("services", command.services_mut())
+        .await?;
     match command {
         ServiceCommand::Create(args) => create::run(context, *args).await,
         ServiceCommand::Ls(args) => list(context, &args).await,
@@ -174,10 +209,10 @@ pub(crate) async fn run(context: &Context, command: ServiceCommand) -> Result<()
 }
 
 async fn list(context: &Context, args: &ListArgs) -> Result<(), Failure> {
-    let filters = filters(&args.filters);
+    let filters = filters(&context.scoped_filters(&args.filters).await?);
     let mut query = vec![("status", "true")];
     query.extend(filters.as_deref().map(|filters| ("filters", filters)));
-    let services: Vec<Service> = context.get(&["services"], &query).await?;
+    let services = task_table::services(context, &query).await?;
     context.print(&table(services, args.wanted())?)
 }
 
@@ -256,7 +291,8 @@ async fn rebalance(context: &Context, args: RebalanceArgs) -> Result<(), Failure
         let services: Vec<Service> = context.get(&["services"], &[]).await?;
         let replicated = services
             .into_iter()
-            .filter(|service| matches!(service.spec.mode, Mode::Replicated(_)));
+            .filter(|service| matches!(service.spec.mode, Mode::Replicated(_)))
+            .filter(|service| context.scope.contains(&service.spec.name));
         names.extend(replicated.map(|service| service.spec.name.clone()));
     }
     let mut failures = Vec::new();

@@ -14,7 +14,7 @@ use crate::output::failure::Failure;
 pub(crate) struct ExplainArgs {
     /// Service IDs or names
     #[arg(value_name = "SERVICE", required = true)]
-    services: Vec<String>,
+    pub(super) services: Vec<String>,
     /// Print as JSON
     #[arg(long)]
     json: bool,

@@ -48,6 +48,10 @@ async fn resolve(
     if references.is_empty() {
         return Ok(Vec::new());
     }
+    let mut references = references.to_vec();
+    for reference in &mut references {
+        reference.source = context.scope.qualify(&reference.source);
+    }
     let names: Vec<(String, String)> = references
         .iter()
         .map(|reference| ("name".to_owned(), reference.source.clone()))
@@ -124,7 +128,8 @@ pub(super) async fn network_ids(
             ids.push(name.clone());
             continue;
         }
-        let network: Network = context.get(&["networks", name], &[]).await?;
+        let name = context.resolve("networks", name).await?;
+        let network: Network = context.get(&["networks", &name], &[]).await?;
         ids.push(network.id);
     }
     Ok(ids)

@@ -12,7 +12,7 @@ use crate::progress::{self, Operation, ProgressFlags};
 #[derive(Debug, Args)]
 pub(crate) struct RunNowArgs {
     /// Job ID or name
-    service: String,
+    pub(super) service: String,
     #[command(flatten)]
     progress: ProgressFlags,
 }

@@ -12,7 +12,7 @@ use crate::progress::{self, Operation, ProgressFlags};
 pub(crate) struct ScaleArgs {
     /// Services and their new replica counts
     #[arg(value_name = "SERVICE=REPLICAS", required = true, value_parser = parse::scale)]
-    scales: Vec<(String, u64)>,
+    pub(super) scales: Vec<(String, u64)>,
     #[command(flatten)]
     progress: ProgressFlags,
 }

@@ -25,7 +25,7 @@ use crate::progress::{self, Operation, ProgressFlags};
 pub(crate) struct DeployArgs {
     /// Stack name, which prefixes the names of its services, networks and volumes
     #[arg(value_parser = stack_name)]
-    stack: String,
+    pub(super) stack: String,
     #[command(flatten)]
     source: SourceFlags,
     /// Remove the stack's services that are no longer in the Compose files, and its unused secrets
@@ -59,7 +59,7 @@ pub(crate) struct DeployArgs {
 pub(crate) struct DiffArgs {
     /// Stack name
     #[arg(value_parser = stack_name)]
-    stack: String,
+    pub(super) stack: String,
     #[command(flatten)]
     source: SourceFlags,
     /// Also show what "stack deploy --prune" would remove, such as services that are no longer in the Compose files
@@ -103,7 +103,14 @@ pub(super) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failu
                 .clone()
                 .then(&format!(": rolling back {}", args.stack)),
         );
-        let deployed = undo(context, &args.stack, &placed.previous, &mut journal).await?;
+        let deployed = undo(
+            context,
+            &args.stack,
+            &placed.previous,
+            &placed.previous_objects,
+            &mut journal,
+        )
+        .await?;
         wait(context, &args, deployed).await?;
         return Err(failure.next("The stack was rolled back."));
     }

@@ -8,6 +8,7 @@ use swarmr_api_types::format::natural;
 use swarmr_compose::NAMESPACE;
 
 use crate::connect::context::{Context, filters};
+use crate::connect::scope::Scope;
 use crate::output::data::Data;
 use crate::output::failure::Failure;
 use crate::output::format::{self, Columns, ListOptions};
@@ -35,14 +36,20 @@ pub(super) async fn run(context: &Context, args: StackListArgs) -> Result<(), Fa
         format: args.format.as_deref(),
         quiet: args.quiet,
     };
-    context.print(&format::list(COLUMNS, &rows(&services), wanted)?)
+    context.print(&format::list(
+        COLUMNS,
+        &rows(&services, &context.scope),
+        wanted,
+    )?)
 }
 
-fn rows(services: &[Service]) -> Vec<Data> {
+fn rows(services: &[Service], scope: &Scope) -> Vec<Data> {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for service in services {
-        if let Some(stack) = service.spec.labels.get(NAMESPACE) {
-            *counts.entry(stack).or_default() += 1;
+        if let Some(stack) = service.spec.labels.get(NAMESPACE)
+            && scope.contains_stack(stack)
+        {
+            *counts.entry(scope.short_stack(stack)).or_default() += 1;
         }
     }
     let mut counts: Vec<_> = counts.into_iter().collect();

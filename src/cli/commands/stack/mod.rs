@@ -8,7 +8,6 @@ mod source;
 mod undo;
 
 use clap::{Args, Subcommand};
-use swarmr_api_types::Service;
 use swarmr_client::deploy::{label_of, stack_services};
 
 use super::service;
@@ -32,7 +31,8 @@ pub(crate) enum StackCommand {
     Services(ServicesArgs),
     /// List the tasks of a stack
     Ps(PsArgs),
-    /// Remove one or more stacks: services in reverse dependency order, then secrets, configs and networks
+    /// Remove one or more stacks: services in reverse dependency order, then selector services,
+    /// network policies, secrets, configs and networks
     #[command(visible_aliases = ["remove", "down"])]
     Rm(remove::RemoveArgs),
 }
@@ -53,7 +53,23 @@ pub(crate) struct PsArgs {
     list: TaskListArgs,
 }
 
-pub(crate) async fn run(context: &Context, command: StackCommand) -> Result<(), Failure> {
+impl StackCommand {
+    fn stacks_mut(&mut self) -> Vec<&mut String> {
+        match self {
+            Self::Config(_) | Self::Ls(_) => Vec::new(),
+            Self::Deploy(args) => vec![&mut args.stack],
+            Self::Diff(args) => vec![&mut args.stack],
+            Self::Services(args) => vec![&mut args.stack],
+            Self::Ps(args) => vec![&mut args.stack],
+            Self::Rm(args) => args.stacks.iter_mut().collect(),
+        }
+    }
+}
+
+pub(crate) async fn run(context: &Context, mut command: StackCommand) -> Result<(), Failure> {
+    for stack in command.stacks_mut() {
+        *stack = context.scope.own_stack(stack)?;
+    }
     match command {
         StackCommand::Deploy(args) => deploy::run(context, *args).await,
         StackCommand::Diff(args) => deploy::diff(context, args).await,
@@ -66,11 +82,11 @@ pub(crate) async fn run(context: &Context, command: StackCommand) -> Result<(), 
 }
 
 async fn services_of(context: &Context, args: ServicesArgs) -> Result<(), Failure> {
-    let mut wanted = args.list.filters.clone();
+    let mut wanted = context.scoped_filters(&args.list.filters).await?;
     wanted.push(label_of(&args.stack));
     let filters = filters(&wanted).unwrap_or_default();
     let query = [("status", "true"), ("filters", filters.as_str())];
-    let services: Vec<Service> = context.get(&["services"], &query).await?;
+    let services = task_table::services(context, &query).await?;
     if services.is_empty() {
         context.say(&nothing(&args.stack));
         return Ok(());

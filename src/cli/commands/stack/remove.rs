@@ -1,4 +1,4 @@
-//! `swarmr stack rm`: removes the services, then their secrets, configs and networks once the tasks have stopped.
+//! `swarmr stack rm`: removes the services, then the stack's other objects once the tasks have stopped.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use clap::Args;
 use swarmr_api_types::Network;
 use swarmr_client::deploy::{
     ChangeLog, DeployMode, Kind, ListedFile, label_of, remove_object, remove_services,
-    stack_services,
+    remove_stack_objects, stack_services,
 };
 use swarmr_compose::stack_name;
 use swarmr_spec::{Nanos, parse};
@@ -22,7 +22,7 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 pub(crate) struct RemoveArgs {
     /// Stack names
     #[arg(value_name = "STACK", required = true, value_parser = stack_name)]
-    stacks: Vec<String>,
+    pub(super) stacks: Vec<String>,
     /// Do not wait for tasks to stop, either between dependent services or at the end
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     detach: Option<bool>,
@@ -56,6 +56,9 @@ async fn remove(context: &Context, stack: &str, timeout: Option<Duration>) -> Re
     let mut journal = ChangeLog::new(context, DeployMode::Apply, false);
     remove_services(client, services, timeout, &mut journal).await?;
     let mut failures = Vec::new();
+    if let Err(error) = remove_stack_objects(client, stack, &mut journal).await {
+        failures.push(error.into());
+    }
     let networks = networks
         .into_iter()
         .filter(|network| network.scope == "swarm");

@@ -74,10 +74,14 @@ pub(super) fn print(context: &Context, args: &ConfigArgs) -> Result<(), Failure>
 }
 
 impl SourceFlags {
-    /// Loads the stack, and prints its warnings.
+    /// Loads the stack into the selected namespace, and prints its warnings.
     pub(super) fn stack(&self, context: &Context, name: &str) -> Result<Stack, Failure> {
-        self.open(context, name)?
-            .load_with(context, swarmr_compose::convert)
+        let mut source = self.open(context, name)?;
+        let mut stack = source.load_with(context, swarmr_compose::convert)?;
+        if let Some(namespace) = context.scope.name() {
+            stack.qualify(namespace, context.scope.shared_networks());
+        }
+        Ok(stack)
     }
 
     /// Selects the files. Relative paths in them are resolved against the first file's directory.

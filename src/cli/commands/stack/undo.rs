@@ -4,19 +4,21 @@ use std::collections::BTreeMap;
 
 use swarmr_api_types::{Network, Service};
 use swarmr_client::deploy::{
-    ChangeLog, DeployedService, deploy_services, remove_services, stack_services,
+    ChangeLog, DeployedService, StackObjects, deploy_services, remove_services,
+    restore_stack_objects, stack_services,
 };
 use swarmr_spec::ServiceSpec;
 
 use crate::connect::context::Context;
 use crate::output::failure::Failure;
 
-/// Restores the specs in `previous`, recreates removed services and removes new ones. New secrets,
-/// configs and networks are left in place, unused.
+/// Restores the specs in `previous`, recreates removed services and removes new ones, and does the same
+/// for selector services and network policies. New secrets, configs and networks are left in place, unused.
 pub(super) async fn undo(
     context: &Context,
     stack: &str,
     previous: &[Service],
+    previous_objects: &StackObjects,
     journal: &mut ChangeLog<'_>,
 ) -> Result<Vec<DeployedService>, Failure> {
     let client = &context.client;
@@ -29,6 +31,7 @@ pub(super) async fn undo(
     let is_new = |service: &&Service| !previous.iter().any(|it| it.spec.name == service.spec.name);
     let new = now.iter().filter(is_new).cloned().collect();
     remove_services(client, new, None, journal).await?;
+    restore_stack_objects(client, stack, previous_objects, journal).await?;
     let mut specs = Vec::new();
     for service in previous {
         let mut spec = ServiceSpec::clone(&service.spec);

@@ -24,7 +24,7 @@ const CHUNK_BYTES: usize = 256 << 10;
 pub(crate) struct BackupArgs {
     /// Volume name
     #[arg(value_name = "VOLUME")]
-    name: String,
+    pub(super) name: String,
     /// Node whose copy to back up [default: the node that the volume's tasks use]
     #[arg(long, value_name = "NODE")]
     node: Option<String>,
@@ -43,7 +43,7 @@ pub(crate) struct BackupArgs {
 pub(crate) struct RestoreArgs {
     /// Volume name
     #[arg(value_name = "VOLUME")]
-    name: String,
+    pub(super) name: String,
     /// Node to restore the volume on [default: the node that the volume's tasks use]
     #[arg(long, value_name = "NODE")]
     node: Option<String>,

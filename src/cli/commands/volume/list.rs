@@ -26,12 +26,21 @@ const COLUMNS: Columns = Columns {
 };
 
 pub(super) async fn run(context: &Context, args: &ListArgs) -> Result<(), Failure> {
-    let filters = filters(&args.filters).unwrap_or_default();
+    // The name filter matches any part of a name, so it needs no prefix.
+    let all = args.filters.iter().cloned();
+    let (mut wanted, others): (Vec<_>, Vec<_>) = all.partition(|(key, _)| key == "name");
+    wanted.extend(context.scoped_filters(&others).await?);
+    let filters = filters(&wanted).unwrap_or_default();
     let query = [
         ("size", if args.quiet { "0" } else { "1" }),
         ("filters", &filters),
     ];
     let mut list: VolumeList = context.get(&PATH, &query).await?;
+    context.scope.narrow(&mut list.volumes, |it| &mut it.name);
+    for volume in &mut list.volumes {
+        let tasks = volume.copies.iter_mut().flat_map(|copy| &mut copy.tasks);
+        context.scope.shorten(tasks.chain(&mut volume.services));
+    }
     list.volumes
         .sort_by(|left, right| natural::compare(&left.name, &right.name));
     // With --quiet each name appears once, so that the output can be passed to other commands.

@@ -78,7 +78,25 @@ pub(crate) struct ReleaseArgs {
     volumes: Vec<String>,
 }
 
-pub(crate) async fn run(context: &Context, command: VolumeCommand) -> Result<(), Failure> {
+impl VolumeCommand {
+    fn volumes_mut(&mut self) -> Vec<&mut String> {
+        match self {
+            Self::Ls(_) => Vec::new(),
+            Self::Inspect(InspectArgs { volumes, .. })
+            | Self::Rm(RemoveArgs { volumes, .. })
+            | Self::Release(ReleaseArgs { volumes }) => volumes.iter_mut().collect(),
+            Self::Move(args) => vec![&mut args.volume],
+            Self::Bind(args) => vec![&mut args.volume],
+            Self::Backup(args) => vec![&mut args.name],
+            Self::Restore(args) => vec![&mut args.name],
+        }
+    }
+}
+
+pub(crate) async fn run(context: &Context, mut command: VolumeCommand) -> Result<(), Failure> {
+    for volume in command.volumes_mut() {
+        *volume = context.scope.own(volume)?;
+    }
     match command {
         VolumeCommand::Ls(args) => list::run(context, &args).await,
         VolumeCommand::Inspect(args) => inspect(context, &args).await,

@@ -25,7 +25,7 @@ const OUTAGE_MAX: Duration = Duration::from_secs(30);
 )]
 pub(crate) struct MoveArgs {
     /// Volume name
-    volume: String,
+    pub(super) volume: String,
     /// Destination node: an ID, a name, or "self" [default: the eligible node with the fewest
     /// volumes]
     node: Option<String>,

@@ -74,6 +74,7 @@ pub(super) fn is_ordinary_wait(reason: &str) -> bool {
     ]
     .iter()
     .any(|ordinary| reason.starts_with(ordinary))
+        && !reason.starts_with("waiting for tasks on node")
 }
 
 pub(super) fn has_failed(task: &TaskView) -> bool {
@@ -91,9 +92,10 @@ impl TaskView {
     }
 }
 
-/// Returns whether the task is waiting for a node, including the node that holds its volume.
+/// Returns whether the task is waiting for a node, including the node that holds its volume, or for
+/// its namespace's quota.
 pub(super) fn lacks_node(task: &TaskView) -> bool {
-    let reasons = ["no suitable node", "volume ", "its node is down"];
+    let reasons = ["no suitable node", "quota ", "volume ", "its node is down"];
     reasons.iter().any(|reason| task.error.starts_with(reason))
         && !task.error.contains(" is moving from ")
 }

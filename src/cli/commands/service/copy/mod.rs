@@ -38,6 +38,9 @@ const CHUNK_BYTES: usize = 1 << 18;
                   an existing directory; DIR/. copies only its contents."
 )]
 pub(crate) struct CopyArgs {
+    /// Container of the task to copy to or from [default: the main container]
+    #[arg(short, long, value_name = "NAME")]
+    container: Option<String>,
     /// Preserve numeric user and group IDs
     #[arg(short, long)]
     archive: bool,
@@ -75,22 +78,23 @@ impl Side {
 }
 
 pub(super) async fn run(context: &Context, args: CopyArgs) -> Result<(), Failure> {
+    let container = args.container.as_deref();
     match (Side::read(&args.source), Side::read(&args.destination)) {
         (Side::Container { task, path }, Side::Pipe) => {
-            let remote = locate::find(context, &task).await?;
+            let remote = locate::find(context, &task, container).await?;
             print(context, &remote, &path).await
         }
         (Side::Container { task, path }, Side::Local(to)) => {
-            let remote = locate::find(context, &task).await?;
+            let remote = locate::find(context, &task, container).await?;
             fetch(context, &args, &remote, path, &to).await
         }
         (Side::Pipe, Side::Container { task, path }) => {
-            let remote = locate::find(context, &task).await?;
+            let remote = locate::find(context, &task, container).await?;
             let tar = ReaderStream::with_capacity(tokio::io::stdin(), CHUNK_BYTES);
             put(context, &args, &remote, &path, tar).await
         }
         (Side::Local(from), Side::Container { task, path }) => {
-            let remote = locate::find(context, &task).await?;
+            let remote = locate::find(context, &task, container).await?;
             send(context, &args, &from, &remote, path).await
         }
         (Side::Container { .. }, Side::Container { .. }) => Err(Failure::usage(

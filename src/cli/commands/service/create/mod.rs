@@ -16,6 +16,7 @@ use swarmr_spec::service::{
 use swarmr_spec::{Mode, ServiceSpec};
 
 use super::flags::{CommonFlags, placement, reservations};
+use super::pod::PodFlags;
 use super::{image, merge, planning, references, routes};
 use crate::commands::route;
 use crate::commands::service::heading;
@@ -33,6 +34,12 @@ pub(super) const EXAMPLES: &str = "Examples:
 
   # Mount a named volume
   swarmr service create --name cache --mount type=volume,src=cache,dst=/data redis
+
+  # Send traffic only to ready tasks, and ship their logs with a sidecar
+  swarmr service create --name api --readiness-probe http=80/ready --scratch logs:/var/log/nginx --sidecar ship=fluentd --container-opt ship:scratch=logs:/logs,ro nginx
+
+  # Run three members with stable names and a volume each
+  swarmr service create --name db --replicas 3 --ordered --slot-volume data:/data --min-available 2 redis
 
   # Run one task on every worker
   swarmr service create --name probe --mode global --constraint node.role==worker nginx
@@ -69,6 +76,8 @@ pub(crate) struct CreateArgs {
     pub(super) progress: ProgressFlags,
     #[command(flatten)]
     pub(super) lists: Lists,
+    #[command(flatten)]
+    pub(super) pod: PodFlags,
     #[command(flatten)]
     pub(super) common: CommonFlags,
 }
@@ -151,8 +160,9 @@ pub(super) struct Lists {
 /// Builds the spec, with its image and references resolved. Also returns the context to send it with.
 pub(super) async fn prepare(
     context: &Context,
-    args: &CreateArgs,
+    args: &mut CreateArgs,
 ) -> Result<(Context, ServiceSpec), Failure> {
+    args.qualify(context).await?;
     let environment = |name: &str| std::env::var(name).ok();
     let mut spec = spec(args, &environment)?;
     let mut env = Vec::new();
@@ -161,6 +171,7 @@ pub(super) async fn prepare(
     }
     // Later entries win, so those of --env come last.
     spec.task_template.container_spec.env.splice(0..0, env);
+    args.pod.resolve(context, &args.common).await?;
     let context = args.common.logged_in(context, &spec).await?;
     if !args.common.no_resolve_image {
         image::pin(&context, &mut spec).await;
@@ -168,11 +179,16 @@ pub(super) async fn prepare(
     let container = &mut spec.task_template.container_spec;
     container.configs = references::configs(&context, &args.lists.config).await?;
     container.secrets = references::secrets(&context, &args.lists.secret).await?;
+    args.pod.apply(&mut spec, &environment)?;
+    if let Some(namespace) = context.scope.name() {
+        let resolved = args.lists.network.iter().map(|it| it.target.clone());
+        spec.qualify_references(namespace, &resolved.collect::<Vec<_>>());
+    }
     Ok((context, spec))
 }
 
-pub(super) async fn run(context: &Context, args: CreateArgs) -> Result<(), Failure> {
-    let (context, spec) = &prepare(context, &args).await?;
+pub(super) async fn run(context: &Context, mut args: CreateArgs) -> Result<(), Failure> {
+    let (context, spec) = &prepare(context, &mut args).await?;
     if args.dry_run {
         return planning::dry_run_create(context, spec).await;
     }
@@ -192,7 +208,7 @@ pub(super) async fn run(context: &Context, args: CreateArgs) -> Result<(), Failu
 }
 
 /// Builds the spec from the flags. `environment` looks up the client's environment variables.
-fn spec(
+pub(super) fn spec(
     args: &CreateArgs,
     environment: &dyn Fn(&str) -> Option<String>,
 ) -> Result<ServiceSpec, Failure> {
@@ -234,6 +250,21 @@ fn spec(
     let endpoint = spec.endpoint_spec.get_or_insert_default();
     endpoint.mode.get_or_insert(EndpointMode::Vip);
     Ok(spec)
+}
+
+impl CreateArgs {
+    /// Puts the service's name into the selected namespace, and resolves its networks there.
+    async fn qualify(&mut self, context: &Context) -> Result<(), Failure> {
+        // The daemon would generate a name without knowing which namespace is selected.
+        if context.scope.name().is_some() && self.name.is_none() {
+            self.name = Some(format!("service-{:08x}", rand::random::<u32>()));
+        }
+        if let Some(name) = &mut self.name {
+            *name = context.scope.own(name)?;
+        }
+        let networks = self.lists.network.iter_mut().map(|it| &mut it.target);
+        context.resolve_all("networks", networks).await
+    }
 }
 
 impl Lists {

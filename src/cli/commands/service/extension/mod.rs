@@ -4,7 +4,9 @@ mod autoscale;
 mod balance;
 mod connections;
 mod devices;
+mod disruption;
 mod host;
+mod ordered;
 mod placement;
 mod restart;
 mod rolling;
@@ -14,6 +16,7 @@ mod start;
 use clap::Args;
 use swarmr_spec::ServiceSpec;
 
+use crate::connect::scope::Scope;
 use crate::output::failure::Failure;
 
 #[derive(Debug, Clone, Default, Args)]
@@ -26,6 +29,10 @@ pub(super) struct ExtensionFlags {
     host: host::HostFlags,
     #[command(flatten)]
     placement: placement::PlacementFlags,
+    #[command(flatten)]
+    disruption: disruption::DisruptionFlags,
+    #[command(flatten)]
+    ordered: ordered::OrderedFlags,
     #[command(flatten)]
     restart: restart::RestartFlags,
     #[command(flatten)]
@@ -41,6 +48,14 @@ pub(super) struct ExtensionFlags {
 }
 
 impl ExtensionFlags {
+    /// Qualifies the names of the services that the flags refer to.
+    pub(super) fn qualify(&mut self, scope: &Scope) {
+        let dependencies = self.start.depends_on.iter_mut();
+        for dependency in dependencies.flat_map(|it| &mut it.0) {
+            dependency.service = scope.qualify(&dependency.service);
+        }
+    }
+
     /// Applies the given flags to `spec`.
     pub(super) fn apply(&self, spec: &mut ServiceSpec) -> Result<(), Failure> {
         self.devices.apply(spec);
@@ -51,6 +66,8 @@ impl ExtensionFlags {
         self.start.apply(spec);
         self.balance.apply(spec);
         self.connections.apply(spec);
+        self.disruption.apply(spec)?;
+        self.ordered.apply(spec)?;
         self.autoscale.apply(spec)?;
         self.schedule.apply(spec)
     }

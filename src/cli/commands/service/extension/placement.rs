@@ -6,7 +6,7 @@ use swarmr_spec::extension::{AffinityRule, ReplaceAfter, Strategy};
 use swarmr_spec::parse::{self, ParseError};
 
 use crate::commands::service::heading;
-use crate::commands::values;
+use crate::commands::values::{self, Clearable, or_none};
 
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = heading::PLACEMENT)]
@@ -21,17 +21,17 @@ pub(super) struct PlacementFlags {
     #[arg(
         long,
         value_name = "LABEL=VALUE[,topology=KEY][,preferred]",
-        value_parser = rule
+        value_parser = or_none(parse::affinity)
     )]
-    affinity: Vec<Given>,
+    affinity: Vec<Clearable<AffinityRule>>,
     /// Keep tasks off the nodes of the services that have this label, which may include this
     /// service; same syntax as --affinity
     #[arg(
         long,
         value_name = "LABEL=VALUE[,topology=KEY][,preferred]",
-        value_parser = rule
+        value_parser = or_none(parse::affinity)
     )]
-    anti_affinity: Vec<Given>,
+    anti_affinity: Vec<Clearable<AffinityRule>>,
     /// How long a node may be unreachable before this service's tasks on it are replaced [default:
     /// 15s with one replica or a local volume, otherwise as soon as the node is down]
     #[arg(long, value_name = "DURATION|never|default", value_parser = replace_after)]
@@ -47,27 +47,6 @@ fn replace_after(text: &str) -> Result<Replacement, ParseError> {
     setting.transpose().map(Replacement)
 }
 
-#[derive(Debug, Clone)]
-enum Given {
-    None,
-    Rule(AffinityRule),
-}
-
-fn rule(text: &str) -> Result<Given, ParseError> {
-    if text == "none" {
-        return Ok(Given::None);
-    }
-    parse::affinity(text).map(Given::Rule)
-}
-
-fn rules(given: &[Given]) -> Vec<AffinityRule> {
-    let rules = given.iter().filter_map(|given| match given {
-        Given::None => None,
-        Given::Rule(rule) => Some(rule.clone()),
-    });
-    rules.collect()
-}
-
 impl PlacementFlags {
     /// Applies the given flags to `spec`.
     pub(super) fn apply(&self, spec: &mut ServiceSpec) {
@@ -78,10 +57,11 @@ impl PlacementFlags {
             spec.swarmr.get_or_insert_default().replace_after = setting;
         }
         if !self.affinity.is_empty() {
-            spec.swarmr.get_or_insert_default().affinities = rules(&self.affinity);
+            spec.swarmr.get_or_insert_default().affinities = Clearable::all(&self.affinity);
         }
         if !self.anti_affinity.is_empty() {
-            spec.swarmr.get_or_insert_default().anti_affinities = rules(&self.anti_affinity);
+            spec.swarmr.get_or_insert_default().anti_affinities =
+                Clearable::all(&self.anti_affinity);
         }
     }
 }

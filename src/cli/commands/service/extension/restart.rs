@@ -18,19 +18,25 @@ pub(super) struct RestartFlags {
     /// Reset the restart delay after a task has run for this long [default: 10m]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     restart_reset: Option<Nanos>,
+    /// Restart a container that has exited within its task, which keeps its node, address and scratch
+    /// volumes
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    restart_in_place: Option<bool>,
 }
 
 impl RestartFlags {
     pub(super) fn apply(&self, spec: &mut ServiceSpec) {
         let is_set = self.restart_max_delay.is_some()
             || self.restart_backoff.is_some()
-            || self.restart_reset.is_some();
+            || self.restart_reset.is_some()
+            || self.restart_in_place.is_some();
         if is_set {
             let extension = spec.swarmr.get_or_insert_default();
             let restart = extension.restart.get_or_insert_default();
             restart.max_delay = self.restart_max_delay.or(restart.max_delay);
             restart.backoff = self.restart_backoff.or(restart.backoff);
             restart.reset = self.restart_reset.or(restart.reset);
+            restart.in_place = self.restart_in_place.unwrap_or(restart.in_place);
         }
     }
 }

@@ -1,11 +1,11 @@
 //! Update and rollback flags that Docker does not have.
 
 use clap::Args;
-use swarmr_spec::extension::{RollingExtension, Step, StepUnit};
+use swarmr_spec::extension::{Amount, Extension, RollingExtension, Step, StepUnit};
 use swarmr_spec::{Nanos, ServiceSpec, parse};
 
 use crate::commands::service::heading;
-use crate::commands::values;
+use crate::commands::values::{self, Clearable};
 
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = heading::UPDATES)]
@@ -17,6 +17,26 @@ pub(super) struct RollingFlags {
     /// Like --update-progress-deadline, for a rollback [default: 10m]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     rollback_progress_deadline: Option<Nanos>,
+    /// Tasks that an update may start above the number of replicas, such as 1 or 25% (rounded up);
+    /// "none" removes the setting
+    #[arg(long, value_name = "COUNT|PERCENT")]
+    update_max_surge: Option<Clearable<Amount>>,
+    /// Replicas that may be unavailable during an update, such as 1 or 25% (rounded down); "none"
+    /// removes the setting
+    #[arg(long, value_name = "COUNT|PERCENT")]
+    update_max_unavailable: Option<Clearable<Amount>>,
+    /// Stop all old tasks before an update starts any new one
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    update_recreate: Option<bool>,
+    /// Like --update-max-surge, for a rollback
+    #[arg(long, value_name = "COUNT|PERCENT")]
+    rollback_max_surge: Option<Clearable<Amount>>,
+    /// Like --update-max-unavailable, for a rollback
+    #[arg(long, value_name = "COUNT|PERCENT")]
+    rollback_max_unavailable: Option<Clearable<Amount>>,
+    /// Like --update-recreate, for a rollback
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    rollback_recreate: Option<bool>,
     /// Update in steps, each a percentage or a number of tasks; 10%,50%:5m,100% waits at 10% for
     /// "swarmr service promote", and at 50% for 5 minutes; "none" removes the steps
     #[arg(long, value_name = "STEP,…", value_parser = steps)]
@@ -61,8 +81,33 @@ fn error_rate(text: &str) -> Result<ErrorRate, parse::ParseError> {
     }
 }
 
+/// Applies the surge, unavailability and recreate flags of updates or of rollbacks.
+fn apply_pace(
+    spec: &mut ServiceSpec,
+    setting: fn(&mut Extension) -> &mut Option<RollingExtension>,
+    [surge, unavailable]: [Option<&Clearable<Amount>>; 2],
+    recreate: Option<bool>,
+) {
+    if surge.is_some() || unavailable.is_some() || recreate.is_some() {
+        let rolling = setting(spec.swarmr.get_or_insert_default()).get_or_insert_default();
+        Clearable::apply(surge, &mut rolling.max_surge);
+        Clearable::apply(unavailable, &mut rolling.max_unavailable);
+        rolling.recreate = recreate.unwrap_or(rolling.recreate);
+    }
+}
+
 impl RollingFlags {
     pub(super) fn apply(&self, spec: &mut ServiceSpec) {
+        let amounts = [
+            self.update_max_surge.as_ref(),
+            self.update_max_unavailable.as_ref(),
+        ];
+        apply_pace(spec, |it| &mut it.update, amounts, self.update_recreate);
+        let amounts = [
+            self.rollback_max_surge.as_ref(),
+            self.rollback_max_unavailable.as_ref(),
+        ];
+        apply_pace(spec, |it| &mut it.rollback, amounts, self.rollback_recreate);
         let has_update_flags = self.update_progress_deadline.is_some()
             || self.update_steps.is_some()
             || self.update_step_delay.is_some()

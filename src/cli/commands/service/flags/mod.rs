@@ -8,7 +8,7 @@ use swarmr_spec::service::{EndpointMode, LogDriver, Placement, ResourceRequireme
 use swarmr_spec::{Mode, ServiceSpec, parse};
 
 use self::policies::PolicyFlags;
-use self::process::ProcessFlags;
+pub(super) use self::process::ProcessFlags;
 use super::extension::ExtensionFlags;
 use super::health::HealthFlags;
 use crate::commands::service::heading;
@@ -61,7 +61,7 @@ pub(super) struct CommonFlags {
 
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = heading::RESOURCES)]
-struct ResourceFlags {
+pub(super) struct ResourceFlags {
     /// Maximum number of CPUs that each task may use, such as 0.5
     #[arg(long, value_name = "CPUS", value_parser = parse::cpus)]
     limit_cpu: Option<i64>,
@@ -184,7 +184,7 @@ fn requirements(spec: &mut ServiceSpec) -> &mut ResourceRequirements {
 }
 
 impl ResourceFlags {
-    fn apply(&self, spec: &mut ServiceSpec) {
+    pub(super) fn apply(&self, spec: &mut ServiceSpec) {
         if self.limit_cpu.is_some() || self.limit_memory.is_some() || self.limit_pids.is_some() {
             let limits = requirements(spec).limits.get_or_insert_default();
             set(&mut limits.nano_cpus, self.limit_cpu);

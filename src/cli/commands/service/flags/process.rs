@@ -9,7 +9,7 @@ use crate::commands::service::heading;
 
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = heading::CONTAINER)]
-pub(super) struct ProcessFlags {
+pub(in crate::commands::service) struct ProcessFlags {
     /// Container hostname
     #[arg(long, value_name = "NAME")]
     hostname: Option<String>,
@@ -50,7 +50,7 @@ pub(super) struct ProcessFlags {
 }
 
 impl ProcessFlags {
-    pub(super) fn apply(&self, spec: &mut ServiceSpec) {
+    pub(in crate::commands::service) fn apply(&self, spec: &mut ServiceSpec) {
         let container = &mut spec.task_template.container_spec;
         set(&mut container.hostname, self.hostname.clone());
         set(

@@ -1,5 +1,6 @@
 //! `swarmr service inspect --pretty`.
 
+mod pod;
 mod task;
 
 use swarmr_api_types::format::age;
@@ -13,6 +14,7 @@ use swarmr_spec::{Mode, Schedule, Timestamp};
 use super::runs;
 use crate::output::format::ListOptions;
 use crate::output::{SafeText, safe_writeln, word};
+pub(crate) use task::write_amounts;
 use task::{write_container, write_healthcheck, write_placement, write_resources};
 
 pub(super) fn service(service: &Service, networks: &[Network], now: Timestamp) -> SafeText {
@@ -54,11 +56,16 @@ fn write_service(text: &mut SafeText, service: &Service, networks: &[Network], n
         write_update_status(text, update, now);
     }
     write_placement(text, &spec.task_template.placement());
+    pod::write_scheduling(text, spec);
     if let Some(config) = &spec.update_config {
         write_update_config(text, "Update", "Update order:     ", config);
     }
     if let Some(config) = &spec.rollback_config {
         write_update_config(text, "Rollback", "Rollback order:   ", config);
+    }
+    if let Some(extension) = &spec.swarmr {
+        pod::write_pace(text, "Update", extension.update.as_ref());
+        pod::write_pace(text, "Rollback", extension.rollback.as_ref());
     }
     write_container(text, &spec.task_template.container_spec);
     write_resources(text, service);
@@ -94,6 +101,7 @@ fn write_service(text: &mut SafeText, service: &Service, networks: &[Network], n
     if let Some(healthcheck) = &spec.task_template.container_spec.healthcheck {
         write_healthcheck(text, healthcheck);
     }
+    pod::write_pod(text, spec);
     safe_writeln!(text, "");
 }
 

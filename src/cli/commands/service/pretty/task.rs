@@ -4,7 +4,7 @@
 use swarmr_api_types::Service;
 use swarmr_api_types::format::age;
 use swarmr_spec::container::{ContainerSpec, Healthcheck};
-use swarmr_spec::service::{Placement, Resources};
+use swarmr_spec::service::{Placement, ResourceRequirements, Resources};
 
 use crate::commands::service::references::{mounted_at, name_of};
 use crate::output::{SafeText, safe_writeln, size};
@@ -66,6 +66,9 @@ pub(super) fn write_container(text: &mut SafeText, container: &ContainerSpec) {
         for mount in &container.mounts {
             safe_writeln!(text, " Target:\t{}", mount.target);
             safe_writeln!(text, "  Source:\t{}", mount.source);
+            if let Some(path) = mount.sub_path() {
+                safe_writeln!(text, "  Subpath:\t{}", path);
+            }
             safe_writeln!(text, "  ReadOnly:\t{}", mount.read_only);
             safe_writeln!(
                 text,
@@ -100,7 +103,11 @@ pub(super) fn write_resources(text: &mut SafeText, service: &Service) {
             }
         }
     }
-    let Some(resources) = &template.resources else {
+    write_requirements(text, template.resources.as_ref());
+}
+
+pub(super) fn write_requirements(text: &mut SafeText, resources: Option<&ResourceRequirements>) {
+    let Some(resources) = resources else {
         return;
     };
     safe_writeln!(text, "Resources:");
@@ -108,7 +115,7 @@ pub(super) fn write_resources(text: &mut SafeText, service: &Service) {
     write_amounts(text, "Limits", resources.limits.as_ref());
 }
 
-fn write_amounts(text: &mut SafeText, name: &str, amounts: Option<&Resources>) {
+pub(crate) fn write_amounts(text: &mut SafeText, name: &str, amounts: Option<&Resources>) {
     let Some(amounts) = amounts.filter(|amounts| **amounts != Resources::default()) else {
         return;
     };

@@ -24,7 +24,7 @@ pub(super) use self::files::remove_unused_configs;
 pub(crate) use self::options::RunArgs;
 use super::{action, create, flags, references};
 use crate::connect::context::{Context, filters};
-use crate::output::failure::Failure;
+use crate::output::failure::{Exit, Failure};
 use crate::progress::{self, Operation, ProgressFlags};
 
 /// The default limit for the tasks to run. It includes pulling the image.
@@ -42,15 +42,22 @@ pub(crate) async fn run(context: &Context, mut args: RunArgs) -> Result<(), Fail
         Some(name) => name.clone(),
         None => name::of_image(&image)?,
     };
+    let name = context.scope.own(&name)?;
     let existing = find(context, &name).await?;
     if let Some(existing) = &existing {
         name::check_replaceable(&existing.spec, &image, given_name.is_some())?;
     }
-    let swarm: Swarm = context.get(&["swarm"], &[]).await?;
+    let swarm: Swarm = match context.get(&["swarm"], &[]).await {
+        // A client of a namespace sees the routing settings only here.
+        Err(denied) if denied.exit == Exit::Denied => {
+            context.swarm_info().await?.cluster.ok_or(denied)?
+        }
+        swarm => swarm?,
+    };
     let routing = swarm.spec.routing();
     let needs_this_node = resolve_paths(context, &mut args.volume)?;
     translate(&mut args, &name, routing)?;
-    let (context, mut spec) = create::prepare(context, &args.service).await?;
+    let (context, mut spec) = create::prepare(context, &mut args.service).await?;
     let context = &context;
     complete(context, &mut spec, needs_this_node).await?;
     let urls: Vec<String> = spec.routes().iter().map(|it| routing.url(it)).collect();

@@ -1,21 +1,16 @@
 //! Requests a route's URL from one node, without resolving the URL's host.
 
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::header::{HOST, USER_AGENT};
 use hyper::http::response::Parts;
 use hyper::{Request, Uri};
 use hyper_util::rt::TokioIo;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
+use swarmr_io::unverified_tls;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
 use tokio_util::task::AbortOnDropHandle;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -37,9 +32,11 @@ pub(super) async fn request(addresses: &[String], url: &str) -> Result<(), Strin
     let (url, port) = parse(url)?;
     let is_tls = url.scheme_str() == Some("https");
     let stream = connect(addresses, port).await?;
+    let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
     let exchange = async {
         match is_tls {
-            true => get(secure(stream, &url).await?, &url).await,
+            // This host may not trust a private CA that the route's clients do.
+            true => get(unverified_tls::connect(stream, host).await?, &url).await,
             false => get(stream, &url).await,
         }
     };
@@ -98,67 +95,10 @@ where
     Ok(response.map_err(io::Error::other)?.into_parts().0)
 }
 
-async fn secure(
-    stream: TcpStream,
-    url: &Uri,
-) -> io::Result<tokio_rustls::client::TlsStream<TcpStream>> {
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let verifier = AnyIssuer(provider.signature_verification_algorithms);
-    let config = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .map_err(io::Error::other)?
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(verifier))
-        .with_no_client_auth();
-    let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
-    let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-    TlsConnector::from(Arc::new(config))
-        .connect(name, stream)
-        .await
-}
-
-/// Accepts any certificate, because this host may not trust a private CA that the route's clients
-/// do. The request carries nothing secret, and only the response's status is used.
-#[derive(Debug)]
-struct AnyIssuer(WebPkiSupportedAlgorithms);
-
-impl ServerCertVerifier for AnyIssuer {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signature, &self.0)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signature, &self.0)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_schemes()
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use rustls::ServerConfig;
     use rustls::pki_types::PrivatePkcs8KeyDer;
     use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};

@@ -8,11 +8,13 @@ use swarmr_spec::parse::{self, FileReference};
 use super::Resolved;
 use crate::commands::service::heading;
 use crate::commands::service::{create, merge, references};
+use crate::connect::context::Context;
+use crate::connect::scope::Scope;
 use crate::output::failure::Failure;
 
-#[derive(Debug, Default, PartialEq, Args)]
+#[derive(Debug, Clone, Default, PartialEq, Args)]
 #[command(next_help_heading = heading::CONTAINER)]
-pub(super) struct ContainerLists {
+pub(in crate::commands::service) struct ContainerLists {
     /// Add an entry to /etc/hosts
     #[arg(long, value_name = "NAME:ADDRESS", value_parser = parse::host, help_heading = heading::NETWORKING)]
     host_add: Vec<String>,
@@ -119,7 +121,34 @@ fn set_pin(mounts: &mut [Mount], volume: &str, pin: bool) -> Result<(), Failure>
 }
 
 impl ContainerLists {
-    pub(super) fn apply(
+    /// Qualifies the names of volumes, and of the secrets and configs to remove.
+    pub(in crate::commands::service) fn qualify(&mut self, scope: &Scope) {
+        scope.qualify_in(&mut self.mount_add, |spec| {
+            &mut spec.task_template.container_spec.mounts
+        });
+        let volumes = self.volume_pin.iter_mut().map(|(volume, _)| volume);
+        let volumes = volumes.filter(|volume| !volume.starts_with('/'));
+        for name in volumes
+            .chain(&mut self.secret_rm)
+            .chain(&mut self.config_rm)
+        {
+            *name = scope.qualify(name);
+        }
+    }
+
+    /// Looks up the secrets and configs to add.
+    pub(in crate::commands::service) async fn resolve(
+        &self,
+        context: &Context,
+    ) -> Result<Resolved, Failure> {
+        Ok(Resolved {
+            configs: references::configs(context, &self.config_add).await?,
+            secrets: references::secrets(context, &self.secret_add).await?,
+            ..Resolved::default()
+        })
+    }
+
+    pub(in crate::commands::service) fn apply(
         &self,
         container: &mut ContainerSpec,
         resolved: &Resolved,

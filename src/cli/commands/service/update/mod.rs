@@ -12,11 +12,13 @@ use swarmr_spec::ServiceSpec;
 use swarmr_spec::service::{NetworkAttachmentConfig, Platform};
 
 use super::flags::{CommonFlags, Words, words};
+use super::pod::{self, PodFlags, PodRemovals};
 use super::{action, image, planning, references, routes};
 use crate::commands::route;
 use crate::connect::context::Context;
 use crate::output::failure::Failure;
 use crate::progress::{self, Operation, ProgressFlags};
+pub(super) use container::ContainerLists;
 use lists::Lists;
 
 /// Maximum attempts at an update that conflicts with concurrent updates.
@@ -38,13 +40,17 @@ Examples:
   # Serve port 8080 at https://shop.example.com
   swarmr service update --route-add shop.example.com=8080 web
 
+  # Replace a sidecar's image, and remove the readiness probe
+  swarmr service update --container-opt logs:image=fluentd:v1.17 --readiness-probe none web
+
   # Preview a change without applying it
   swarmr service update --limit-memory 512m --dry-run web";
 
 #[derive(Debug, Args)]
+#[command(mut_args(pod::with_add_suffix))]
 pub(crate) struct UpdateArgs {
     /// Service ID or name
-    service: String,
+    pub(super) service: String,
     /// New image for the service
     #[arg(long)]
     image: Option<String>,
@@ -68,13 +74,17 @@ pub(crate) struct UpdateArgs {
     #[command(flatten)]
     lists: Lists,
     #[command(flatten)]
+    pod: PodFlags,
+    #[command(flatten)]
+    pod_removals: PodRemovals,
+    #[command(flatten)]
     common: CommonFlags,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct RollbackArgs {
     /// Service ID or name
-    service: String,
+    pub(super) service: String,
     /// Revision to roll back to; "service history" lists them
     #[arg(long, value_name = "REVISION")]
     to_revision: Option<u64>,
@@ -83,22 +93,22 @@ pub(crate) struct RollbackArgs {
 }
 
 /// The objects that flags refer to by name, resolved to IDs.
-#[derive(Debug, Default)]
-struct Resolved {
+#[derive(Debug, Clone, Default)]
+pub(super) struct Resolved {
     configs: Vec<Value>,
     secrets: Vec<Value>,
     networks: Vec<NetworkAttachmentConfig>,
     networks_to_remove: Vec<String>,
 }
 
-pub(super) async fn run(context: &Context, args: UpdateArgs) -> Result<(), Failure> {
+pub(super) async fn run(context: &Context, mut args: UpdateArgs) -> Result<(), Failure> {
     if args.dry_run {
         return plan(context, args).await;
     }
     if args.rollback {
         return roll_back_by_update(context, &args).await;
     }
-    let resolved = resolve(context, &args).await?;
+    let resolved = resolve(context, &mut args).await?;
     let (context, args) = &prepare(context, args).await?;
     let before = write(context, &args.service, args.query(), |spec| {
         args.apply(spec, &resolved, &|name| std::env::var(name).ok())
@@ -142,11 +152,11 @@ async fn prepare(
 }
 
 /// Runs `service plan`, which shows what `service update` would do with the same flags.
-pub(super) async fn plan(context: &Context, args: UpdateArgs) -> Result<(), Failure> {
+pub(super) async fn plan(context: &Context, mut args: UpdateArgs) -> Result<(), Failure> {
     if args.rollback {
         check_rollback_options(&args)?;
     }
-    let resolved = resolve(context, &args).await?;
+    let resolved = resolve(context, &mut args).await?;
     let (context, args) = &prepare(context, args).await?;
     let service: Service = context.get(&["services", &args.service], &[]).await?;
     let mut spec = ServiceSpec::clone(&service.spec);
@@ -159,13 +169,20 @@ pub(super) async fn plan(context: &Context, args: UpdateArgs) -> Result<(), Fail
     planning::dry_run_update(context, &service.id.to_string(), &spec, query).await
 }
 
-async fn resolve(context: &Context, args: &UpdateArgs) -> Result<Resolved, Failure> {
-    let container = &args.lists.container;
+/// Qualifies the names in the flags, and looks up the objects. The references that the spec already
+/// has stay as they are, because an admin may have pointed them at another namespace.
+async fn resolve(context: &Context, args: &mut UpdateArgs) -> Result<Resolved, Failure> {
+    let scope = &context.scope;
+    args.common.extension.qualify(scope);
+    args.lists.container.qualify(scope);
+    scope.qualify_in(&mut args.lists.route_add, |spec| {
+        &mut spec.swarmr.get_or_insert_default().routes
+    });
+    args.pod.resolve(context, &args.common).await?;
     Ok(Resolved {
-        configs: references::configs(context, &container.config_add).await?,
-        secrets: references::secrets(context, &container.secret_add).await?,
         networks: references::with_ids(context, &args.lists.network_add).await?,
         networks_to_remove: references::network_ids(context, &args.lists.network_rm).await?,
+        ..args.lists.container.resolve(context).await?
     })
 }
 
@@ -192,7 +209,9 @@ fn check_rollback_options(args: &UpdateArgs) -> Result<(), Failure> {
     let probe = ServiceSpec::default();
     let mut changed = probe.clone();
     // Removals and references do not change an empty spec, so their flags are checked instead.
-    let has_lists = args.lists != Lists::default();
+    let has_lists = args.lists != Lists::default()
+        || args.pod != PodFlags::default()
+        || args.pod_removals != PodRemovals::default();
     if !has_lists {
         args.apply(&mut changed, &Resolved::default(), &|_| None)?;
     }
@@ -259,13 +278,14 @@ impl UpdateArgs {
         }
     }
 
-    fn apply(
+    pub(super) fn apply(
         &self,
         spec: &mut ServiceSpec,
         resolved: &Resolved,
         environment: &dyn Fn(&str) -> Option<String>,
     ) -> Result<(), Failure> {
         self.common.apply(spec)?;
+        self.pod_removals.apply(spec)?;
         if let Some(image) = &self.image {
             image.clone_into(&mut spec.task_template.container_spec.image);
         }
@@ -282,7 +302,10 @@ impl UpdateArgs {
         self.lists.apply(spec, resolved);
         routes::merge(spec, &self.lists.route_rm, &self.lists.route_add)?;
         let container = &mut spec.task_template.container_spec;
-        self.lists.container.apply(container, resolved, environment)
+        self.lists
+            .container
+            .apply(container, resolved, environment)?;
+        self.pod.apply(spec, environment)
     }
 }
 

@@ -1,0 +1,240 @@
+//! The subcommands that namespaces, selector services and network policies have in common.
+
+use clap::Args;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use swarmr_api_types::format::natural;
+use swarmr_api_types::route::object::ObjectKind;
+use swarmr_api_types::{Created, Meta};
+use swarmr_client::target;
+use swarmr_spec::parse;
+use swarmr_spec::service::Labels;
+
+use crate::connect::context::{Context, ListArgs};
+use crate::connect::scope::Scope;
+use crate::output::data::Data;
+use crate::output::failure::{Exit, Failure};
+use crate::output::format::{self, Columns};
+use crate::output::{SafeText, go_types, safe_writeln};
+
+/// Maximum attempts at an update that conflicts with concurrent updates.
+const ATTEMPTS: usize = 8;
+
+/// An object that the API addresses by its name.
+pub(super) trait Object: DeserializeOwned {
+    type Spec: Serialize + Sync;
+    const KIND: ObjectKind;
+    const COLUMNS: Columns;
+
+    fn name(&self) -> &str;
+    fn labels(&self) -> &Labels;
+    fn into_parts(self) -> (Meta, Self::Spec);
+    fn row(&self, scope: &Scope) -> Data;
+    /// Writes what `inspect --pretty` shows after the name and the labels.
+    fn describe(&self, text: &mut SafeText);
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct InspectArgs {
+    /// Names of the objects
+    #[arg(value_name = "NAME", required = true)]
+    names: Vec<String>,
+    /// Output format: json, or a Go template
+    #[arg(short, long, value_name = "FORMAT", conflicts_with = "pretty")]
+    format: Option<String>,
+    /// Print in a human-readable format
+    #[arg(long)]
+    pretty: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RemoveArgs {
+    /// Names of the objects
+    #[arg(value_name = "NAME", required = true)]
+    names: Vec<String>,
+}
+
+/// The labels of a new object.
+#[derive(Debug, Args)]
+pub(super) struct NewLabels {
+    /// Set a label
+    #[arg(short, long, value_name = "KEY[=VALUE]", value_parser = parse::key_value)]
+    label: Vec<(String, String)>,
+}
+
+impl NewLabels {
+    pub(super) fn labels(&self) -> Labels {
+        self.label.iter().cloned().collect()
+    }
+}
+
+/// The changes to the labels of an existing object.
+#[derive(Debug, Args)]
+pub(super) struct LabelChanges {
+    /// Add or update a label
+    #[arg(long, alias = "label", value_name = "KEY[=VALUE]", value_parser = parse::key_value)]
+    label_add: Vec<(String, String)>,
+    /// Remove a label
+    #[arg(long, value_name = "KEY")]
+    label_rm: Vec<String>,
+}
+
+impl LabelChanges {
+    pub(super) fn apply(&self, labels: &mut Labels) -> Result<(), Failure> {
+        for key in &self.label_rm {
+            labels.remove(key).ok_or_else(|| not_set("label", key))?;
+        }
+        labels.extend(self.label_add.iter().cloned());
+        Ok(())
+    }
+}
+
+/// Returns the error for a `--FLAG-rm` whose value matches nothing.
+pub(super) fn not_set(flag: &str, value: &str) -> Failure {
+    Failure::new(
+        Exit::NotFound,
+        format!("--{flag}-rm {value}: there is no such entry"),
+    )
+}
+
+/// Removes the items that a `--FLAG-rm` value matches, of which there must be one.
+pub(super) fn remove_matching<T>(
+    items: &mut Vec<T>,
+    flag: &str,
+    value: &str,
+    matches: impl Fn(&T) -> bool,
+) -> Result<(), Failure> {
+    let before = items.len();
+    items.retain(|item| !matches(item));
+    match items.len() < before {
+        true => Ok(()),
+        false => Err(not_set(flag, value)),
+    }
+}
+
+/// Removes the names in `remove`, then appends those in `add` that are missing.
+pub(super) fn merge_names(
+    names: &mut Vec<String>,
+    flag: &str,
+    remove: &[String],
+    add: &[String],
+) -> Result<(), Failure> {
+    for name in remove {
+        remove_matching(names, flag, name, |it| it == name)?;
+    }
+    for name in add {
+        if !names.contains(name) {
+            names.push(name.clone());
+        }
+    }
+    Ok(())
+}
+
+/// Formats the LABELS column.
+pub(super) fn label_list(labels: &Labels) -> Data {
+    let pairs = labels.iter().map(|(key, value)| format!("{key}={value}"));
+    pairs.collect::<Vec<_>>().join(",").into()
+}
+
+fn path<'a, T: Object>(rest: &[&'a str]) -> Vec<&'a str> {
+    [&["swarmr", "v1", T::KIND.path()][..], rest].concat()
+}
+
+fn report(context: &Context, written: &Created) -> Result<(), Failure> {
+    for warning in &written.warnings {
+        context.say(&format!("warning: {warning}"));
+    }
+    context.print(&format!("{}\n", written.id))
+}
+
+pub(super) async fn create<T: Object>(context: &Context, spec: &T::Spec) -> Result<(), Failure> {
+    let target = target(&path::<T>(&["create"]), &[]);
+    report(context, &context.client.post(&target, spec).await?)
+}
+
+/// Reads an object, applies `change` to its spec and writes it back, retrying on version conflicts.
+pub(super) async fn update<T: Object>(
+    context: &Context,
+    name: &str,
+    change: impl Fn(&mut T::Spec) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let name = context.scope.own(name)?;
+    let mut attempt = 1;
+    loop {
+        let object: T = context.get(&path::<T>(&[&name]), &[]).await?;
+        let (meta, mut spec) = object.into_parts();
+        change(&mut spec).map_err(|it| it.about(&format!("{} {name}", T::KIND.noun())))?;
+        let version = meta.version.index.to_string();
+        let target = target(&path::<T>(&[&name, "update"]), &[("version", &version)]);
+        match context.client.post(&target, &spec).await {
+            Ok(written) => return report(context, &written),
+            Err(error) if error.is_stale() && attempt < ATTEMPTS => attempt += 1,
+            Err(error) => return Err(error.into()),
+        }
+    }
+}
+
+pub(super) async fn list<T: Object>(context: &Context, args: &ListArgs) -> Result<(), Failure> {
+    let mut objects: Vec<T> = context.list(&path::<T>(&[]), &args.filters).await?;
+    objects.retain(|object| context.scope.contains(object.name()));
+    objects.sort_by(|left, right| natural::compare(left.name(), right.name()));
+    let rows: Vec<Data> = objects.iter().map(|it| it.row(&context.scope)).collect();
+    context.print(&format::list(T::COLUMNS, &rows, args.wanted())?)
+}
+
+pub(super) async fn inspect<T: Object>(
+    context: &Context,
+    args: &InspectArgs,
+) -> Result<(), Failure> {
+    if args.pretty || args.format.as_deref() == Some("pretty") {
+        let (objects, failures) = get_each::<T, T>(context, &args.names).await?;
+        context.print(&SafeText::join(objects.iter().map(pretty), "\n"))?;
+        return Failure::join(failures);
+    }
+    let (objects, failures) = get_each::<T, Data>(context, &args.names).await?;
+    context.print_inspected(&objects, go_types::ANY, failures, args.format.as_deref())
+}
+
+async fn get_each<T: Object, Decoded: DeserializeOwned>(
+    context: &Context,
+    names: &[String],
+) -> Result<(Vec<Decoded>, Vec<Failure>), Failure> {
+    let (mut found, mut failures) = (Vec::new(), Vec::new());
+    for name in names {
+        let name = context.scope.own(name)?;
+        match context.get(&path::<T>(&[&name]), &[]).await {
+            Ok(object) => found.push(object),
+            Err(failure) => failures.push(failure),
+        }
+    }
+    Ok((found, failures))
+}
+
+fn pretty<T: Object>(object: &T) -> SafeText {
+    SafeText::build(|text| {
+        safe_writeln!(text, "Name:\t\t{}", object.name());
+        if !object.labels().is_empty() {
+            safe_writeln!(text, "Labels:");
+            for (key, value) in object.labels() {
+                safe_writeln!(text, " {}={}", key, value);
+            }
+        }
+        object.describe(text);
+    })
+}
+
+pub(super) async fn remove<T: Object>(context: &Context, args: &RemoveArgs) -> Result<(), Failure> {
+    let mut failures = Vec::new();
+    for name in &args.names {
+        let name = context.scope.own(name)?;
+        match context
+            .client
+            .delete(&target(&path::<T>(&[&name]), &[]))
+            .await
+        {
+            Ok(()) => context.print(&format!("{name}\n"))?,
+            Err(error) => failures.push(error.into()),
+        }
+    }
+    Failure::join(failures)
+}
