@@ -74,7 +74,7 @@ pub struct DryRun {
 pub struct Step {
     /// Time since the change, assuming that every container starts and stops within a second.
     pub after: Nanos,
-    /// `stop`, `make`, `place`, `run`, `wait` or `rollout`.
+    /// `stop`, `make`, `place`, `run`, `wait`, `rollout`, or `preempt` with the victim in `Message`.
     pub action: String,
     pub task: String,
     pub image: String,

@@ -11,8 +11,8 @@ use swarmr_state::{Job, State, Task};
 use crate::nodes::capacity::CapacityTracker;
 use crate::reconcile;
 use crate::reconcile::reconciler::ServiceReconciler;
-use crate::reconcile::restart;
 use crate::reconcile::rollout::update;
+use crate::reconcile::{ordered, restart};
 
 /// The reason why a service will start no further task, although fewer are running than a client
 /// would wait for.
@@ -34,7 +34,10 @@ pub fn current_tasks(state: &State, service: ServiceId, now: Timestamp) -> BTree
     };
     let is_current = |task: &Task| match (&reconciler.service.job, task.slot.run()) {
         (Some(job), Some(run)) => run == job.iteration,
-        _ => reconciler.is_clean(task) && expects_task(&reconciler, task.slot),
+        _ => {
+            (reconciler.is_clean(task) || ordered::is_partitioned(&reconciler, task.slot))
+                && expects_task(&reconciler, task.slot)
+        }
     };
     let tasks = reconciler.tasks().filter(|task| is_current(task));
     tasks.map(|task| task.id).collect()

@@ -26,18 +26,21 @@ pub use convergence::{Settled, current_tasks, settled};
 pub use error_rate::{RequestCounts, check_error_rate, error_rate_limit};
 pub use explain::dry_run::{DryRun, Step, dry_run};
 pub use explain::filter_failures::{FilterFailure, Verdict};
+pub use explain::fixes::Fix;
 pub use explain::report::{Explanation, WaitingTasks, explain};
-pub use explain::suggestions::{Fix, Suggestion};
+pub use explain::suggestions::Suggestion;
 pub use reconcile::wait::{Stage, Wait};
 pub use work_queue::{Plan, WorkQueue};
+
+use std::ops::ControlFlow::{self, Break, Continue};
 
 use swarmr_spec::{Mode, ServiceId, Timestamp};
 use swarmr_state::{Change, State};
 
 use self::reconcile::rollout::{drain, failure_policy, rebalance, update};
-use self::reconcile::scheduler::place;
+use self::reconcile::scheduler::{place, sharing};
 use self::reconcile::{
-    enforce, gate, global, job, node_loss, reap, replicas, restart, stopped, volumes,
+    enforce, gate, global, job, node_loss, ordered, reap, replicas, restart, stopped, volumes,
 };
 use nodes::capacity::CapacityTracker;
 use reconcile::reconciler::ServiceReconciler;
@@ -60,37 +63,59 @@ struct ReconcileResult {
     waits: Vec<Wait>,
 }
 
-/// Reconciles one service. The order of the steps matters, because each sees the changes of those
-/// before it.
+/// Reconciles one service as if no other competed with it for capacity.
 fn reconcile(
     state: &State,
     service: ServiceId,
     now: Timestamp,
     capacity: &mut CapacityTracker<'_>,
 ) -> ReconcileResult {
+    let mut reconciler = match prepare(state, service, now, capacity) {
+        Continue(reconciler) => reconciler,
+        Break(result) => return result,
+    };
+    if sharing::is_needed(state) {
+        sharing::place(std::slice::from_mut(&mut reconciler), capacity, &mut None);
+    } else {
+        place::place(&mut reconciler, capacity);
+    }
+    finish(reconciler)
+}
+
+/// Runs the steps of a reconciliation that come before placement, and breaks if they end it. Their
+/// order matters, because each sees the changes of those before it.
+fn prepare<'a>(
+    state: &'a State,
+    service: ServiceId,
+    now: Timestamp,
+    capacity: &mut CapacityTracker<'_>,
+) -> ControlFlow<ReconcileResult, ServiceReconciler<'a>> {
     let Some(mut reconciler) = ServiceReconciler::of(state, service, now) else {
-        return reap::remains(state, service, now);
+        return Break(reap::remains(state, service, now));
     };
     if node_loss::settle_displaced(&mut reconciler) {
-        return reconciler.close();
+        return Break(reconciler.close());
     }
     if reconciler.service.stopped {
         stopped::settle(&mut reconciler);
-        return reconciler.close();
+        return Break(reconciler.close());
     }
     enforce::reject_misplaced(&mut reconciler, capacity);
     if failure_policy::count_failures(&mut reconciler) == FailureOutcome::RollBack {
         // The remaining steps would act on a spec that is about to be replaced.
-        return reconciler.close();
+        return Break(reconciler.close());
     }
     let slots = match &reconciler.service.spec.mode {
+        Mode::Replicated(_) if ordered::is_ordered(&reconciler) => {
+            Some(ordered::settle(&mut reconciler))
+        }
         Mode::Replicated(_) => Some(replicas::settle(&mut reconciler)),
         Mode::Global(_) => Some(global::settle(&mut reconciler)),
         Mode::ReplicatedJob(_) | Mode::GlobalJob(_) => None,
     };
     if volumes::bind(&mut reconciler) {
         // The remaining steps depend on the new volume bindings, so they run in the next pass.
-        return reconciler.close();
+        return Break(reconciler.close());
     }
     volumes::evict(&mut reconciler);
     match slots {
@@ -100,10 +125,15 @@ fn reconcile(
             drain::step(&mut reconciler, capacity, &slots);
             rebalance::step(&mut reconciler, capacity, &slots);
             restart::repair(&mut reconciler, &slots);
+            ordered::hold_back(&mut reconciler, &slots);
         }
         None => job::step(&mut reconciler, capacity),
     }
-    place::place(&mut reconciler, capacity);
+    Continue(reconciler)
+}
+
+/// Runs the steps of a reconciliation that come after placement.
+fn finish(mut reconciler: ServiceReconciler<'_>) -> ReconcileResult {
     gate::open(&mut reconciler);
     reconciler.record_waiting_reasons();
     reap::prune(&mut reconciler);

@@ -2,14 +2,17 @@
 //! or whose timer has expired, so its cost is proportional to the changes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound::{Excluded, Unbounded};
+use std::ops::Bound::{self, Excluded, Unbounded};
+use std::ops::ControlFlow::{Break, Continue};
 
 use swarmr_spec::{ServiceId, Timestamp};
 use swarmr_state::{Change, State};
 
 use crate::nodes::candidate_cache::CandidateCache;
 use crate::nodes::capacity::CapacityTracker;
-use crate::reconcile;
+use crate::reconcile::reconciler::ServiceReconciler;
+use crate::reconcile::scheduler::{place, sharing};
+use crate::{ReconcileResult, finish, prepare, reconcile};
 
 /// Number of changes after which a pass defers the remaining services to the next one. A single
 /// service may exceed it, so the leader splits a plan into log entries itself.
@@ -149,40 +152,126 @@ impl WorkQueue {
         capacity: &mut CapacityTracker<'_>,
     ) -> Vec<Change> {
         let mut changes = Vec::new();
-        let start = self.filled_by.take().map_or(Unbounded, Excluded);
-        while let Some(&service) = due.range((start, Unbounded)).next().or(due.first()) {
-            due.remove(&service);
-            if self.suspended.contains(&service) {
-                continue;
-            }
-            self.in_progress = Some(service);
-            let changed_at = state.service(service).map(|service| service.meta.version);
-            let changed = changed_at.is_none_or(|at| at > self.settled.unwrap_or(0));
-            capacity.begin_service(self.unseen.contains(&service) || changed);
-            let result = reconcile(state, service, now, capacity);
-            if !result.changes.iter().any(Change::rejects) {
-                self.unseen.remove(&service);
-            }
-            if !result.changes.is_empty() {
-                self.unsettled.insert(service);
-            }
-            self.set_wake(service, result.wake_at);
-            changes.extend(result.changes);
-            if changes.len() >= CHANGES_PER_PASS {
-                self.filled_by = Some(service);
-                break;
+        if sharing::is_needed(state) {
+            self.reconcile_together(due, state, now, capacity, &mut changes);
+        } else {
+            let start = self.filled_by.take().map_or(Unbounded, Excluded);
+            while let Some(service) = self.begin_next(due, start, state, capacity) {
+                let result = reconcile(state, service, now, capacity);
+                self.record(service, result, &mut changes);
+                if changes.len() >= CHANGES_PER_PASS {
+                    self.filled_by = Some(service);
+                    break;
+                }
             }
         }
         self.in_progress = None;
         let affects_placement = |change: &Change| {
             let stops = matches!(
                 change,
-                Change::SetDesired { .. } | Change::ReplaceTask { .. }
+                Change::SetDesired { .. } | Change::ReplaceTask { .. } | Change::Preempt { .. }
             );
             stops || change.placed_on().is_some()
         };
         self.placed |= changes.iter().any(affects_placement);
         changes
+    }
+
+    /// Reconciles services that compete for capacity: all are prepared first, and their tasks are
+    /// then placed in the order of priorities and fair shares.
+    fn reconcile_together(
+        &mut self,
+        due: &mut BTreeSet<ServiceId>,
+        state: &State,
+        now: Timestamp,
+        capacity: &mut CapacityTracker<'_>,
+        changes: &mut Vec<Change>,
+    ) {
+        let (mut contenders, mut begun, mut deferred) = (Vec::new(), BTreeSet::new(), 0);
+        let start = self.filled_by.take().map_or(Unbounded, Excluded);
+        while let Some(service) = self.begin_next(due, start, state, capacity) {
+            begun.insert(service);
+            if let Some(contender) = self.prepare(service, state, now, capacity, changes) {
+                deferred += contender.changes().len();
+                contenders.push(contender);
+            }
+            if changes.len() + deferred >= CHANGES_PER_PASS {
+                self.filled_by = Some(service);
+                break;
+            }
+        }
+        // The services that already wait compete too. Besides, any change may have made a
+        // preemption possible, for example by restoring a disruption budget.
+        if !contenders.is_empty() || (state.has_priorities() && !begun.is_empty()) {
+            let waiting = state.services_waiting_for_nodes();
+            let mut waiting = waiting.filter(|it| !begun.contains(it)).collect();
+            while let Some(service) = self.begin_next(&mut waiting, Unbounded, state, capacity) {
+                due.remove(&service);
+                contenders.extend(self.prepare(service, state, now, capacity, changes));
+            }
+        }
+        contenders.sort_by_key(|it| it.service.id);
+        sharing::place(&mut contenders, capacity, &mut self.in_progress);
+        for contender in contenders {
+            let service = contender.service.id;
+            self.in_progress = Some(service);
+            self.record(service, finish(contender), changes);
+        }
+    }
+
+    /// Reconciles a service up to placement. Returns its reconciler if it has tasks to place, and
+    /// otherwise finishes it.
+    fn prepare<'a>(
+        &mut self,
+        service: ServiceId,
+        state: &'a State,
+        now: Timestamp,
+        capacity: &mut CapacityTracker<'_>,
+        changes: &mut Vec<Change>,
+    ) -> Option<ServiceReconciler<'a>> {
+        let result = match prepare(state, service, now, capacity) {
+            Continue(reconciler) if place::pending(&reconciler).is_empty() => finish(reconciler),
+            Continue(reconciler) => return Some(reconciler),
+            Break(result) => result,
+        };
+        capacity.note_stops(&result.changes);
+        self.record(service, result, changes);
+        None
+    }
+
+    /// Takes the next service from `due`, the first after `start` if there is one, and begins its
+    /// reconciliation.
+    fn begin_next(
+        &mut self,
+        due: &mut BTreeSet<ServiceId>,
+        start: Bound<ServiceId>,
+        state: &State,
+        capacity: &mut CapacityTracker<'_>,
+    ) -> Option<ServiceId> {
+        loop {
+            let service = *due.range((start, Unbounded)).next().or(due.first())?;
+            due.remove(&service);
+            if !self.suspended.contains(&service) {
+                self.in_progress = Some(service);
+                let changed_at = state.service(service).map(|service| service.meta.version);
+                let changed = changed_at.is_none_or(|at| at > self.settled.unwrap_or(0));
+                capacity.begin_service(self.unseen.contains(&service) || changed);
+                return Some(service);
+            }
+        }
+    }
+
+    fn record(&mut self, service: ServiceId, result: ReconcileResult, changes: &mut Vec<Change>) {
+        // A taint evicts a task by replacing it.
+        let evicts = |it: &Change| it.rejects() || matches!(it, Change::ReplaceTask { .. });
+        if !result.changes.iter().any(evicts) {
+            self.unseen.remove(&service);
+        }
+        if !result.changes.is_empty() {
+            self.unsettled.insert(service);
+        }
+        self.set_wake(service, result.wake_at);
+        changes.extend(result.changes);
     }
 
     fn due(&mut self, state: &State, now: Timestamp, cluster_version: u64) -> BTreeSet<ServiceId> {

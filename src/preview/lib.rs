@@ -5,7 +5,7 @@ use swarmr_api_types::planning::{
 };
 use swarmr_api_types::service::Settled;
 use swarmr_spec::{Nanos, NodeId, ServiceId, Timestamp};
-use swarmr_state::objects::task::Slot;
+use swarmr_state::objects::task::{Slot, Waiting};
 use swarmr_state::{Op, Rejected, Service, State};
 
 /// Explains why a service's tasks are pending, and what would let them run.
@@ -22,7 +22,7 @@ pub fn explain(state: &State, service: &Service, now: Timestamp) -> Explanation 
             .map_or_else(String::new, |spec| {
                 spec.task_template.container_spec.image.clone()
             }),
-        reason: tasks.reason.to_string(),
+        reason: reason(state, &tasks.reason),
         nodes: tasks
             .nodes
             .iter()
@@ -96,8 +96,11 @@ pub fn dry_run(
                 Some(slot),
                 String::new(),
                 String::new(),
-                why.to_string(),
+                reason(state, &why),
             ),
+            swarmr_plan::Step::Preempt { victim, node } => {
+                ("preempt", None, String::new(), node, victim)
+            }
             swarmr_plan::Step::Rollout { message, .. } => {
                 ("rollout", None, String::new(), String::new(), message)
             }
@@ -119,11 +122,20 @@ pub fn dry_run(
             .iter()
             .map(|(slot, why)| StillWaiting {
                 task: task(*slot),
-                reason: why.to_string(),
+                reason: reason(state, why),
             })
             .collect(),
         warnings: Vec::new(),
     })
+}
+
+/// Describes why a task waits, with the name of the node on which it preempts.
+fn reason(state: &State, waiting: &Waiting) -> String {
+    let text = waiting.to_string();
+    match waiting {
+        Waiting::Preempting { node } => text.replace(&node.to_string(), &node_name(state, *node)),
+        _ => text,
+    }
 }
 
 fn node_verdict(state: &State, verdict: &swarmr_plan::Verdict) -> NodeVerdict {

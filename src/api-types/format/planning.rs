@@ -103,6 +103,7 @@ fn format_step(step: &Step) -> String {
     match action.as_str() {
         "rollout" => message.clone(),
         "wait" => format!("{task:<8} wait   {message}"),
+        "preempt" => format!("preempt {message} on {node}"),
         "make" => format!("{task:<8} create {image}"),
         action => format!("{task:<8} {action:<6} {image} on {node}"),
     }

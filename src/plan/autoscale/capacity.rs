@@ -1,6 +1,6 @@
 //! Limits scaling to the replicas that can be scheduled, because a pending task serves no clients.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_spec::{TaskId, Timestamp};
 use swarmr_state::command::ServiceScaling;
@@ -31,6 +31,10 @@ pub(super) fn placeable(
     let mut unplaced: BTreeSet<TaskId> = waiting.map(|task| task.id).collect();
     let now = now.max(copy.clock());
     let mut why = String::new();
+    let mut reasons: BTreeMap<TaskId, Waiting> = copy
+        .tasks_of(service.id)
+        .filter_map(|task| Some((task.id, Waiting::clone(task.waiting.as_ref()?))))
+        .collect();
     for change in reconcile(&copy, service.id, now, &mut CapacityTracker::new(&copy)).changes {
         match change {
             Change::CreateTask(new) | Change::ReplaceTask { new, .. } if new.node.is_none() => {
@@ -40,18 +44,32 @@ pub(super) fn placeable(
                 unplaced.remove(&task);
             }
             Change::SetWaiting {
+                task,
                 waiting: Some(reason),
-                ..
-            } if is_about_nodes(&reason) => why = reason.to_string(),
+            } => {
+                if is_about_capacity(&reason) {
+                    why = reason.to_string();
+                }
+                reasons.insert(task, *reason);
+            }
             _ => {}
         }
+    }
+    // A preempting task is about to be placed. So is one that waits for its turn, unless it waits
+    // for a slot that cannot be placed.
+    unplaced.retain(|task| !matches!(reasons.get(task), Some(Waiting::Preempting { .. })));
+    if unplaced
+        .iter()
+        .all(|task| matches!(reasons.get(task), Some(Waiting::Ordered(_))))
+    {
+        unplaced.clear();
     }
     (replicas.saturating_sub(unplaced.len() as u64), why)
 }
 
-const fn is_about_nodes(reason: &Waiting) -> bool {
+const fn is_about_capacity(reason: &Waiting) -> bool {
     matches!(
         reason,
-        Waiting::NoSuitableNode(_) | Waiting::AddressesExhausted(_)
+        Waiting::NoSuitableNode(_) | Waiting::AddressesExhausted(_) | Waiting::Quota(_)
     )
 }

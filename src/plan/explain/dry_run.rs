@@ -2,7 +2,7 @@
 //! converges. Nothing is proposed.
 //!
 //! The simulation assumes that every container starts or stops within a second, and reconciles no
-//! other service.
+//! other service. Tasks that the service preempts do stop.
 
 use swarmr_spec::{Nanos, NodeId, ServiceId, TaskId, Timestamp};
 use swarmr_state::command::{NewTask, TaskReport};
@@ -10,6 +10,7 @@ use swarmr_state::objects::service::RolloutState;
 use swarmr_state::objects::task::{DesiredState, Slot, TaskState, Waiting};
 use swarmr_state::{Change, Command, Op, Rejected, Reply, State, Task};
 
+use super::suggestions::name_of;
 use crate::nodes::capacity::CapacityTracker;
 use crate::reconcile;
 
@@ -62,6 +63,9 @@ pub enum Step {
         state: RolloutState,
         message: String,
     },
+    /// A task of a lower priority is stopped to make room. `victim` is its name, unless it belongs
+    /// to another namespace.
+    Preempt { victim: String, node: String },
 }
 
 /// Simulates a change of one service. Fails if `apply` rejects the operation.
@@ -88,6 +92,7 @@ fn simulate(
         begin,
         now: begin,
         visits_left,
+        victims: Vec::new(),
         outcome: DryRun::default(),
     };
     if let Reply::Rejected(why) = simulation.apply(op) {
@@ -117,6 +122,8 @@ struct Simulation {
     begin: Timestamp,
     now: Timestamp,
     visits_left: usize,
+    /// The preempted tasks that have yet to stop.
+    victims: Vec<TaskId>,
     outcome: DryRun,
 }
 
@@ -166,6 +173,7 @@ impl Simulation {
         let mut reports = Vec::new();
         let mut tasks: Vec<_> = self.state.tasks_of(self.service).collect();
         tasks.sort_by_key(|task| (task.slot, task.meta.created_at));
+        tasks.extend(self.victims.drain(..).filter_map(|id| self.state.task(id)));
         for task in tasks {
             let down = task
                 .node
@@ -240,6 +248,7 @@ impl Simulation {
                     self.step(step);
                 }
             }
+            Change::Preempt { task, .. } => self.note_preemption(*task),
             Change::SetRollout { rollout, .. } => {
                 let known = self.state.service(self.service);
                 let known = known.and_then(|service| service.rollout.as_ref());
@@ -269,6 +278,18 @@ impl Simulation {
                 node: self.node_of(&task),
             });
         }
+    }
+
+    fn note_preemption(&mut self, id: TaskId) {
+        let Some(task) = self.state.task(id) else {
+            return;
+        };
+        let namespace = self.state.namespace_of_service(self.service);
+        self.step(Step::Preempt {
+            victim: name_of(&self.state, task, namespace),
+            node: self.node_of(task),
+        });
+        self.victims.push(id);
     }
 
     fn note_new(&mut self, new: &NewTask) {

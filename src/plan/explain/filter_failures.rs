@@ -4,6 +4,7 @@
 use std::fmt;
 
 use swarmr_spec::extension::PortBinding;
+use swarmr_spec::taint::Taint;
 use swarmr_spec::{Availability, NodeId};
 use swarmr_state::objects::claims::Shortage;
 use swarmr_state::objects::host_network::BlockedNetwork;
@@ -41,6 +42,10 @@ pub enum FilterFailure {
         wanted: Vec<String>,
         has: String,
     },
+    /// A taint that the service does not tolerate.
+    Taint(Taint),
+    /// The node's swarmr is too old for the service's features or its namespace.
+    FeaturesUnsupported,
     Network(BlockedNetwork),
     HostPort(PortBinding),
     MaxReplicas {
@@ -74,6 +79,8 @@ impl FilterFailure {
             Self::Plugin { .. } => NodeRejection::MissingPlugin,
             Self::Constraint(_) => NodeRejection::ConstraintNotSatisfied,
             Self::Platform { .. } => NodeRejection::UnsupportedPlatform,
+            Self::Taint(_) => NodeRejection::UntoleratedTaint,
+            Self::FeaturesUnsupported => NodeRejection::FeaturesUnsupported,
             Self::Network(blocked) => network_rejection(blocked),
             Self::HostPort(..) => NodeRejection::HostPortInUse,
             Self::MaxReplicas { .. } => NodeRejection::MaxReplicasPerNode,
@@ -111,6 +118,10 @@ impl fmt::Display for FilterFailure {
                     "the node is {has}, but the image supports only {}",
                     wanted.join(", ")
                 )
+            }
+            Self::Taint(taint) => write!(f, "taint {taint} is not tolerated"),
+            Self::FeaturesUnsupported => {
+                f.write_str("the node's swarmr is too old for the service's features or namespace")
             }
             Self::Network(blocked) => blocked.fmt(f),
             Self::HostPort(port) => {
@@ -234,6 +245,15 @@ pub(crate) fn of(
                 .collect(),
             has: format!("{}/{}", node.description.os, node.description.architecture),
         });
+    }
+    found.extend(
+        needs
+            .admission
+            .repelling_taints(node)
+            .map(FilterFailure::Taint),
+    );
+    if needs.admission.is_too_old(node) {
+        found.push(FilterFailure::FeaturesUnsupported);
     }
     found.extend(needs.blocked_network(node).map(FilterFailure::Network));
     for port in &needs.reserved.host_ports {

@@ -2,5 +2,7 @@
 
 pub(crate) mod dry_run;
 pub(crate) mod filter_failures;
+pub(crate) mod fixes;
+mod limits;
 pub(crate) mod report;
 pub(crate) mod suggestions;

@@ -10,6 +10,7 @@ use swarmr_state::objects::volume::VolumeProblem;
 use swarmr_state::{Node, State, Task};
 
 use super::filter_failures::{self, Verdict};
+use super::limits;
 use super::suggestions::{self, Suggestion};
 use crate::nodes::capacity::CapacityTracker;
 use crate::nodes::filters::Requirements;
@@ -48,7 +49,8 @@ pub fn explain(state: &State, service: ServiceId, now: Timestamp) -> Explanation
     let Some(reconciler) = ServiceReconciler::of(state, service, now) else {
         return Explanation::default();
     };
-    let capacity = CapacityTracker::new(state);
+    let mut capacity = CapacityTracker::new(state);
+    capacity.begin_priority(reconciler.service.spec.priority());
     let mut waiting: Vec<WaitingTasks> = Vec::new();
     for task in reconciler
         .tasks()
@@ -93,7 +95,11 @@ fn explain_task(
         Waiting::Volume(wait) if matches!(wait.problem, VolumeProblem::Rejected(_)) => {
             evaluate_nodes(reconciler, capacity, task, Some(wait.node))
         }
-        _ => (Vec::new(), Vec::new()),
+        _ => {
+            let task = (task, &**reconciler.placing_spec_of(task));
+            let suggestion = limits::suggestion(reconciler.state, capacity, task, reason);
+            (Vec::new(), suggestion.into_iter().collect())
+        }
     };
     WaitingTasks {
         slots: vec![task.slot],

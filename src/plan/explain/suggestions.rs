@@ -5,82 +5,23 @@ use swarmr_spec::constraint::Constraint;
 use swarmr_spec::extension::{PortBinding, Strength};
 use swarmr_spec::generic::GenericResource;
 use swarmr_spec::service::{Platform, Resources};
+use swarmr_spec::taint::Toleration;
 use swarmr_spec::validate::{MIN_MEMORY_BYTES, MIN_NANO_CPUS};
 use swarmr_spec::{Availability, ServiceSpec};
 use swarmr_state::objects::claims::{Claims, Shortage};
+use swarmr_state::objects::level::Release;
 use swarmr_state::objects::node::NodeState;
-use swarmr_state::{Node, State, Task, Usage};
+use swarmr_state::{ClusterVersion, Node, State, Task, Usage};
 
-use super::filter_failures::{self, FilterFailure, SizeUnit, bytes, cpus};
+use super::filter_failures::{self, FilterFailure};
+use super::fixes::Fix;
 use crate::nodes::filters::Requirements;
 use crate::reconcile::scheduler::affinity::Affinity;
-
-/// One change to the service, to a node, or to the tasks on that node.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Fix {
-    Activate,
-    SetLabel {
-        key: String,
-        value: String,
-    },
-    RaiseMaxReplicas {
-        limit: u64,
-    },
-    /// Reserve `nano` nano-CPUs instead. `less` is the reduction from the current reservation.
-    ReserveCpus {
-        less: i64,
-        nano: i64,
-    },
-    ReserveMemory {
-        less: i64,
-        bytes: i64,
-    },
-    ReserveGeneric {
-        less: i64,
-        kind: String,
-        value: i64,
-    },
-    AskForDevices {
-        kind: String,
-        count: usize,
-    },
-    DropConstraint {
-        text: String,
-    },
-    Prefer {
-        rule: String,
-    },
-    FreePort {
-        port: PortBinding,
-        holder: String,
-    },
-    FreeCpus {
-        nano: i64,
-    },
-    FreeMemory {
-        bytes: i64,
-    },
-    /// Free a generic resource or a device. `what` is its name in the request.
-    Free {
-        what: String,
-        kind: String,
-        holder: String,
-    },
-    Return,
-    AddPlugin {
-        kind: &'static str,
-        name: String,
-    },
-    UseImageFor {
-        os: String,
-        architecture: String,
-    },
-}
 
 /// Changes that together let a task run on one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Suggestion {
-    /// The node's name.
+    /// The node's name. Empty if the changes concern no particular node.
     pub node: String,
     pub fixes: Vec<Fix>,
 }
@@ -106,85 +47,8 @@ impl Suggestion {
 }
 
 impl Fix {
-    fn text(&self, node: &str) -> String {
-        match self {
-            Self::Activate => {
-                format!("activate {node}: swarmr node update --availability active {node}")
-            }
-            Self::SetLabel { key, value } => {
-                format!(
-                    "add label {key}={value} to {node}: swarmr node update --label-add {key}={value} {node}"
-                )
-            }
-            Self::RaiseMaxReplicas { limit } => {
-                format!("raise --replicas-max-per-node to {limit}")
-            }
-            Self::ReserveCpus { less, nano } => format!(
-                "reserve {} instead of {} (fits {node})",
-                cpus(*nano),
-                cpus(nano + less)
-            ),
-            Self::ReserveMemory { less, bytes: count } => format!(
-                "reserve {} of memory instead of {} (fits {node})",
-                bytes(*count),
-                bytes(count + less)
-            ),
-            Self::ReserveGeneric { less, kind, value } => {
-                format!(
-                    "reserve {kind}={value} instead of {} (fits {node})",
-                    value + less
-                )
-            }
-            Self::AskForDevices { kind, count } => {
-                format!("reduce the request for {kind} devices to {count} (fits {node})")
-            }
-            Self::DropConstraint { text } => {
-                format!("remove the constraint {text} (fits {node})")
-            }
-            Self::Prefer { rule } => {
-                format!("change the rule {rule} from required to preferred (fits {node})")
-            }
-            Self::FreePort { port, holder } => {
-                format!("free port {port} on {node} (in use by {holder})")
-            }
-            Self::FreeCpus { nano } => format!("free {} on {node}", cpus(*nano)),
-            Self::FreeMemory { bytes: count } => {
-                let size = SizeUnit::fitting(*count).round_up(*count);
-                format!("free {size} of memory on {node}")
-            }
-            Self::Free { what, holder, .. } => {
-                format!("free {what} on {node} (in use by {holder})")
-            }
-            Self::Return => format!("bring {node} back online: its daemon is not responding"),
-            Self::AddPlugin { kind, name } => {
-                format!(
-                    "install the {} plugin {name} on {node}",
-                    kind.to_lowercase()
-                )
-            }
-            Self::UseImageFor { os, architecture } => {
-                format!("use an image that also supports {os}/{architecture} (fits {node})")
-            }
-        }
-    }
-
-    /// Returns whether this changes the service, independently of the node.
-    const fn is_of_service(&self) -> bool {
-        matches!(
-            self,
-            Self::RaiseMaxReplicas { .. }
-                | Self::ReserveCpus { .. }
-                | Self::ReserveMemory { .. }
-                | Self::ReserveGeneric { .. }
-                | Self::AskForDevices { .. }
-                | Self::DropConstraint { .. }
-                | Self::Prefer { .. }
-                | Self::UseImageFor { .. }
-        )
-    }
-
     /// Returns the change that resolves a filter failure, or `None` if no single change does.
-    fn of(failure: &FilterFailure, node: &Node, state: &State) -> Option<Self> {
+    fn of(failure: &FilterFailure, node: &Node, state: &State, namespace: &str) -> Option<Self> {
         Some(match failure {
             FilterFailure::State(_) => Self::Return,
             FilterFailure::Availability(_) => Self::Activate,
@@ -221,7 +85,11 @@ impl Fix {
                     count: *free,
                 }
             }
-            FilterFailure::Short(shortage) => free(shortage, node, state)?,
+            FilterFailure::Short(shortage) => free(shortage, node, state, namespace)?,
+            FilterFailure::Taint(taint) => Self::Tolerate {
+                taint: taint.to_string(),
+            },
+            FilterFailure::FeaturesUnsupported => Self::Upgrade,
             FilterFailure::Plugin { kind, name } => Self::AddPlugin {
                 kind,
                 name: name.clone(),
@@ -236,7 +104,7 @@ impl Fix {
             },
             FilterFailure::HostPort(port) => Self::FreePort {
                 port: *port,
-                holder: holder_of(state, node, port)?,
+                holder: holder_of(state, node, port, namespace)?,
             },
             FilterFailure::MaxReplicas { has, .. } => Self::RaiseMaxReplicas { limit: has + 1 },
             FilterFailure::Affinity { rule } | FilterFailure::AntiAffinity { rule, .. } => {
@@ -260,8 +128,9 @@ impl Fix {
                 node.spec.labels.insert(key.clone(), value.clone());
             }
             Self::RaiseMaxReplicas { limit } => placement(spec, &|it| it.max_replicas = *limit),
-            Self::ReserveCpus { nano, .. } => reservations(spec).nano_cpus = *nano,
-            Self::ReserveMemory { bytes, .. } => reservations(spec).memory_bytes = *bytes,
+            // Only the main container is reduced. If that is not enough, the suggestion is dropped.
+            Self::ReserveCpus { less, .. } => reduce(&mut reservations(spec).nano_cpus, *less),
+            Self::ReserveMemory { less, .. } => reduce(&mut reservations(spec).memory_bytes, *less),
             Self::ReserveGeneric { kind, value, .. } => {
                 for resource in &mut reservations(spec).generic_resources {
                     if resource.kind() == kind {
@@ -269,6 +138,18 @@ impl Fix {
                     }
                 }
             }
+            Self::Tolerate { taint } => {
+                let tolerations = &mut spec.swarmr.get_or_insert_default().tolerations;
+                tolerations.extend(taint.parse::<Toleration>());
+            }
+            Self::Upgrade => {
+                node.description.release = Some(Release {
+                    level: ClusterVersion::NEWEST,
+                    version: String::new(),
+                });
+            }
+            // These do not affect the filters.
+            Self::RaiseQuota { .. } | Self::LowerBudget { .. } => {}
             Self::AskForDevices { kind, count } => {
                 let requests = spec
                     .swarmr
@@ -326,7 +207,7 @@ pub(crate) fn of(
 ) -> Option<Suggestion> {
     let mut fixes = found
         .iter()
-        .map(|failure| Fix::of(failure, node, state))
+        .map(|failure| Fix::of(failure, node, state, state.namespace_of(&spec.name)))
         .collect::<Option<Vec<Fix>>>()?;
     fixes.sort();
     fixes.dedup();
@@ -348,30 +229,39 @@ pub(crate) fn of(
     })
 }
 
+fn reduce(amount: &mut i64, less: i64) {
+    *amount = amount.saturating_sub(less).max(0);
+}
+
 fn reservations(spec: &mut ServiceSpec) -> &mut Resources {
     let resources = spec.task_template.resources.get_or_insert_default();
     resources.reservations.get_or_insert_default()
 }
 
-/// Returns the label that satisfies a `node.labels.KEY==VALUE` constraint.
+/// Returns the label that satisfies a `node.labels.KEY==VALUE` constraint, or one with `in` or `exists`.
 fn label_of(text: &str) -> Option<(String, String)> {
     let constraint: Constraint = text.parse().ok()?;
     let text = constraint.to_string();
-    let (key, value) = text.strip_prefix("node.labels.")?.split_once("==")?;
+    let text = text.strip_prefix("node.labels.")?;
+    let (key, value) = match (text.split_once(" in ("), text.strip_suffix(" exists")) {
+        (Some((key, values)), _) => (key, values.split([',', ')']).next()?),
+        (None, Some(key)) => (key, "true"),
+        (None, None) => text.split_once("==")?,
+    };
     Some((key.to_owned(), value.to_owned()))
 }
 
 /// Returns the name of the task that holds a port on a node.
-fn holder_of(state: &State, node: &Node, port: &PortBinding) -> Option<String> {
+fn holder_of(state: &State, node: &Node, port: &PortBinding, namespace: &str) -> Option<String> {
     let has = |task: &Task| task.reserved.host_ports.iter().any(|it| it.overlaps(port));
     let holder = state
         .tasks_on(node.id)
         .find(|task| task.occupies_node() && has(task))?;
-    Some(name_of(state, holder))
+    Some(name_of(state, holder, namespace))
 }
 
 /// Suggests freeing a resource that the node has but has allocated to another task.
-fn free(shortage: &Shortage, node: &Node, state: &State) -> Option<Fix> {
+fn free(shortage: &Shortage, node: &Node, state: &State, namespace: &str) -> Option<Fix> {
     let (what, kind) = match shortage {
         Shortage::Generic { kind, .. } | Shortage::Devices { kind, .. } => {
             (kind.clone(), kind.clone())
@@ -398,11 +288,15 @@ fn free(shortage: &Shortage, node: &Node, state: &State) -> Option<Fix> {
     Some(Fix::Free {
         what,
         kind,
-        holder: name_of(state, holder),
+        holder: name_of(state, holder, namespace),
     })
 }
 
-fn name_of(state: &State, task: &Task) -> String {
+/// Returns a task's name, as far as the users of `namespace` may know it.
+pub(super) fn name_of(state: &State, task: &Task, namespace: &str) -> String {
+    if state.namespace_of_service(task.service) != namespace {
+        return "a task of another namespace".to_owned();
+    }
     let service = state.service(task.service);
     let name = service.map_or("a service that is being removed", |service| service.name());
     format!("{name}.{}", task.slot)

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use swarmr_spec::by_id::ById;
 use swarmr_spec::extension::Strategy;
 use swarmr_spec::service::Placement;
+use swarmr_spec::taint::Toleration;
 use swarmr_spec::{NodeId, ServiceSpec};
 use swarmr_state::objects::usage::Reserved;
 use swarmr_state::{Node, State};
@@ -29,14 +30,18 @@ pub(crate) struct RankingKey {
     placement: Option<Placement>,
     reserved: Reserved,
     strategy: Strategy,
+    tolerations: Vec<Toleration>,
+    needs_third_level: bool,
 }
 
 impl RankingKey {
-    pub(crate) fn of(spec: &ServiceSpec) -> Self {
+    pub(crate) fn of(spec: &ServiceSpec, needs: &Requirements<'_>) -> Self {
         Self {
             placement: spec.task_template.placement.clone(),
-            reserved: Reserved::of(spec),
+            reserved: needs.reserved.clone(),
             strategy: strategy_of(spec),
+            tolerations: spec.tolerations().to_vec(),
+            needs_third_level: needs.admission.needs_third_level(),
         }
     }
 }
@@ -118,6 +123,8 @@ struct Entry {
     /// its `labels` changed.
     node: Option<Arc<Node>>,
     suits: bool,
+    /// The ranking penalty of the node's taints.
+    penalty: i64,
     /// The node's label value for each placement preference, that is, for each level of the tree.
     labels: Vec<String>,
     /// The rank under which the node is currently stored in the tree.
@@ -200,11 +207,14 @@ impl Ranking {
             .iter()
             .map(|level| value_of(*level, node).unwrap_or_default().into_owned())
             .collect();
-        let suits = node.takes_tasks() && needs.suits(node);
+        let suits =
+            node.takes_tasks() && needs.suits(node) && needs.admission.reject(node).is_none();
+        let penalty = needs.admission.penalty(node);
         if let Some(candidate) = known.filter(|known| self.entries[*known].labels == labels) {
             let entry = &mut self.entries[candidate];
             entry.node = Some(node.clone());
             entry.suits = suits;
+            entry.penalty = penalty;
             return candidate;
         }
         self.drop_node(node.id);
@@ -212,6 +222,7 @@ impl Ranking {
         self.entries.push(Entry {
             node: Some(node.clone()),
             suits,
+            penalty,
             labels,
             rank: None,
             round: self.round,
@@ -236,7 +247,7 @@ impl Ranking {
             let usage = capacity.usage(node.id);
             has_capacity(&self.kind.reserved, node, usage).then(|| {
                 Tally::default()
-                    .scores(node, usage, 0)
+                    .scores(node, usage, entry.penalty)
                     .rank(self.kind.strategy)
             })
         });
@@ -275,7 +286,7 @@ impl Ranking {
         self.entries[candidate].node.as_ref()
     }
 
-    /// Returns whether a candidate accepts tasks and satisfies the constraints and platforms.
+    /// Returns whether a candidate admits the tasks and satisfies the constraints and platforms.
     pub(crate) fn suits(&self, candidate: Candidate) -> bool {
         self.entries[candidate].suits
     }

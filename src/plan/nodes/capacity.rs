@@ -5,13 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_spec::by_id::ById;
 use swarmr_spec::{NetworkId, NodeId, ServiceId};
-use swarmr_state::{State, Task, Usage};
+use swarmr_state::{NamespaceUsage, State, Task, Usage};
 
 use super::candidate_cache::CandidateCache;
+use super::demand::Demand;
+use super::nominations::Nominations;
 
 #[derive(Debug)]
 pub(crate) struct CapacityTracker<'a> {
-    state: &'a State,
+    pub(super) state: &'a State,
     /// Usage of the nodes on which the pass has placed or evicted tasks.
     usage: ById<NodeId, Usage>,
     /// The nodes on which the pass has placed each service's tasks.
@@ -22,7 +24,10 @@ pub(crate) struct CapacityTracker<'a> {
     joined: BTreeSet<(NetworkId, NodeId)>,
     rankings: CandidateCache,
     /// The nodes whose usage the pass has changed, in the order of the changes.
-    journal: Vec<NodeId>,
+    pub(super) journal: Vec<NodeId>,
+    /// Usage of the namespaces for which the pass has placed tasks.
+    namespaces: BTreeMap<String, NamespaceUsage>,
+    pub(super) nominations: Nominations,
     /// Nodes that have changed since all services were last reconciled, or `None` if that is
     /// unknown.
     changed: Option<BTreeSet<NodeId>>,
@@ -43,7 +48,7 @@ impl<'a> CapacityTracker<'a> {
         changed: Option<BTreeSet<NodeId>>,
     ) -> Self {
         rankings.begin_pass();
-        Self {
+        let mut capacity = Self {
             changed,
             is_new: false,
             state,
@@ -53,7 +58,13 @@ impl<'a> CapacityTracker<'a> {
             placed: BTreeMap::new(),
             taken: BTreeMap::new(),
             joined: BTreeSet::new(),
+            namespaces: BTreeMap::new(),
+            nominations: Nominations::default(),
+        };
+        if state.has_priorities() {
+            capacity.load_nominations();
         }
+        capacity
     }
 
     /// Returns whether a node's eligibility for the current service may have changed since its last
@@ -81,33 +92,61 @@ impl<'a> CapacityTracker<'a> {
         &self.journal
     }
 
+    /// Returns a node's usage, including the room that is kept for preempting tasks.
     pub(crate) fn usage(&self, node: NodeId) -> &Usage {
+        let kept = self.nominations.usage.get(&node);
+        kept.unwrap_or_else(|| self.actual_usage(node))
+    }
+
+    /// Returns a namespace's usage, including its preempting tasks.
+    pub(crate) fn namespace_usage(&self, namespace: &str) -> NamespaceUsage {
+        let known = self.namespaces.get(namespace).cloned();
+        let mut usage = known.unwrap_or_else(|| self.state.namespace_usage(namespace));
+        for charge in self.nominations.charges() {
+            if charge.namespace == namespace {
+                usage.add(&charge.usage);
+            }
+        }
+        usage
+    }
+
+    /// Returns what the tasks on a node occupy.
+    pub(crate) fn actual_usage(&self, node: NodeId) -> &Usage {
         self.usage
             .get(&node)
             .unwrap_or_else(|| self.state.usage(node))
     }
 
     /// Records that a task was placed on a node.
-    pub(crate) fn take(&mut self, node: NodeId, task: &Task, networks: &[NetworkId]) {
-        for network in networks {
+    pub(crate) fn take(&mut self, node: NodeId, task: &Task, demand: &Demand<'_>) {
+        for network in &demand.networks {
             let needed = self.needed_by(*network, node);
             *self.taken.entry(*network).or_default() += needed;
             self.joined.insert((*network, node));
         }
         self.placed.entry(task.service).or_default().push(node);
-        self.usage_mut(node)
-            .add(&task.reserved, task.claims.as_deref(), true);
+        self.change_usage(node, |usage| {
+            usage.add(&task.reserved, task.claims.as_deref(), true)
+        });
+        if let Some(charge) = &demand.charge {
+            let usage = self.namespaces.entry(charge.namespace.clone());
+            let usage = usage.or_insert_with(|| self.state.namespace_usage(&charge.namespace));
+            usage.add(&charge.usage);
+        }
     }
 
-    /// Returns the nodes on which the pass has placed tasks of a service.
+    /// Returns the nodes on which the pass has placed tasks of a service, or keeps room for them.
     pub(crate) fn placed(&self, service: ServiceId) -> impl Iterator<Item = NodeId> {
-        self.placed.get(&service).into_iter().flatten().copied()
+        let placed = self.placed.get(&service).into_iter().flatten().copied();
+        placed.chain(self.nominated(service))
     }
 
     /// Records that a task was evicted from a node.
     pub(crate) fn give_back(&mut self, node: NodeId, task: &Task) {
-        self.usage_mut(node)
-            .remove(&task.reserved, task.claims.as_deref(), true);
+        self.nominations.evicted.insert(task.id);
+        self.change_usage(node, |usage| {
+            usage.remove(&task.reserved, task.claims.as_deref(), true)
+        });
     }
 
     /// Returns a network that has no free address, if any.
@@ -126,10 +165,15 @@ impl<'a> CapacityTracker<'a> {
             .copied()
     }
 
-    fn usage_mut(&mut self, node: NodeId) -> &mut Usage {
+    fn change_usage(&mut self, node: NodeId, change: impl FnOnce(&mut Usage)) {
         self.journal.push(node);
-        self.usage
-            .get_or_insert_with(node, || self.state.usage(node).clone())
+        change(
+            self.usage
+                .get_or_insert_with(node, || self.state.usage(node).clone()),
+        );
+        if self.nominations.usage.contains_key(&node) {
+            self.refresh_kept(node);
+        }
     }
 
     fn free(&self, network: NetworkId) -> u64 {

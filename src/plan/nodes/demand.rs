@@ -2,17 +2,24 @@
 //! reconciliation, which may place many tasks.
 
 use swarmr_spec::{NetworkId, NodeId, ServiceSpec};
-use swarmr_state::State;
 use swarmr_state::objects::claims::{Claims, ResourceRequest};
 use swarmr_state::objects::usage::Reserved;
-
-use super::capacity::CapacityTracker;
+use swarmr_state::{NamespaceUsage, State, Usage};
 
 #[derive(Debug)]
 pub(crate) struct Demand<'a> {
     pub(crate) reserved: Reserved,
     pub(crate) networks: Vec<NetworkId>,
     pub(crate) request: ResourceRequest<'a>,
+    /// `None` in a cluster without namespaces.
+    pub(crate) charge: Option<Charge>,
+}
+
+/// What a task counts against its namespace's quota and share.
+#[derive(Debug, Clone)]
+pub(crate) struct Charge {
+    pub(crate) namespace: String,
+    pub(crate) usage: NamespaceUsage,
 }
 
 impl<'a> Demand<'a> {
@@ -21,6 +28,10 @@ impl<'a> Demand<'a> {
             reserved: Reserved::of(spec),
             networks: state.networks_of(spec),
             request: ResourceRequest::of(spec),
+            charge: state.has_namespaces().then(|| Charge {
+                namespace: state.namespace_of(&spec.name).to_owned(),
+                usage: NamespaceUsage::of_task(spec),
+            }),
         }
     }
 
@@ -29,16 +40,13 @@ impl<'a> Demand<'a> {
         &self,
         state: &State,
         node: NodeId,
-        capacity: &CapacityTracker<'_>,
+        usage: &Usage,
     ) -> Option<Box<Claims>> {
         if self.request.is_empty() {
             return None;
         }
         let description = &state.node(node)?.description;
-        let claims = self
-            .request
-            .claim(description, &capacity.usage(node).taken)
-            .ok()?;
+        let claims = self.request.claim(description, &usage.taken).ok()?;
         Some(Box::new(claims))
     }
 }

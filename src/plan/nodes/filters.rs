@@ -10,6 +10,7 @@ use swarmr_state::objects::task::NodeRejection;
 use swarmr_state::objects::usage::Reserved;
 use swarmr_state::{ClusterVersion, Node, State, Usage};
 
+use super::admission::Admission;
 use super::plugins::Plugins;
 
 /// A spec's node requirements, parsed once for evaluation against many nodes.
@@ -19,6 +20,7 @@ pub(crate) struct Requirements<'a> {
     /// Generic resources and devices.
     pub(crate) request: ResourceRequest<'a>,
     pub(crate) plugins: Plugins<'a>,
+    pub(crate) admission: Admission<'a>,
     /// Each constraint's text and parsed form. No node satisfies one that cannot be parsed
     /// (`None`).
     constraints: Vec<(&'a str, Option<Constraint>)>,
@@ -33,13 +35,14 @@ pub(crate) struct Requirements<'a> {
 }
 
 impl<'a> Requirements<'a> {
-    pub(crate) fn of(state: &State, spec: &'a ServiceSpec) -> Self {
+    pub(crate) fn of(state: &'a State, spec: &'a ServiceSpec) -> Self {
         let template = &spec.task_template;
         let placement = template.placement.as_ref();
         Self {
             reserved: Reserved::of(spec),
             request: ResourceRequest::of(spec),
             plugins: Plugins::of(spec),
+            admission: Admission::of(state, spec),
             constraints: placement
                 .iter()
                 .flat_map(|placement| &placement.constraints)
@@ -58,17 +61,17 @@ impl<'a> Requirements<'a> {
     /// Returns why a node is not eligible, or `None` if it is. `own` is the number of the service's
     /// desired tasks on it.
     pub(crate) fn reject(&self, node: &Node, usage: &Usage, own: u64) -> Option<NodeRejection> {
-        self.reject_if(node, usage, own, || self.meets_constraints(node))
+        self.reject_if(node, usage, own, false)
     }
 
-    /// Like `reject`, for a node that is known to satisfy the constraints.
+    /// Like `reject`, for a node that is known to satisfy the constraints and to admit the task.
     pub(crate) fn reject_suitable(
         &self,
         node: &Node,
         usage: &Usage,
         own: u64,
     ) -> Option<NodeRejection> {
-        self.reject_if(node, usage, own, || true)
+        self.reject_if(node, usage, own, true)
     }
 
     fn reject_if(
@@ -76,7 +79,7 @@ impl<'a> Requirements<'a> {
         node: &Node,
         usage: &Usage,
         own: u64,
-        meets_constraints: impl FnOnce() -> bool,
+        is_suitable: bool,
     ) -> Option<NodeRejection> {
         if !node.takes_tasks() {
             Some(NodeRejection::NotAvailable)
@@ -86,10 +89,12 @@ impl<'a> Requirements<'a> {
             Some(rejection)
         } else if !self.plugins.are_on(node) {
             Some(NodeRejection::MissingPlugin)
-        } else if !meets_constraints() {
+        } else if !is_suitable && !self.meets_constraints(node) {
             Some(NodeRejection::ConstraintNotSatisfied)
         } else if !self.runs_on(node) {
             Some(NodeRejection::UnsupportedPlatform)
+        } else if !is_suitable && let Some(rejection) = self.admission.reject(node) {
+            Some(rejection)
         } else if let Some(blocked) = self.blocked_network(node) {
             Some(network_rejection(&blocked))
         } else if ports_taken(&self.reserved, usage) {
@@ -122,10 +127,10 @@ impl<'a> Requirements<'a> {
         networks.find_map(|id| node.blocked_networks.get(id).cloned())
     }
 
-    /// Returns whether a node satisfies the spec's constraints and platforms, regardless of its
-    /// tasks.
+    /// Returns whether a task may stay on a node: it satisfies the spec's constraints and platforms,
+    /// and has no taint that evicts the task.
     pub(crate) fn suits(&self, node: &Node) -> bool {
-        self.meets_constraints(node) && self.runs_on(node)
+        self.meets_constraints(node) && self.runs_on(node) && !self.admission.is_evicted_by(node)
     }
 
     /// Returns the rejection for a node that has too few free generic resources or devices.

@@ -17,8 +17,8 @@ impl<'a> Plugins<'a> {
 
     pub(crate) fn of(spec: &'a ServiceSpec) -> Self {
         let template = &spec.task_template;
-        let mounts = template.container_spec.mounts.iter();
-        let volumes = mounts
+        let volumes = spec
+            .mounts()
             .filter(|mount| mount.kind.as_deref().unwrap_or("volume") == "volume")
             .filter_map(|mount| {
                 let options = mount.options.get("VolumeOptions")?;

@@ -104,7 +104,7 @@ fn holds(state: &State, task: &Task, condition: Condition) -> bool {
     let (is_live, state) = (is_live(state, task), task.status.state);
     match condition {
         Condition::Started => is_live && has_begun(task),
-        Condition::Healthy => is_live && state == TaskState::Running,
+        Condition::Healthy => is_live && state == TaskState::Running && task.is_ready(),
         Condition::Completed => state == TaskState::Complete,
     }
 }

@@ -1,5 +1,5 @@
-//! Evicts tasks whose node no longer satisfies their constraints, or has fewer resources than its
-//! tasks reserve.
+//! Evicts tasks whose node no longer satisfies their constraints, has a `NoExecute` taint, or has
+//! fewer resources than its tasks reserve.
 
 use std::collections::BTreeMap;
 
@@ -9,6 +9,7 @@ use swarmr_state::objects::task::{DesiredState, TaskState};
 use swarmr_state::{Node, Task};
 
 use super::reconciler::ServiceReconciler;
+use super::restart;
 use crate::nodes::capacity::CapacityTracker;
 use crate::nodes::filters::Requirements;
 
@@ -42,9 +43,14 @@ pub(crate) fn reject_misplaced(
         let Some(node) = task.node.and_then(|node| reconciler.state.node(node)) else {
             continue;
         };
+        let needs = needs_of(reconciler, &needs, &task);
+        if needs.is_some_and(|needs| needs.admission.is_evicted_by(node)) {
+            evict(reconciler, &task);
+            continue;
+        }
         let settled = node.spec.availability == Availability::Active && !node.is_down();
         if settled
-            && (!suits(reconciler, &needs, &task, node) || overcommits(&task, node, capacity))
+            && (needs.is_some_and(|needs| !needs.suits(node)) || overcommits(&task, node, capacity))
         {
             if reconciler.is_exclusive(&task) {
                 // Its successor must not overlap with it, so the task counts as finished only when
@@ -58,25 +64,33 @@ pub(crate) fn reject_misplaced(
     }
 }
 
-/// Returns whether a node is still eligible for a task. Always true for global services, whose
-/// tasks on ineligible nodes are stopped instead of rejected.
-fn suits(
+/// Moves a task off a tainted node. That is not a failure of the task, and no budget delays it.
+fn evict(reconciler: &mut ServiceReconciler<'_>, task: &Task) {
+    if task.slot.run().is_some() {
+        // Its run fills the slot again, unless it is over.
+        reconciler.set_desired(task.id, DesiredState::Shutdown);
+    } else {
+        restart::relocate(reconciler, task);
+    }
+}
+
+/// Returns the requirements that a task's node must keep meeting. Returns `None` for global
+/// services, whose tasks on ineligible nodes are stopped instead of rejected.
+fn needs_of<'n, 'a>(
     reconciler: &ServiceReconciler<'_>,
-    needs: &BTreeMap<u64, Requirements<'_>>,
+    needs: &'n BTreeMap<u64, Requirements<'a>>,
     task: &Task,
-    node: &Node,
-) -> bool {
+) -> Option<&'n Requirements<'a>> {
     let version = if reconciler.is_clean(task) {
         reconciler.service.spec_version
     } else {
         task.spec_version
     };
-    let global = task.slot.node().is_some();
-    global || needs.get(&version).is_none_or(|needs| needs.suits(node))
+    needs.get(&version).filter(|_| task.slot.node().is_none())
 }
 
 fn overcommits(task: &Task, node: &Node, capacity: &CapacityTracker<'_>) -> bool {
-    let (usage, has) = (capacity.usage(node.id), &node.description);
+    let (usage, has) = (capacity.actual_usage(node.id), &node.description);
     let exceeds = |claims: &Claims| usage.taken.exceeds(claims, has);
     task.claims.as_deref().is_some_and(exceeds)
         || (task.reserved.nano_cpus > 0 && usage.nano_cpus > has.nano_cpus)

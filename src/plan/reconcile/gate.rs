@@ -6,8 +6,8 @@ use swarmr_state::objects::fence::FENCED_AFTER;
 use swarmr_state::objects::task::{CrashLoop, DesiredState, Fence, TaskState, Waiting};
 use swarmr_state::{ClusterVersion, Task};
 
-use super::depends;
 use super::reconciler::ServiceReconciler;
+use super::{depends, node_loss, ordered};
 
 /// Maximum wait for a predecessor to stop, unless the two tasks must never run at once.
 const STOP_TIMEOUT: Nanos = Nanos::from_secs(60);
@@ -24,7 +24,8 @@ pub(crate) fn open(reconciler: &mut ServiceReconciler<'_>) {
         .cloned()
         .collect();
     for task in ready {
-        if task.is_unplaced() && predecessor_may_return(reconciler, &task) {
+        let is_out_of_turn = matches!(reconciler.hold_of(task.id), Some(Waiting::Ordered(_)));
+        if is_out_of_turn || (task.is_unplaced() && predecessor_may_return(reconciler, &task)) {
             continue;
         }
         match closed(reconciler, &task) {
@@ -61,7 +62,8 @@ fn closed(reconciler: &ServiceReconciler<'_>, task: &Task) -> Option<(Waiting, O
             return Some((Waiting::Fence(Box::new(fence)), None));
         }
         if reconciler.is_exclusive(predecessor) {
-            return Some((Waiting::Predecessor(predecessor.id), None));
+            let until = node_loss::duplicate_allowed_at(reconciler, predecessor);
+            return Some((Waiting::Predecessor(predecessor.id), until));
         }
         // The timeout restarts when the predecessor's node returns, because the node could not be
         // instructed to stop the predecessor any earlier.
@@ -71,10 +73,15 @@ fn closed(reconciler: &ServiceReconciler<'_>, task: &Task) -> Option<(Waiting, O
             return Some((Waiting::Predecessor(predecessor.id), Some(until)));
         }
     }
+    if reconciler.is_recreating && reconciler.is_clean(task) {
+        return Some((Waiting::Recreate, None));
+    }
     let unmet = Some(task)
         .filter(|task| task.gate.dependencies)
         .and_then(|_| depends::unmet(reconciler, false))?;
-    Some((Waiting::Dependency(Box::new(unmet)), None))
+    // The later slots of an ordered service were gated only by their turn.
+    let is_past = ordered::is_ordered(reconciler) && reconciler.has_started();
+    (!is_past).then(|| (Waiting::Dependency(Box::new(unmet)), None))
 }
 
 /// Returns whether the agent has found the image whose absence got the previous task rejected. The

@@ -50,8 +50,9 @@ pub(crate) fn settle(reconciler: &mut ServiceReconciler<'_>) -> Vec<Slot> {
     let mut slots = Vec::new();
     for node in reconciler.state.nodes().filter(|node| qualifies(node)) {
         let slot = Slot::Node(node.id);
-        // A paused node keeps its task but gets no new one.
-        if node.takes_tasks() && restart::is_vacant(reconciler, slot) {
+        // A paused or tainted node keeps its task but gets no new one.
+        let is_open = node.takes_tasks() && !needs.admission.is_repelled_by(node);
+        if is_open && restart::is_vacant(reconciler, slot) {
             restart::fill(reconciler, slot, version);
         }
         if node.is_draining(now) {

@@ -1,11 +1,13 @@
 //! The reconciliation of one service's tasks with its spec.
 
+pub(crate) mod budget;
 pub(crate) mod depends;
 pub(crate) mod enforce;
 pub(crate) mod gate;
 pub(crate) mod global;
 pub(crate) mod job;
 pub(crate) mod node_loss;
+pub(crate) mod ordered;
 pub(crate) mod reap;
 pub(crate) mod reconciler;
 pub(crate) mod replicas;

@@ -2,15 +2,17 @@
 //! and which of them are kept when the node returns. The more harm a second copy of a task could
 //! do, the longer its replacement is delayed.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use swarmr_spec::extension::ReplaceAfter;
-use swarmr_spec::{Nanos, Timestamp};
+use swarmr_spec::{Mode, Nanos, Timestamp};
 use swarmr_state::objects::node::NodeState;
-use swarmr_state::objects::task::{Displaced, Replacement, TaskState, Waiting};
+use swarmr_state::objects::task::{Displaced, Replacement, Slot, TaskState, Waiting};
 use swarmr_state::objects::volume::VolumeProblem;
 use swarmr_state::{Change, ClusterVersion, Node, Task};
 
 use super::reconciler::ServiceReconciler;
-use super::volumes;
+use super::{ordered, volumes};
 use crate::nodes::filters::Requirements;
 use crate::reconcile::scheduler::place;
 
@@ -33,12 +35,15 @@ pub(crate) fn reason_to_keep(reconciler: &ServiceReconciler<'_>, task: &Task) ->
             .volume_wait(&name, node.id, VolumeProblem::Down);
         return Some(Waiting::Volume(Box::new(wait)));
     }
-    let setting = reconciler.service.spec.replace_after();
+    let setting = replace_after(reconciler);
     let has_not_started = setting.is_none() && task.status.state < TaskState::Starting;
     if has_not_started || node.is_drained() || node.was_shut_down() {
         return None;
     }
     let replacement = match setting.unwrap_or_else(|| default_setting(reconciler, task)) {
+        ReplaceAfter::Never if reconciler.service.spec.replace_after().is_none() => {
+            Replacement::Ordered
+        }
         ReplaceAfter::Never => Replacement::Never,
         ReplaceAfter::Silence(_) if !has_other_node(reconciler, task) => Replacement::WhenPossible,
         ReplaceAfter::Silence(silence) => {
@@ -49,10 +54,34 @@ pub(crate) fn reason_to_keep(reconciler: &ServiceReconciler<'_>, task: &Task) ->
     Some(Waiting::NodeDown(replacement))
 }
 
-/// Returns whether `--replace-after never` forbids a second copy of a task whose node has failed.
-/// In that case, an update also waits for the node to return.
+/// Returns the service's `--replace-after` setting, which is `never` by default if it is ordered.
+fn replace_after(reconciler: &ServiceReconciler<'_>) -> Option<ReplaceAfter> {
+    let default = ordered::is_ordered(reconciler).then_some(ReplaceAfter::Never);
+    reconciler.service.spec.replace_after().or(default)
+}
+
+/// Returns when an ordered service's `--replace-after` allows a second copy of a task whose node is
+/// silent, if that is in the future.
+pub(crate) fn duplicate_allowed_at(
+    reconciler: &ServiceReconciler<'_>,
+    task: &Task,
+) -> Option<Timestamp> {
+    let setting = replace_after(reconciler).filter(|_| ordered::is_ordered(reconciler));
+    let ReplaceAfter::Silence(silence) = setting? else {
+        return None;
+    };
+    let node = reconciler
+        .state
+        .node(task.node?)
+        .filter(|node| !node.responds())?;
+    Some(node.silent_since() + silence).filter(|at| *at > reconciler.now)
+}
+
+/// Returns whether `--replace-after` forbids a second copy of a task whose node has failed. In that
+/// case, an update also waits for the node to return.
 pub(crate) fn forbids_duplicate(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
-    reconciler.service.spec.replace_after() == Some(ReplaceAfter::Never)
+    (replace_after(reconciler) == Some(ReplaceAfter::Never)
+        || duplicate_allowed_at(reconciler, task).is_some())
         && task
             .node
             .and_then(|node| reconciler.state.node(node))
@@ -130,10 +159,16 @@ pub(crate) fn displace(reconciler: &mut ServiceReconciler<'_>, task: &Task) {
 /// the service is then reconciled again.
 pub(crate) fn settle_displaced(reconciler: &mut ServiceReconciler<'_>) -> bool {
     let displaced = reconciler.tasks().filter(|task| task.may_be_reinstated());
-    let mut reinstates = false;
+    let (mut reinstates, mut live_slots) = (false, None);
     for task in displaced.cloned().collect::<Vec<_>>() {
         let node = task.node.and_then(|node| reconciler.state.node(node));
-        match node.filter(|node| !node.is_drained() && is_still_useful(reconciler, &task, node)) {
+        let node = node.filter(|node| {
+            !node.is_drained()
+                && is_still_useful(reconciler, &task, node)
+                && (node.status.state != NodeState::Ready
+                    || take_turn(reconciler, &task, &mut live_slots))
+        });
+        match node {
             None => reconciler.note(Change::SetDisplaced {
                 task: task.id,
                 displaced: Displaced::Final,
@@ -146,6 +181,30 @@ pub(crate) fn settle_displaced(reconciler: &mut ServiceReconciler<'_>) -> bool {
         }
     }
     reinstates
+}
+
+/// Counts a job's task among the live slots of its run, unless that would run too many at once. If
+/// the restart policy gave up on its slot, another slot has taken its turn.
+fn take_turn(
+    reconciler: &ServiceReconciler<'_>,
+    task: &Task,
+    live_slots: &mut Option<BTreeMap<Option<u64>, BTreeSet<Slot>>>,
+) -> bool {
+    let Mode::ReplicatedJob(job) = &reconciler.service.spec.mode else {
+        return true;
+    };
+    let by_run = live_slots.get_or_insert_with(|| {
+        let mut by_run: BTreeMap<_, BTreeSet<Slot>> = BTreeMap::new();
+        for live in reconciler.tasks() {
+            if live.is_wanted() && live.status.state != TaskState::Complete {
+                by_run.entry(live.slot.run()).or_default().insert(live.slot);
+            }
+        }
+        by_run
+    });
+    let live = by_run.entry(task.slot.run()).or_default();
+    live.contains(&task.slot)
+        || ((live.len() as u64) < job.max_concurrent() && live.insert(task.slot))
 }
 
 fn is_still_useful(reconciler: &ServiceReconciler<'_>, task: &Task, node: &Node) -> bool {

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use swarmr_spec::NodeId;
-use swarmr_state::objects::task::{DesiredState, Gate, Slot, TaskState};
+use swarmr_state::objects::task::{DesiredState, Gate, Slot};
 
 use super::reconciler::ServiceReconciler;
+use super::rollout::flight;
 use super::{restart, volumes};
 
 /// Maximum number of slots that one reconciliation creates. Later passes create the rest.
-const SLOTS_AT_ONCE: u64 = 10_000;
+pub(crate) const SLOTS_AT_ONCE: u64 = 10_000;
 
 /// Creates missing tasks and removes surplus slots. Returns the remaining slots, in order.
 pub(crate) fn settle(reconciler: &mut ServiceReconciler<'_>) -> Vec<Slot> {
@@ -41,9 +42,9 @@ pub(crate) fn settle(reconciler: &mut ServiceReconciler<'_>) -> Vec<Slot> {
 }
 
 /// Creates tasks in `missing` free slots and returns those slots. Vacant slots that have a bound
-/// volume are filled first, then the lowest free numbers.
+/// volume or whose task was preempted are filled first, then the lowest free numbers.
 fn add(reconciler: &mut ServiceReconciler<'_>, held: &[Slot], missing: u64) -> Vec<Slot> {
-    let mut bound = if volumes::are_mounted(reconciler) {
+    let mut bound = if volumes::are_mounted(reconciler) || reconciler.state.has_priorities() {
         reconciler.slots()
     } else {
         Vec::new()
@@ -53,6 +54,7 @@ fn add(reconciler: &mut ServiceReconciler<'_>, held: &[Slot], missing: u64) -> V
             .in_slot(*slot)
             .filter(|task| task.desired != DesiredState::Remove);
         kept.any(|task| volumes::is_bound(reconciler, task))
+            || restart::preempted(reconciler, *slot).is_some()
     });
     let others = (1..)
         .map(Slot::Replica)
@@ -98,13 +100,17 @@ fn keep_best(reconciler: &ServiceReconciler<'_>, held: &mut Vec<Slot>, count: us
         .iter()
         .map(|slot| {
             let wanted = reconciler.wanted(*slot);
-            let idle = !wanted
-                .iter()
-                .any(|task| task.status.state == TaskState::Running && !reconciler.is_lost(task));
+            let idle = !reconciler.is_slot_available(*slot);
             let node = match wanted.as_slice() {
-                [task] if !reconciler.is_leaving(task) && !reconciler.is_lost(task) => task.node,
-                // The slot is being replaced or moved, or has ended. It counts for no node and is
-                // dropped first.
+                [task]
+                    if !reconciler.is_leaving(task)
+                        && !reconciler.is_lost(task)
+                        && !flight::is_unready(task) =>
+                {
+                    task.node
+                }
+                // The slot is being replaced or moved, is not ready, or has ended. It counts for no
+                // node and is dropped first.
                 _ => None,
             };
             (idle, *slot, node)

@@ -10,8 +10,8 @@ use swarmr_state::encoding::rare::DefaultBox;
 use swarmr_state::objects::task::{DesiredState, Gate, Restarts, Slot, TaskState};
 use swarmr_state::{ClusterVersion, Task};
 
-use super::node_loss;
 use super::reconciler::{ServiceReconciler, Successor};
+use super::{budget, node_loss};
 use crate::reconcile::rollout::flight;
 
 /// Creates successors for the ended and lost tasks of these slots.
@@ -84,6 +84,7 @@ pub(crate) fn is_finished(reconciler: &ServiceReconciler<'_>, slot: Slot) -> boo
             .is_some_and(|started_at| newest.meta.created_at < started_at);
         newest.desired == DesiredState::Shutdown
             && !stopped_since
+            && newest.preempted_by.is_none()
             && if newest.has_ended() {
                 !allows_another(newest, &policy)
             } else {
@@ -96,6 +97,9 @@ pub(crate) fn is_finished(reconciler: &ServiceReconciler<'_>, slot: Slot) -> boo
 /// slot, except one that `is_given_up` reports as lost with its node. A slot that never had a task
 /// gets the spec version `new_slot_version`.
 pub(crate) fn fill(reconciler: &mut ServiceReconciler<'_>, slot: Slot, new_slot_version: u64) {
+    if continue_preempted(reconciler, slot) {
+        return;
+    }
     let newest = reconciler.in_slot(slot).next_back();
     let spec_version = newest.map_or(new_slot_version, |newest| {
         reconciler.successor_version(newest)
@@ -109,16 +113,49 @@ pub(crate) fn fill(reconciler: &mut ServiceReconciler<'_>, slot: Slot, new_slot_
     reconciler.create(slot, spec_version, gate);
 }
 
-/// Whether a task's node was removed, is down, or has passed its drain deadline. Always false for
-/// global services, whose tasks do not move. [`node_loss`] decides when such a task is replaced.
+/// Returns the last task of a vacant slot, if it was preempted.
+pub(crate) fn preempted(reconciler: &ServiceReconciler<'_>, slot: Slot) -> Option<Arc<Task>> {
+    let newest = reconciler.in_slot(slot).next_back()?;
+    let is_preempted = newest.preempted_by.is_some() && newest.desired == DesiredState::Shutdown;
+    is_preempted.then(|| newest.clone())
+}
+
+/// Continues the attempt of a vacant slot's last task if that was preempted, and returns whether it
+/// was.
+pub(crate) fn continue_preempted(reconciler: &mut ServiceReconciler<'_>, slot: Slot) -> bool {
+    let Some(victim) = preempted(reconciler, slot) else {
+        return false;
+    };
+    let successor = moved(reconciler, &victim);
+    reconciler.replace(&victim, DesiredState::Shutdown, successor);
+    true
+}
+
+/// Stops a task that has to leave its node now, and creates a successor unless the slot has one.
+pub(crate) fn relocate(reconciler: &mut ServiceReconciler<'_>, task: &Task) {
+    let has_other = reconciler
+        .in_slot(task.slot)
+        .any(|other| other.id != task.id && other.is_wanted() && !other.has_ended());
+    if has_other {
+        reconciler.set_desired(task.id, DesiredState::Shutdown);
+    } else {
+        let successor = moved(reconciler, task);
+        reconciler.replace(task, DesiredState::Shutdown, successor);
+    }
+}
+
+/// Whether a task's node was removed, is down, or has passed its drain deadline while no
+/// disruption budget protects the task. Always false for global services, whose tasks do not move.
+/// [`node_loss`] decides when such a task is replaced.
 pub(crate) fn has_lost_node(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
     let (None, Some(node)) = (task.slot.node(), task.node) else {
         return false;
     };
-    reconciler
-        .state
-        .node(node)
-        .is_none_or(|node| !node.keeps_tasks(reconciler.now) || reconciler.is_lost(task))
+    reconciler.state.node(node).is_none_or(|node| {
+        let keeps =
+            node.keeps_tasks(reconciler.now) || budget::defers_deadline(reconciler, task, node);
+        !keeps || reconciler.is_lost(task)
+    })
 }
 
 /// Returns whether another live task of the slot makes a successor for `task` unnecessary. The

@@ -3,20 +3,26 @@
 use swarmr_state::objects::service::Rollout;
 use swarmr_state::objects::task::DesiredState;
 
-use super::reap;
 use super::reconciler::ServiceReconciler;
 use super::wait::Wait;
+use super::{ordered, reap};
 
 /// Stops the remaining tasks. The slots are kept and any rollout waits, so both resume when the
 /// service is started.
 pub(crate) fn settle(reconciler: &mut ServiceReconciler<'_>) {
-    let wanted: Vec<_> = reconciler
-        .tasks()
-        .filter(|task| task.is_wanted())
-        .map(|task| task.id)
-        .collect();
-    for task in wanted {
-        reconciler.set_desired(task, DesiredState::Shutdown);
+    if ordered::is_ordered(reconciler) {
+        let slots = reconciler.slots();
+        ordered::stop_downwards(reconciler, &slots, DesiredState::Shutdown);
+        reconciler.record_waiting_reasons();
+    } else {
+        let wanted: Vec<_> = reconciler
+            .tasks()
+            .filter(|task| task.is_wanted())
+            .map(|task| task.id)
+            .collect();
+        for task in wanted {
+            reconciler.set_desired(task, DesiredState::Shutdown);
+        }
     }
     if reconciler
         .rollout

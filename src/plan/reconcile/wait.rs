@@ -4,6 +4,7 @@ use std::fmt;
 
 use swarmr_spec::{TaskId, Timestamp};
 use swarmr_state::objects::dependency::Unmet;
+use swarmr_state::objects::task::Slot;
 use swarmr_state::objects::volume::VolumeWait;
 
 /// Why the next step is not taken now.
@@ -38,6 +39,11 @@ pub enum Wait {
     RunsStopping(Vec<TaskId>),
     /// The only node that a global job can run on is unavailable.
     Volume(Box<VolumeWait>),
+    /// The rollout may make no further slot unavailable until this one is ready, or gone if it is
+    /// being removed.
+    Unavailable(Slot),
+    /// Rebalancing would move a task, but a disruption budget or a quota forbids it.
+    Rebalance(String),
 }
 
 /// The progress of a staged update.
@@ -76,6 +82,11 @@ impl fmt::Display for Wait {
             Self::Stopped => f.write_str("the service is stopped"),
             Self::Dependency(unmet) => unmet.fmt(f),
             Self::Volume(wait) => wait.fmt(f),
+            Self::Unavailable(slot) => write!(
+                f,
+                "waiting for slot {slot}, because no more tasks may be unavailable"
+            ),
+            Self::Rebalance(why) => write!(f, "cannot rebalance: {why}"),
             Self::Paused(why) => f.write_str(why),
             Self::NextRun(at) => write!(f, "next run at {at}"),
             Self::Suspended => f.write_str("the schedule is suspended"),

@@ -10,6 +10,7 @@ use swarmr_state::objects::job::{End, Outcome, Run};
 use swarmr_state::objects::task::{DesiredState, Gate, Slot};
 
 use super::has_completed;
+use crate::nodes::admission::Admission;
 use crate::nodes::capacity::CapacityTracker;
 use crate::nodes::filters::Requirements;
 use crate::reconcile::reconciler::ServiceReconciler;
@@ -176,15 +177,16 @@ fn outage_ends(
     is_kept.then(|| node.silent_since() + ReplaceAfter::CAUTIOUS)
 }
 
-/// Returns the vacant slots whose nodes accept tasks. A paused node gets no new task.
+/// Returns the vacant slots whose nodes accept tasks. A paused or tainted node gets no new task.
 fn vacant_on_open_nodes(reconciler: &ServiceReconciler<'_>, slots: &[Slot]) -> Vec<Slot> {
+    let admission = Admission::of(reconciler.state, &reconciler.service.spec);
     slots
         .iter()
         .copied()
         .filter(|slot| classify(reconciler, *slot) == SlotState::Vacant)
         .filter(|slot| {
             let node = slot.node().and_then(|node| reconciler.state.node(node));
-            node.is_some_and(|node| node.takes_tasks())
+            node.is_some_and(|node| node.takes_tasks() && !admission.is_repelled_by(node))
         })
         .collect()
 }
@@ -249,6 +251,9 @@ fn fill_lowest(reconciler: &mut ServiceReconciler<'_>, run: &Run, total: u64, co
 
 /// Creates a task for a vacant slot. It waits for any task that is still stopping there.
 fn fill(reconciler: &mut ServiceReconciler<'_>, run: &Run, slot: Slot) {
+    if restart::continue_preempted(reconciler, slot) {
+        return;
+    }
     let after = reconciler
         .in_slot(slot)
         .next_back()

@@ -10,6 +10,7 @@ use swarmr_state::{Change, Task};
 
 use super::ServiceReconciler;
 use crate::nodes::capacity::CapacityTracker;
+use crate::reconcile::ordered;
 use crate::reconcile::wait::Wait;
 
 impl ServiceReconciler<'_> {
@@ -46,7 +47,7 @@ impl ServiceReconciler<'_> {
     }
 
     /// Creates a task for an empty slot. If none of the service's tasks has ever started, it waits
-    /// for the service's dependencies.
+    /// for the service's dependencies. In an ordered service, it waits for the lower slots.
     pub(crate) fn create(&mut self, slot: Slot, spec_version: u64, gate: Gate) {
         let depends = self
             .service
@@ -55,7 +56,7 @@ impl ServiceReconciler<'_> {
             .as_ref()
             .is_some_and(|extension| !extension.depends_on.is_empty());
         let gate = Gate {
-            dependencies: depends && !self.has_started(),
+            dependencies: ordered::starts_in_turn(self, slot) || (depends && !self.has_started()),
             ..gate
         };
         let successor = Successor {
@@ -70,7 +71,7 @@ impl ServiceReconciler<'_> {
         self.changes.push(Change::CreateTask(new));
     }
 
-    fn has_started(&self) -> bool {
+    pub(crate) fn has_started(&self) -> bool {
         self.tasks().any(|task| {
             task.running_since.is_some()
                 || (TaskState::Starting..=TaskState::Complete).contains(&task.status.state)
@@ -101,7 +102,7 @@ impl ServiceReconciler<'_> {
             return;
         };
         let demand = self.demand(version);
-        let claims = demand.claims_on(self.state, node, capacity);
+        let claims = demand.claims_on(self.state, node, capacity.usage(node));
         let Some(task) = self.task_index.change(id) else {
             return;
         };
@@ -110,7 +111,7 @@ impl ServiceReconciler<'_> {
         task.status.state = TaskState::Assigned;
         task.waiting = None;
         task.claims = claims;
-        capacity.take(node, task, &demand.networks);
+        capacity.take(node, task, &demand);
         // A new task normally gets its node in the change that creates it. A task that claims
         // generic resources or devices gets a separate `Assign`, so that `apply` allocates them in
         // the order in which the planner did.
@@ -145,7 +146,21 @@ impl ServiceReconciler<'_> {
         self.holds.entry(task).or_insert(waiting);
     }
 
-    /// Records a change that concerns the service itself and none of its tasks.
+    /// Returns the reason that this reconciliation has found for a task to wait.
+    pub(crate) fn hold_of(&self, task: TaskId) -> Option<&Waiting> {
+        self.holds.get(&task)
+    }
+
+    /// Records why a task waits, in place of an earlier reason.
+    pub(crate) fn replace_hold(&mut self, task: TaskId, waiting: Waiting) {
+        self.holds.insert(task, waiting);
+    }
+
+    pub(crate) fn changes(&self) -> &[Change] {
+        &self.changes
+    }
+
+    /// Records a change that concerns none of the service's tasks.
     pub(crate) fn note(&mut self, change: Change) {
         self.changes.push(change);
     }
@@ -178,7 +193,8 @@ impl ServiceReconciler<'_> {
     }
 
     fn new_task(&mut self, slot: Slot, successor: Successor) -> NewTask {
-        let desired = if successor.gate == Gate::default() {
+        let awaits_old = self.is_recreating && successor.spec_version == self.service.spec_version;
+        let desired = if successor.gate == Gate::default() && !awaits_old {
             DesiredState::Running
         } else {
             DesiredState::Ready

@@ -16,11 +16,11 @@ use swarmr_state::{Change, Job, Service, State, Task};
 use super::spec_change::SpecChange;
 use super::task_index::TaskIndex;
 use super::wait::Wait;
-use super::{node_loss, volumes};
+use super::{budget, node_loss, ordered, volumes};
 use crate::ReconcileResult;
 use crate::nodes::demand::Demand;
 use crate::nodes::filters::Requirements;
-use crate::reconcile::rollout::update;
+use crate::reconcile::rollout::{flight, strategy, update};
 
 pub(crate) use decisions::Successor;
 
@@ -37,6 +37,8 @@ pub(crate) struct ServiceReconciler<'a> {
     pub(crate) rollout: Option<Rollout>,
     /// The working copy of the service's job state, which is written back if it changes.
     pub(crate) job: Option<Job>,
+    /// Whether up-to-date tasks wait until all outdated ones have stopped.
+    pub(crate) is_recreating: bool,
     ids: Ids,
     task_index: TaskIndex<'a>,
     /// Slots that may need a decision, that is, all except those whose single task runs as desired.
@@ -77,6 +79,7 @@ impl<'a> ServiceReconciler<'a> {
             needs: moved.then(|| Requirements::of(state, &service.spec)),
             rollout: service.rollout.clone(),
             job: service.job.clone(),
+            is_recreating: false,
             ids: ids(state, id),
             task_index: TaskIndex::of(state.tasks_of(id)),
             unsettled: BTreeSet::new(),
@@ -87,6 +90,8 @@ impl<'a> ServiceReconciler<'a> {
             waits: Vec::new(),
             wake_at: None,
         };
+        reconciler.is_recreating =
+            !reconciler.spec_changes.is_empty() && strategy::is_recreating(&reconciler);
         let delay = update::policy(&reconciler).delay;
         let limit = state.cluster().and_then(|it| it.spec.task_history_limit());
         let most = limit.unwrap_or(usize::MAX).max(1);
@@ -100,7 +105,8 @@ impl<'a> ServiceReconciler<'a> {
 
     /// Returns whether a slot's only task needs no decision: it is running or about to, is up to
     /// date, and may stay on its node. If a rollout or a move created it, `delay`, the update
-    /// delay, must also have elapsed since it started running.
+    /// delay, must also have elapsed since it started running, and the rollout must not be waiting
+    /// for it to be ready again.
     fn is_settled(&self, task: &Task, delay: Nanos) -> bool {
         let over = match task.running_since {
             Some(since) => !task.came_by_a_step() || since + delay <= self.now,
@@ -108,6 +114,7 @@ impl<'a> ServiceReconciler<'a> {
         };
         over && task.desired == DesiredState::Running
             && !task.has_ended()
+            && !flight::has_lost_readiness(self, task)
             && self.is_clean(task)
             && task.node.is_some_and(|node| self.state.is_steady(node))
     }
@@ -160,6 +167,22 @@ impl<'a> ServiceReconciler<'a> {
             .collect()
     }
 
+    /// Returns whether a task is running and ready on a node that is not lost.
+    pub(crate) fn is_available(&self, task: &Task) -> bool {
+        task.is_serving() && !self.is_lost(task)
+    }
+
+    pub(crate) fn is_slot_available(&self, slot: Slot) -> bool {
+        self.in_slot(slot).any(|task| self.is_available(task))
+    }
+
+    /// Returns whether the last rollout is a rollback.
+    pub(crate) fn is_rolling_back(&self) -> bool {
+        self.rollout
+            .as_ref()
+            .is_some_and(|it| it.state.is_rollback())
+    }
+
     /// The spec that a task runs.
     pub(crate) fn spec_of(&self, task: &Task) -> &'a Arc<ServiceSpec> {
         self.service
@@ -204,7 +227,7 @@ impl<'a> ServiceReconciler<'a> {
     }
 
     /// Returns the spec version for a task that replaces `task` outside of a rollout. While a
-    /// rollout is active or paused, only its own steps change versions.
+    /// rollout is active or paused, only its own steps change versions. A partition keeps them too.
     pub(crate) fn successor_version(&self, task: &Task) -> u64 {
         let rolling = self.rollout.as_ref().is_some_and(Rollout::is_unfinished);
         let known = self.service.spec_at(task.spec_version).is_some();
@@ -212,7 +235,7 @@ impl<'a> ServiceReconciler<'a> {
             // A run uses one spec from start to finish.
             return task.spec_version;
         }
-        if rolling && known && !self.is_clean(task) {
+        if (rolling || ordered::is_partitioned(self, task.slot)) && known && !self.is_clean(task) {
             task.spec_version
         } else {
             self.service.spec_version
@@ -226,6 +249,12 @@ impl<'a> ServiceReconciler<'a> {
         if crate::reconcile::rollout::steps::next(self).is_none() {
             return self.service.spec_version;
         }
+        self.commonest_outdated_version()
+            .unwrap_or(self.service.spec_version)
+    }
+
+    /// Returns the outdated spec version that most of the desired tasks have.
+    pub(crate) fn commonest_outdated_version(&self) -> Option<u64> {
         let mut counts: BTreeMap<u64, u64> = BTreeMap::new();
         for task in self.tasks() {
             let known = self.service.spec_at(task.spec_version).is_some();
@@ -236,7 +265,7 @@ impl<'a> ServiceReconciler<'a> {
         let most = counts
             .into_iter()
             .max_by_key(|(version, count)| (*count, std::cmp::Reverse(*version)));
-        most.map_or(self.service.spec_version, |(version, _)| version)
+        most.map(|(version, _)| version)
     }
 
     /// Returns whether a task is lost because its node was removed or is down. If the host is
@@ -267,6 +296,7 @@ impl<'a> ServiceReconciler<'a> {
     /// stopped, however long that takes.
     pub(crate) fn is_exclusive(&self, task: &Task) -> bool {
         self.is_strict(task)
+            || ordered::is_ordered(self)
             || volumes::holding(self, task).is_some()
             || node_loss::forbids_duplicate(self, task)
     }
@@ -286,7 +316,9 @@ impl<'a> ServiceReconciler<'a> {
     pub(crate) fn is_leaving(&self, task: &Task) -> bool {
         task.node
             .and_then(|node| self.state.node(node))
-            .is_some_and(|node| node.is_draining(self.now))
+            .is_some_and(|node| {
+                node.is_draining(self.now) || budget::defers_deadline(self, task, node)
+            })
     }
 
     /// Returns the task that must stop before a successor of `old` may start: `old` itself, if its

@@ -1,5 +1,5 @@
-//! The progress deadline. A slot whose new task does not start running in time counts as failed, so
-//! that no rollout waits forever.
+//! The progress deadline. A slot whose new task does not start running in time, or then stays not
+//! ready for as long, counts as failed, so that no rollout waits forever.
 
 use swarmr_spec::{Nanos, Timestamp, UpdatePolicy};
 use swarmr_state::Task;
@@ -24,7 +24,8 @@ pub(crate) fn count_overdue(
     }
     let waited_for: Vec<_> = reconciler
         .tasks()
-        .filter(|task| task.is_wanted() && flight::is_in_flight(task))
+        .filter(|task| task.is_wanted())
+        .filter(|task| flight::is_in_flight(task) || flight::has_lost_readiness(reconciler, task))
         // Skip tasks of an earlier rollout in slots that the current rollout has not reached yet,
         // because they do not hold it up.
         .filter(|task| reconciler.is_clean(task) || !update::is_open(reconciler, task.slot))
@@ -37,8 +38,12 @@ pub(crate) fn count_overdue(
             reconciler.wake(ends_at);
         } else if record.overdue.insert(slot) {
             record.failures += 1;
+            let missed = match flight::is_unready(&task) {
+                true => "was not ready for",
+                false => "did not run within",
+            };
             let because = format!(
-                "because task {} did not run within {allowed}: {}",
+                "because task {} {missed} {allowed}: {}",
                 task.id,
                 lacks(reconciler, &task)
             );
@@ -51,7 +56,11 @@ pub(crate) fn count_overdue(
 /// Returns the time by which a task must be running. For a task from an earlier rollout, the
 /// deadline restarts with the current one.
 fn ends_at(task: &Task, rollout: &Rollout, allowed: Nanos) -> Timestamp {
-    let since = flight::taken_at(task)
+    let since = match flight::is_unready(task) {
+        true => task.status.applied_at,
+        false => flight::taken_at(task),
+    };
+    let since = since
         .max(rollout.started_at)
         .max(rollout.resumed_at.unwrap_or(rollout.started_at));
     since + allowed
@@ -61,6 +70,12 @@ fn ends_at(task: &Task, rollout: &Rollout, allowed: Nanos) -> Timestamp {
 fn lacks(reconciler: &ServiceReconciler<'_>, task: &Task) -> String {
     if let Some(waiting) = &task.waiting {
         return waiting.to_string();
+    }
+    if let Some(detail) = task
+        .detail()
+        .filter(|it| !it.ready && !it.reason.is_empty())
+    {
+        return detail.reason.clone();
     }
     let err = &task.status.err;
     // Prefer the error that its node reported.
@@ -80,6 +95,7 @@ fn lacks(reconciler: &ServiceReconciler<'_>, task: &Task) -> String {
         TaskState::Preparing => "still pulling its image or joining its networks",
         TaskState::Ready => "waiting to be started",
         TaskState::Starting if has_check => "its health check has not passed",
+        TaskState::Running => "a container is not ready",
         _ => "it has not started",
     };
     let detail = if err.is_empty() {

@@ -3,7 +3,8 @@
 //!
 //! A task moves only once another node has been found for it. Until then it keeps running, and its
 //! status shows why it waits. As in a rollout, the in-flight slots (see `flight`) are derived from
-//! the tasks. Drains and rollouts share one parallelism limit.
+//! the tasks. Drains and rollouts share one parallelism limit. A disruption budget also holds
+//! beyond the deadline of a drain.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,10 +15,11 @@ use swarmr_state::objects::drain_blocker::DrainBlocker;
 use swarmr_state::objects::task::{DesiredState, Gate, Replacement, Slot, TaskState, Waiting};
 
 use super::flight::{self, InFlightSlots, Progress};
-use super::update;
+use super::{strategy, update};
 use crate::nodes::capacity::CapacityTracker;
+use crate::reconcile::budget::{self, Budget};
 use crate::reconcile::reconciler::{ServiceReconciler, Successor};
-use crate::reconcile::scheduler::place;
+use crate::reconcile::scheduler::{place, quota};
 use crate::reconcile::wait::Wait;
 use crate::reconcile::{restart, volumes};
 
@@ -38,7 +40,7 @@ pub(crate) fn pair(reconciler: &ServiceReconciler<'_>, slot: Slot) -> Option<Pai
     Some(Pair { old, new })
 }
 
-/// Completes the moves whose new task is running. Cancels those that are obsolete, because a newer
+/// Completes the moves whose new task is ready. Cancels those that are obsolete, because a newer
 /// spec is being rolled out or the new task has lost its placement.
 pub(crate) fn settle(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) {
     let rolls = update::advances(reconciler);
@@ -46,7 +48,7 @@ pub(crate) fn settle(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) {
         let Some(Pair { old, new }) = pair(reconciler, slot) else {
             continue;
         };
-        if runs(&new) {
+        if runs(&new) && new.is_ready() {
             reconciler.set_desired(old.id, DesiredState::Shutdown);
         } else if new.node.is_none() || (rolls && !reconciler.is_clean(&new)) {
             reconciler.set_desired(new.id, DesiredState::Shutdown);
@@ -67,19 +69,48 @@ pub(crate) fn step(
     }
     let policy = update::policy(reconciler);
     let mut flight = flight(reconciler, slots, &policy);
-    let mut best_nodes = BestNodes::default();
+    let (mut budget, mut best_nodes) = (Budget::of(reconciler), BestNodes::default());
     for task in leaving {
-        if let Err(why) = leave(
+        let limits = (&mut flight, &mut budget);
+        let left = leave(
             reconciler,
             capacity,
             &task,
             &policy,
-            &mut flight,
+            limits,
             &mut best_nodes,
-        ) {
+        )
+        .or_else(|why| leave_overdue(reconciler, &task, &mut budget, why));
+        if let Err(why) = left {
             stay(reconciler, &task, why);
         }
     }
+}
+
+/// Stops a task that could not be moved by the deadline, once its service's budget allows it.
+fn leave_overdue(
+    reconciler: &mut ServiceReconciler<'_>,
+    task: &Task,
+    budget: &mut Budget,
+    why: DrainBlocker,
+) -> Result<(), DrainBlocker> {
+    let node = task.node.and_then(|node| reconciler.state.node(node));
+    if !node.is_some_and(|node| budget::defers_deadline(reconciler, task, node)) {
+        return Err(why);
+    }
+    match (budget.check(reconciler, task), why) {
+        (Ok(()), _) => {}
+        (_, why @ DrainBlocker::Successor(_)) => return Err(why),
+        (Err(blocker), why) => {
+            if let DrainBlocker::Delay(until) = why {
+                reconciler.wake(until);
+            }
+            return Err(blocker);
+        }
+    }
+    budget.spend(task);
+    restart::relocate(reconciler, task);
+    Ok(())
 }
 
 /// Moves all of a job's tasks immediately. They serve no clients, and their work restarts on the
@@ -101,12 +132,13 @@ pub(crate) fn step_job(
 /// be found: the task stops, and its successor waits for a node or for the host to return.
 fn stay(reconciler: &mut ServiceReconciler<'_>, task: &Task, why: DrainBlocker) {
     let node = task.node.and_then(|node| reconciler.state.node(node));
-    if why.is_blocked() && node.is_some_and(|node| node.goes_down()) {
+    if matches!(why, DrainBlocker::NowhereElse(_)) && node.is_some_and(|node| node.goes_down()) {
         let new = restart::moved(reconciler, task);
         reconciler.replace(task, DesiredState::Shutdown, new);
         return;
     }
-    if let Some(deadline) = node.and_then(|node| node.drained_by()) {
+    let deadline = node.and_then(|node| node.drained_by());
+    if let Some(deadline) = deadline.filter(|at| *at > reconciler.now) {
         reconciler.wake(deadline);
     }
     if let DrainBlocker::Delay(until) = why {
@@ -115,7 +147,7 @@ fn stay(reconciler: &mut ServiceReconciler<'_>, task: &Task, why: DrainBlocker) 
     reconciler.hold(task.id, Waiting::Leaving(why));
 }
 
-/// Returns the tasks on draining nodes. Those that are not running come first, because moving them
+/// Returns the tasks on draining nodes. Those that are not ready come first, because moving them
 /// costs no availability. Tasks of global services are tied to their nodes and are left out.
 fn leaving(reconciler: &ServiceReconciler<'_>, slots: &[Slot]) -> Vec<Arc<Task>> {
     let mut leaving: Vec<Arc<Task>> = reconciler
@@ -125,7 +157,14 @@ fn leaving(reconciler: &ServiceReconciler<'_>, slots: &[Slot]) -> Vec<Arc<Task>>
         .flat_map(|slot| reconciler.wanted(slot))
         .filter(|task| !task.has_ended() && reconciler.is_leaving(task))
         .collect();
-    leaving.sort_by_key(|task| (runs(task), task.slot, task.meta.created_at));
+    leaving.sort_by_key(|task| {
+        (
+            runs(task),
+            runs(task) && task.is_ready(),
+            task.slot,
+            task.meta.created_at,
+        )
+    });
     leaving
 }
 
@@ -135,7 +174,7 @@ fn leave(
     capacity: &mut CapacityTracker<'_>,
     task: &Task,
     policy: &UpdatePolicy,
-    flight: &mut InFlightSlots,
+    (flight, budget): (&mut InFlightSlots, &mut Budget),
     best_nodes: &mut BestNodes,
 ) -> Result<(), DrainBlocker> {
     let newer = reconciler
@@ -146,7 +185,8 @@ fn leave(
     if let Some(newer) = newer {
         return Err(DrainBlocker::Successor(newer.id));
     }
-    if !runs(task) {
+    if !runs(task) || !task.is_ready() {
+        budget.check(reconciler, task)?;
         return leave_at_once(reconciler, capacity, task, best_nodes);
     }
     let rolls = update::advances(reconciler);
@@ -160,8 +200,19 @@ fn leave(
     // Find a node first, so that a task that cannot be placed does not count towards the
     // parallelism limit.
     let node = best_nodes.best(reconciler, capacity, task, version)?;
-    try_take_slot(reconciler, flight)?;
-    move_to(reconciler, capacity, task, node, policy.order);
+    check_turn(reconciler, flight)?;
+    // If the quota has no room for a second task, the old one has to stop first.
+    let order = match quota::exceeded(reconciler, capacity, version) {
+        None => policy.order,
+        Some(_) if strategy::may_stop_first(reconciler, task) => UpdateOrder::StopFirst,
+        Some(why) => return Err(DrainBlocker::NowhereElse(Box::new(why))),
+    };
+    if order == UpdateOrder::StopFirst {
+        budget.check(reconciler, task)?;
+        budget.spend(task);
+    }
+    flight.try_take_slot();
+    move_to(reconciler, capacity, task, node, order);
     best_nodes.known.clear();
     Ok(())
 }
@@ -190,8 +241,23 @@ pub(crate) fn move_to(
         taken_at: None,
         restarts: old.restarts.clone(),
     };
+    replace_on(reconciler, capacity, (old, old_desired), new, node);
+}
+
+/// Replaces a task and assigns its successor to `node`. If the quota has no room for both, the
+/// successor is scheduled once the old task is gone.
+fn replace_on(
+    reconciler: &mut ServiceReconciler<'_>,
+    capacity: &mut CapacityTracker<'_>,
+    (old, old_desired): (&Task, DesiredState),
+    new: Successor,
+    node: NodeId,
+) {
+    let has_room = quota::exceeded(reconciler, capacity, new.spec_version).is_none();
     let new = reconciler.replace(old, old_desired, new);
-    reconciler.assign(new, node, capacity);
+    if has_room {
+        reconciler.assign(new, node, capacity);
+    }
 }
 
 fn leave_at_once(
@@ -202,8 +268,13 @@ fn leave_at_once(
 ) -> Result<(), DrainBlocker> {
     let new = restart::moved(reconciler, task);
     let node = best_nodes.best(reconciler, capacity, task, new.spec_version)?;
-    let new = reconciler.replace(task, DesiredState::Shutdown, new);
-    reconciler.assign(new, node, capacity);
+    replace_on(
+        reconciler,
+        capacity,
+        (task, DesiredState::Shutdown),
+        new,
+        node,
+    );
     best_nodes.known.clear();
     Ok(())
 }
@@ -222,6 +293,9 @@ impl BestNodes {
         task: &Task,
         version: u64,
     ) -> Result<NodeId, DrainBlocker> {
+        if let Some(why) = quota::exceeded_without(reconciler, capacity, version, [task]) {
+            return Err(DrainBlocker::NowhereElse(Box::new(why)));
+        }
         let preferred = volumes::preferred_node(reconciler, capacity, task);
         if let Some(node) = preferred.map_err(|why| DrainBlocker::NowhereElse(Box::new(why)))? {
             return Ok(node);
@@ -260,11 +334,13 @@ fn flight(
         let wanted = reconciler.wanted(*slot);
         let serves = wanted
             .iter()
-            .any(|task| runs(task) && !restart::has_lost_node(reconciler, task));
+            .any(|task| runs(task) && task.is_ready() && !restart::has_lost_node(reconciler, task));
         let counts = !serves && policy.order == UpdateOrder::StopFirst;
-        let away = wanted
-            .iter()
-            .find(|task| flight::is_in_flight(task) || (counts && !is_unschedulable(task)));
+        // The new task of a start-first move that has lost its readiness again.
+        let lags = |task: &Task| wanted.len() > 1 && task.in_move && flight::is_unready(task);
+        let away = wanted.iter().find(|task| {
+            flight::is_in_flight(task) || lags(task) || (counts && !is_unschedulable(task))
+        });
         let free_at = wanted
             .iter()
             .filter_map(|task| free_at(task, policy.delay))
@@ -280,13 +356,12 @@ fn flight(
     flight
 }
 
-/// Counts one more slot as in flight if the parallelism limit allows it. Otherwise returns what
-/// blocks the move.
-fn try_take_slot(
+/// Returns what blocks a move if the parallelism limit allows no further slot in flight.
+fn check_turn(
     reconciler: &ServiceReconciler<'_>,
-    flight: &mut InFlightSlots,
+    flight: &InFlightSlots,
 ) -> Result<(), DrainBlocker> {
-    if flight.try_take_slot() {
+    if flight.has_room() {
         return Ok(());
     }
     Err(match flight.waits().as_slice() {
@@ -309,6 +384,8 @@ fn is_unschedulable(task: &Task) -> bool {
             Waiting::NoSuitableNode(_)
                 | Waiting::AddressesExhausted(_)
                 | Waiting::Volume(_)
+                | Waiting::Quota(_)
+                | Waiting::Ordered(_)
                 | Waiting::NodeDown(Replacement::WhenPossible | Replacement::Never)
         )
     )

@@ -1,5 +1,5 @@
 //! Tracks the slots that are in flight: a rollout or a move has replaced their task, and the new
-//! task is not running yet. Limiting their number keeps a service available while its tasks are
+//! task is not running yet or no longer ready. Limiting their number keeps a service available while its tasks are
 //! replaced.
 //!
 //! Everything is derived from the tasks themselves, so a new leader sees what the old one saw. Each
@@ -59,13 +59,18 @@ impl InFlightSlots {
         }
     }
 
-    /// Counts one more slot as in flight if the limit allows it, and returns whether it did.
-    pub(crate) const fn try_take_slot(&mut self) -> bool {
+    /// Returns whether the limit allows one more slot in flight.
+    pub(crate) const fn has_room(&self) -> bool {
         let busy = self.tasks.len() as u64 + self.delays.len() as u64 + self.taken;
-        let room = match self.limit {
+        match self.limit {
             Some(limit) => busy < limit,
             None => true,
-        };
+        }
+    }
+
+    /// Counts one more slot as in flight if the limit allows it, and returns whether it did.
+    pub(crate) const fn try_take_slot(&mut self) -> bool {
+        let room = self.has_room();
         if room {
             self.taken += 1;
         }
@@ -95,6 +100,20 @@ pub(crate) fn is_in_flight(task: &Task) -> bool {
     task.came_by_a_step() && task.running_since.is_none() && !task.has_ended()
 }
 
+/// Returns whether a task is running but not ready.
+pub(crate) fn is_unready(task: &Task) -> bool {
+    task.status.state == TaskState::Running && !task.is_ready()
+}
+
+/// Returns whether the current rollout created a task that was ready and no longer is. Its slot is
+/// then in flight again.
+pub(crate) fn has_lost_readiness(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
+    let rollout = reconciler.rollout.as_ref();
+    task.came_by_a_step()
+        && rollout.is_some_and(|it| it.is_unfinished() && task.meta.created_at > it.started_at)
+        && is_unready(task)
+}
+
 /// Returns when the replacement began in an in-flight task's slot. Rescheduling the task after the
 /// loss of its node does not reset that time.
 pub(crate) fn taken_at(task: &Task) -> Timestamp {
@@ -115,7 +134,7 @@ pub(crate) fn progress(reconciler: &ServiceReconciler<'_>, task: &Task, delay: N
     if is_overdue(reconciler, task.slot) {
         return Progress::Done;
     }
-    if is_in_flight(task) {
+    if is_in_flight(task) || has_lost_readiness(reconciler, task) {
         return Progress::InFlight(task.id);
     }
     let first = task.came_by_a_step();

@@ -6,4 +6,5 @@ pub(crate) mod failure_policy;
 pub(crate) mod flight;
 pub(crate) mod rebalance;
 pub(crate) mod steps;
+pub(crate) mod strategy;
 pub(crate) mod update;

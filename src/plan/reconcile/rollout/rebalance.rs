@@ -13,18 +13,21 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use swarmr_spec::extension::{Extension, Rebalance, Strategy};
-use swarmr_spec::{Mode, Nanos, NodeId, Timestamp};
+use swarmr_spec::{Mode, Nanos, NodeId, Timestamp, UpdateOrder};
 use swarmr_state::objects::service::Rollout;
-use swarmr_state::objects::task::{DesiredState, Slot, TaskState};
+use swarmr_state::objects::task::Slot;
 use swarmr_state::{Change, Node, Task};
 
 use super::{drain, update};
 use crate::nodes::capacity::CapacityTracker;
 use crate::nodes::filters::Requirements;
 use crate::nodes::spread::value_of;
+use crate::reconcile::budget::Budget;
 use crate::reconcile::reconciler::ServiceReconciler;
 use crate::reconcile::scheduler::affinity::Affinity;
+use crate::reconcile::scheduler::quota;
 use crate::reconcile::volumes;
+use crate::reconcile::wait::Wait;
 
 /// How long a node must have been available for tasks before automatic rebalancing moves any to it.
 /// A flapping node therefore gets none.
@@ -64,7 +67,10 @@ pub(crate) fn step(
         Some((from, to)) => {
             if let Some(task) = running.iter().rev().find(|task| task.node == Some(from)) {
                 let order = update::policy(reconciler).order;
-                drain::move_to(reconciler, capacity, task, to, order);
+                match blocker(reconciler, capacity, task, order) {
+                    Some(why) => reconciler.wait(Wait::Rebalance(why)),
+                    None => drain::move_to(reconciler, capacity, task, to, order),
+                }
             }
         }
         None if requested => reconciler.note(Change::EndRebalance {
@@ -74,13 +80,32 @@ pub(crate) fn step(
     }
 }
 
+/// Returns the budget or quota that forbids a move. The quota must have room for both tasks even
+/// with stop-first, because the new one could otherwise end up on the old one's node again.
+fn blocker(
+    reconciler: &ServiceReconciler<'_>,
+    capacity: &CapacityTracker<'_>,
+    task: &Task,
+    order: UpdateOrder,
+) -> Option<String> {
+    let budget = Budget::of(reconciler);
+    if order == UpdateOrder::StopFirst && !budget.allows(task) {
+        return Some(format!(
+            "the disruption budget requires {} available tasks, and there are {}",
+            budget.required, budget.available
+        ));
+    }
+    let version = reconciler.successor_version(task);
+    quota::exceeded(reconciler, capacity, version).map(|why| why.to_string())
+}
+
 /// Returns whether the service should be spread evenly, which is not the case with binpacking or
 /// affinity rules.
 fn wants_spread(extension: &Extension) -> bool {
     extension.strategy == Strategy::Spread && extension.affinities.is_empty()
 }
 
-/// Returns the single task of each slot, provided that each is running on a node where it may stay
+/// Returns the single task of each slot, provided that each is ready on a node where it may stay
 /// and that no rollout is active or paused.
 fn all_serving(reconciler: &ServiceReconciler<'_>, slots: &[Slot]) -> Option<Vec<Arc<Task>>> {
     let rollout = reconciler.rollout.as_ref();
@@ -95,10 +120,8 @@ fn all_serving(reconciler: &ServiceReconciler<'_>, slots: &[Slot]) -> Option<Vec
                 return None;
             };
             let node = task.node.and_then(|node| reconciler.state.node(node))?;
-            let serves = task.desired == DesiredState::Running
-                && task.status.state == TaskState::Running
-                && node.keeps_tasks(reconciler.now)
-                && !node.is_drained();
+            let serves =
+                task.is_serving() && node.keeps_tasks(reconciler.now) && !node.is_drained();
             serves.then(|| task.clone())
         })
         .collect()
@@ -162,6 +185,7 @@ impl<'a> Nodes<'a> {
             let quiet_at = node.takes_tasks_since() + STABLE_FOR;
             let fits = needs.reject(node, capacity.usage(node.id), tasks).is_none()
                 && affinity.reject(node).is_none()
+                && needs.admission.penalty(node) == 0
                 && capacity.exhausted_for(&networks, node.id).is_none();
             let quiet_at = Some(quiet_at).filter(|at| !requested && *at > reconciler.now);
             Candidate {

@@ -4,7 +4,6 @@
 //! `flight` tracks the slots in flight. This module chooses the slots to replace and maintains the
 //! `Rollout`.
 
-use std::cmp::Reverse;
 use std::sync::Arc;
 
 use swarmr_spec::{Nanos, TaskId, Timestamp, UpdateOrder, UpdatePolicy};
@@ -13,22 +12,20 @@ use swarmr_state::objects::service::{Hold, Rollout, RolloutState};
 use swarmr_state::objects::task::{DesiredState, Slot, TaskState};
 
 use super::flight::{self, InFlightSlots, Progress};
+use super::strategy::{Pacer, Strategy};
 use super::{drain, steps};
-use crate::reconcile::depends;
+use crate::nodes::admission::Admission;
 use crate::reconcile::reconciler::ServiceReconciler;
 use crate::reconcile::wait::{Stage, Wait};
+use crate::reconcile::{depends, ordered};
 
 /// Returns the policy that currently governs replacing the service's tasks.
 pub(crate) fn policy(reconciler: &ServiceReconciler<'_>) -> UpdatePolicy {
-    let rolling_back = reconciler
-        .rollout
-        .as_ref()
-        .is_some_and(|rollout| rollout.state.is_rollback());
-    if rolling_back {
+    Strategy::of(reconciler).adjust(if reconciler.is_rolling_back() {
         reconciler.service.spec.rollback_policy()
     } else {
         reconciler.service.spec.update_policy()
-    }
+    })
 }
 
 /// Returns whether a rollout is actively replacing outdated tasks. Returns false while the rollout
@@ -54,9 +51,9 @@ enum SlotState {
 /// Replaces the outdated tasks in `slots` as far as the policy allows now, and updates the
 /// rollout's state.
 pub(crate) fn step(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) {
-    let policy = policy(reconciler);
-    let (mut dirty, mut closed, mut moving) = (Vec::new(), 0, 0);
-    let mut flight = InFlightSlots::new(policy.parallelism);
+    let (policy, strategy) = (policy(reconciler), Strategy::of(reconciler));
+    let (mut dirty, mut closed, mut moving) = (Vec::new(), Vec::new(), 0);
+    let mut flight = InFlightSlots::new(strategy.in_flight_limit(&policy));
     for slot in reconciler.unsettled(slots) {
         match classify(reconciler, slot, &policy) {
             SlotState::Clean(progress) => flight.note(reconciler, progress),
@@ -65,10 +62,9 @@ pub(crate) fn step(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) {
                 flight.note(reconciler, Progress::InFlight(task));
             }
             SlotState::Dirty(task) if is_open(reconciler, slot) => dirty.push(task),
-            // The slot is tied to a node that accepts no tasks. It is updated when that node
-            // accepts tasks again.
+            // The slot is updated when its node accepts tasks again, or the partition is lowered.
             SlotState::Dirty(task) => {
-                closed += 1;
+                closed.push(task.id);
                 if flight::is_in_flight(&task) && !flight::is_overdue(reconciler, slot) {
                     flight.note(reconciler, Progress::InFlight(task.id));
                 }
@@ -93,7 +89,7 @@ pub(crate) fn step(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) {
         return reconciler.wait(wait);
     }
     let total = slots.len() as u64;
-    let clean = total - dirty.len() as u64 - closed - moving;
+    let clean = total - dirty.len() as u64 - closed.len() as u64 - moving;
     let stage = steps::next(reconciler).map(|step| step.stage(total));
     let mut remaining = stage.map_or(u64::MAX, |stage| stage.slots.saturating_sub(clean));
     let unfinished = !dirty.is_empty() || moving > 0;
@@ -106,7 +102,21 @@ pub(crate) fn step(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) {
         .is_some_and(|it| it.state == RolloutState::Updating);
     match depends::unmet(reconciler, true).filter(|_| held && !dirty.is_empty()) {
         Some(unmet) => waits.push(Wait::Dependency(unmet)),
-        None => take(reconciler, dirty, flight, policy.order, &mut remaining),
+        None => {
+            for task in closed
+                .into_iter()
+                .filter(|_| strategy == Strategy::Recreate)
+            {
+                reconciler.set_desired(task, DesiredState::Shutdown);
+            }
+            if !dirty.is_empty() {
+                let mut pacer = Pacer::new(reconciler, slots, policy.order);
+                take(reconciler, dirty, flight, &mut pacer, &mut remaining);
+                if waits.is_empty() && !rests {
+                    waits.extend(pacer.wait());
+                }
+            }
+        }
     }
     if reconciler
         .rollout
@@ -134,12 +144,14 @@ fn monitor_time(reconciler: &ServiceReconciler<'_>, policy: &UpdatePolicy) -> Na
 }
 
 /// Returns whether a new task can run in a slot. It cannot if the slot is tied to a node that
-/// accepts no tasks.
+/// does not admit it, or is within an ordered service's partition.
 pub(crate) fn is_open(reconciler: &ServiceReconciler<'_>, slot: Slot) -> bool {
-    slot.node().is_none_or(|node| {
-        let node = reconciler.state.node(node);
-        node.is_some_and(|node| node.takes_tasks())
-    })
+    let Some(node) = slot.node() else {
+        return !ordered::is_partitioned(reconciler, slot);
+    };
+    let admission = Admission::of(reconciler.state, &reconciler.service.spec);
+    let node = reconciler.state.node(node);
+    node.is_some_and(|node| node.takes_tasks() && admission.reject(node).is_none())
 }
 
 /// Classifies a slot and stops its redundant tasks.
@@ -169,7 +181,7 @@ fn classify(
     if !best.has_ended() && !reconciler.is_lost(best) {
         for other in wanted.iter().filter(|other| other.id != best.id) {
             let keeps_serving = policy.order == UpdateOrder::StartFirst
-                && !runs(best)
+                && !(runs(best) && best.is_ready())
                 && runs(other)
                 && !reconciler.is_clean(other);
             if !keeps_serving {
@@ -202,23 +214,17 @@ fn classify_dirty(
     SlotState::Dirty(old.clone())
 }
 
-/// Replaces the tasks of as many outdated slots as the in-flight limit allows, and at most
-/// `remaining`, the number of slots left in the current step. Tasks that are not running go first,
-/// because replacing them costs no availability. In a staged update, tasks with the newest outdated
-/// spec go next, because that is the spec that the previous steps were trying out.
+/// Replaces the tasks of as many outdated slots as the strategy allows, and at most `remaining`, the
+/// number of slots left in the current step.
 fn take(
     reconciler: &mut ServiceReconciler<'_>,
     mut dirty: Vec<Arc<Task>>,
     mut flight: InFlightSlots,
-    order: UpdateOrder,
+    pacer: &mut Pacer,
     remaining: &mut u64,
 ) {
-    let stepped = *remaining < u64::MAX;
-    let age = |task: &Task| Reverse(if stepped { task.spec_version } else { 0 });
-    dirty.sort_by_key(|task| {
-        let runs = task.status.state == TaskState::Running && !reconciler.is_lost(task);
-        (runs, age(task), task.slot)
-    });
+    let (stepped, order) = (*remaining < u64::MAX, pacer.order);
+    pacer.sort(reconciler, &mut dirty, stepped);
     // Some of these slots are still in flight from an earlier rollout. They stay in flight and get
     // the new spec at once.
     let (taken, dirty): (Vec<_>, Vec<_>) = dirty
@@ -234,7 +240,12 @@ fn take(
         // Replacing a task that has no node and was not created by a rollout costs no availability,
         // so the in-flight limit does not apply. In a staged update, it still does.
         let free = old.node.is_none() && !old.in_rollout && !stepped;
-        if *remaining > 0 && (free || flight.try_take_slot()) {
+        let order = match *remaining {
+            0 => None,
+            _ if free => Some(order),
+            _ => pacer.admit(reconciler, &old, &mut flight),
+        };
+        if let Some(order) = order {
             spend(remaining);
             flight::replace(reconciler, &old, order, !free);
             // The slot's progress deadline starts again.

@@ -4,7 +4,7 @@
 //! Another service's task counts for anti-affinity until it has finished, and for affinity as long
 //! as it is desired. The service's own tasks count only if they are not stopping, being replaced or
 //! leaving their node. Required rules are evaluated only at placement, and never evict a task when
-//! other tasks change.
+//! other tasks change. Rules select only services of the same namespace.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -71,7 +71,7 @@ impl<'a> Affinity<'a> {
             }
         }
         for other in reconciler.state.services_keeping_apart() {
-            if other.id != reconciler.service.id {
+            if is_neighbour(reconciler, other) {
                 rules.extend(theirs(reconciler, capacity, other, spec));
             }
         }
@@ -156,7 +156,7 @@ impl<'a> Rule<'a> {
             own.count(reconciler, stay.filter_map(|task| place_of(task)));
         }
         for other in reconciler.state.services() {
-            if other.id != reconciler.service.id && rule.selects(&other.spec.labels) {
+            if rule.selects(&other.spec.labels) && is_neighbour(reconciler, other) {
                 own.count_service(reconciler, capacity, other);
             }
         }
@@ -241,6 +241,14 @@ fn theirs<'a>(
         Some(theirs)
     });
     rules.collect()
+}
+
+/// Returns whether `other` is another service of the same namespace.
+fn is_neighbour(reconciler: &ServiceReconciler<'_>, other: &Service) -> bool {
+    let (state, service) = (reconciler.state, reconciler.service);
+    other.id != service.id
+        && (!state.has_namespaces()
+            || state.namespace_of(other.name()) == state.namespace_of(service.name()))
 }
 
 fn place_of(task: &Task) -> Option<NodeId> {

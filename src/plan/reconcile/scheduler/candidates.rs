@@ -49,7 +49,7 @@ impl<'a> CandidateSet<'a> {
         spec_version: u64,
     ) -> Self {
         let needs = Requirements::of(reconciler.state, spec);
-        let mut ranking = capacity.rankings().take(&RankingKey::of(spec));
+        let mut ranking = capacity.rankings().take(&RankingKey::of(spec, &needs));
         ranking.catch_up(reconciler.state, capacity, spec, &needs);
         let affinity = Affinity::of(reconciler, capacity, spec);
         let mut candidates = Self {
@@ -234,7 +234,7 @@ impl<'a> CandidateSet<'a> {
     }
 
     /// Ranks a node for the next task, or returns why it is not eligible. `suits` means that the
-    /// node is already known to satisfy the spec's constraints and platforms.
+    /// node is already known to admit the task and to satisfy its constraints and platforms.
     fn evaluate(
         &self,
         capacity: &CapacityTracker<'_>,
@@ -254,7 +254,7 @@ impl<'a> CandidateSet<'a> {
         if let Some(rejection) = self.affinity.reject(node) {
             return Err(rejection);
         }
-        let penalty = self.affinity.penalty(node);
+        let penalty = self.affinity.penalty(node) + self.needs.admission.penalty(node);
         Ok(tally.scores(node, usage, penalty).rank(self.strategy))
     }
 

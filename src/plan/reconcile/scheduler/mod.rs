@@ -2,5 +2,10 @@
 
 pub(crate) mod affinity;
 mod candidates;
+pub(crate) mod filters;
 pub(crate) mod place;
+mod preemption;
+pub(crate) mod quota;
+pub(crate) mod sharing;
 pub(crate) mod surge;
+mod victims;

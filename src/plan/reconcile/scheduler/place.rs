@@ -10,7 +10,7 @@ use swarmr_state::objects::task::{NodeRejection, Slot, Waiting};
 
 use super::affinity::Affinity;
 use super::candidates::CandidateSet;
-use super::surge;
+use super::{quota, surge};
 use crate::nodes::capacity::CapacityTracker;
 use crate::nodes::filters::Requirements;
 use crate::nodes::spread::Tally;
@@ -23,34 +23,95 @@ const FAILURES_WITHIN: Nanos = Nanos::from_secs(5 * 60);
 
 /// Assigns nodes to the service's pending tasks, or records why a task cannot be placed.
 pub(crate) fn place(reconciler: &mut ServiceReconciler<'_>, capacity: &mut CapacityTracker<'_>) {
+    place_some(reconciler, capacity, &mut { usize::MAX });
+}
+
+/// Like [`place`], but stops once it has placed `left` tasks, and decrements that for each. The
+/// next call continues with the remaining tasks.
+pub(super) fn place_some(
+    reconciler: &mut ServiceReconciler<'_>,
+    capacity: &mut CapacityTracker<'_>,
+    left: &mut usize,
+) {
+    let tasks = pending(reconciler);
+    place_tasks(reconciler, capacity, tasks, left);
+}
+
+/// Returns the tasks that need a node and have not been found to wait for anything.
+pub(crate) fn pending(reconciler: &ServiceReconciler<'_>) -> Vec<Arc<Task>> {
+    let unplaced = reconciler.tasks().filter(|task| task.is_unplaced());
+    let pending = unplaced.filter(|task| reconciler.hold_of(task.id).is_none());
+    pending.cloned().collect()
+}
+
+pub(super) fn place_tasks(
+    reconciler: &mut ServiceReconciler<'_>,
+    capacity: &mut CapacityTracker<'_>,
+    tasks: Vec<Arc<Task>>,
+    left: &mut usize,
+) {
     let mut groups: BTreeMap<u64, Vec<Arc<Task>>> = BTreeMap::new();
     let mut fixed = Vec::new();
-    for task in reconciler.tasks().filter(|task| task.is_unplaced()) {
+    for task in tasks {
         match task.slot.node() {
-            None => groups
-                .entry(task.spec_version)
-                .or_default()
-                .push(task.clone()),
-            Some(node) => fixed.push((node, task.clone())),
+            None => groups.entry(task.spec_version).or_default().push(task),
+            Some(node) => fixed.push((node, task)),
         }
     }
     for (node, task) in fixed {
-        place_on(reconciler, capacity, &task, node);
+        if *left > 0 && place_on(reconciler, capacity, &task, node) {
+            *left -= 1;
+        }
     }
     for mut tasks in groups.into_values() {
         tasks.sort_by_key(|task| (task.slot, task.id));
-        let tasks = volumes::place(reconciler, capacity, tasks);
-        place_group(reconciler, capacity, &tasks);
+        let tasks = volumes::place(reconciler, capacity, tasks, left);
+        place_group(reconciler, capacity, &tasks, left);
     }
 }
 
-/// Places a task that is tied to one node.
+/// Assigns a task to an eligible node if its namespace's quota allows it, and returns whether it
+/// did. Otherwise records what the task waits for.
+pub(crate) fn assign_within_quota(
+    reconciler: &mut ServiceReconciler<'_>,
+    capacity: &mut CapacityTracker<'_>,
+    task: &Task,
+    node: NodeId,
+) -> bool {
+    let Some(waiting) = quota::exceeded(reconciler, capacity, task.spec_version) else {
+        reconciler.assign(task.id, node, capacity);
+        return true;
+    };
+    let waiting = surge::fall_back_for_quota(reconciler, capacity, task, waiting);
+    reconciler.hold(task.id, waiting);
+    false
+}
+
+/// Records why no node is eligible for a task. An exhausted quota is the better reason, because
+/// more nodes would not help.
+fn hold_unplaceable(
+    reconciler: &mut ServiceReconciler<'_>,
+    capacity: &CapacityTracker<'_>,
+    filters: (&Requirements<'_>, &Affinity<'_>),
+    task: &Task,
+    waiting: Waiting,
+) {
+    let waiting = match surge::fall_back(reconciler, capacity, filters, task, waiting) {
+        waiting @ Waiting::NoSuitableNode(_) => {
+            quota::exceeded(reconciler, capacity, task.spec_version).unwrap_or(waiting)
+        }
+        waiting => waiting,
+    };
+    reconciler.hold(task.id, waiting);
+}
+
+/// Places a task that is tied to one node, and returns whether it could.
 fn place_on(
     reconciler: &mut ServiceReconciler<'_>,
     capacity: &mut CapacityTracker<'_>,
     task: &Task,
     node: NodeId,
-) {
+) -> bool {
     let spec = reconciler.placing_spec_of(task);
     let (needs, affinity) = (
         Requirements::of(reconciler.state, spec),
@@ -67,12 +128,13 @@ fn place_on(
     let networks = &demand.networks;
     if let Some(rejection) = rejection {
         let waiting = Waiting::NoSuitableNode(vec![(rejection, 1)]);
-        let waiting = surge::fall_back(reconciler, capacity, (&needs, &affinity), task, waiting);
-        reconciler.hold(task.id, waiting);
+        hold_unplaceable(reconciler, capacity, (&needs, &affinity), task, waiting);
+        false
     } else if let Some(network) = capacity.exhausted_for(networks, node) {
         reconciler.hold(task.id, Waiting::AddressesExhausted(network));
+        false
     } else {
-        reconciler.assign(task.id, node, capacity);
+        assign_within_quota(reconciler, capacity, task, node)
     }
 }
 
@@ -81,21 +143,35 @@ fn place_group(
     reconciler: &mut ServiceReconciler<'_>,
     capacity: &mut CapacityTracker<'_>,
     tasks: &[Arc<Task>],
+    left: &mut usize,
 ) {
-    let Some(first) = tasks.first() else { return };
+    let Some(first) = tasks.first().filter(|_| *left > 0) else {
+        return;
+    };
     let spec = reconciler.placing_spec_of(first);
     let demand = reconciler.demand(first.spec_version);
     let mut candidates = CandidateSet::new(reconciler, capacity, spec, first.spec_version);
+    // The node that was chosen for a task that the quota then refused.
+    let mut unused = None;
     for task in tasks {
-        match candidates.choose(capacity, &demand.networks) {
-            Ok((candidate, node, rank)) => {
-                reconciler.assign(task.id, node, capacity);
-                candidates.placed(capacity, candidate, rank);
+        if *left == 0 {
+            break;
+        }
+        match unused
+            .take()
+            .map_or_else(|| candidates.choose(capacity, &demand.networks), Ok)
+        {
+            Ok(chosen @ (candidate, node, rank)) => {
+                if assign_within_quota(reconciler, capacity, task, node) {
+                    candidates.placed(capacity, candidate, rank);
+                    *left -= 1;
+                } else {
+                    unused = Some(chosen);
+                }
             }
             Err(waiting) => {
                 let filters = (&candidates.needs, &candidates.affinity);
-                let waiting = surge::fall_back(reconciler, capacity, filters, task, waiting);
-                reconciler.hold(task.id, waiting);
+                hold_unplaceable(reconciler, capacity, filters, task, waiting);
             }
         }
     }

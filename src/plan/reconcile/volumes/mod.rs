@@ -5,14 +5,14 @@ mod place;
 use std::sync::Arc;
 
 use swarmr_spec::NodeId;
-use swarmr_state::objects::task::{DesiredState, Slot};
+use swarmr_state::objects::task::Slot;
 use swarmr_state::objects::volume::{Affinity, BindCause, VolumeProblem, VolumeUse, VolumeWait};
 use swarmr_state::{Change, Service, State, Task};
 
 use super::reconciler::ServiceReconciler;
 use super::restart;
 
-pub(crate) use place::{place, preferred_node};
+pub(crate) use place::{avoided_nodes, place, preferred_node};
 
 /// The named volumes of a task.
 pub(crate) fn of(reconciler: &ServiceReconciler<'_>, task: &Task) -> Vec<VolumeUse> {
@@ -93,16 +93,7 @@ pub(crate) fn evict(reconciler: &mut ServiceReconciler<'_>) {
         if task.slot.node().is_some() || !must_leave(reconciler, &task, node) {
             continue;
         }
-        let has_other = reconciler
-            .wanted(task.slot)
-            .iter()
-            .any(|other| other.id != task.id && !other.has_ended());
-        if has_other {
-            reconciler.set_desired(task.id, DesiredState::Shutdown);
-        } else {
-            let successor = restart::moved(reconciler, &task);
-            reconciler.replace(&task, DesiredState::Shutdown, successor);
-        }
+        restart::relocate(reconciler, &task);
     }
 }
 

@@ -1,19 +1,18 @@
 //! Placement of tasks that mount named volumes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use swarmr_spec::extension::ReplaceAfter;
-use swarmr_spec::{NodeId, ServiceSpec, TaskId};
+use swarmr_spec::{NodeId, TaskId};
 use swarmr_state::objects::task::{DesiredState, NodeRejection, Replacement, TaskState, Waiting};
 use swarmr_state::objects::volume::{Affinity as VolumeAffinity, VolumeProblem, VolumeUse};
 use swarmr_state::{ClusterVersion, State, Task};
 
 use crate::nodes::capacity::CapacityTracker;
-use crate::nodes::filters::Requirements;
 use crate::reconcile::node_loss;
 use crate::reconcile::reconciler::ServiceReconciler;
-use crate::reconcile::scheduler::affinity::Affinity;
+use crate::reconcile::scheduler::filters::Filters;
 use crate::reconcile::scheduler::{place as general, surge};
 
 /// A volume that restricts a task's placement: the task must run on one of `nodes`, which have the
@@ -24,19 +23,14 @@ struct Required {
     nodes: Vec<NodeId>,
 }
 
-/// The scheduler's filters for one spec, with the number of the service's tasks on each node.
-struct Filters<'a> {
-    needs: Requirements<'a>,
-    affinity: Affinity<'a>,
-    own: BTreeMap<NodeId, u64>,
-}
-
 /// Places the tasks whose volumes determine their node, or records what they wait for. Returns the
-/// remaining tasks, which can go anywhere. All `tasks` have the same spec.
+/// remaining tasks, which can go anywhere. All `tasks` have the same spec. It places at most
+/// `left` tasks, and decrements that for each.
 pub(crate) fn place(
     reconciler: &mut ServiceReconciler<'_>,
     capacity: &mut CapacityTracker<'_>,
     tasks: Vec<Arc<Task>>,
+    left: &mut usize,
 ) -> Vec<Arc<Task>> {
     let Some(first) = tasks
         .first()
@@ -48,13 +42,18 @@ pub(crate) fn place(
     let demand = reconciler.demand(first.spec_version);
     let mut unrestricted = Vec::new();
     for task in tasks {
+        if *left == 0 {
+            break;
+        }
         match choose(reconciler, capacity, &filters, &task) {
             Ok(None) => unrestricted.push(task),
             Ok(Some(node)) => match capacity.exhausted_for(&demand.networks, node) {
                 Some(network) => reconciler.hold(task.id, Waiting::AddressesExhausted(network)),
                 None => {
-                    reconciler.assign(task.id, node, capacity);
-                    filters.placed(reconciler.state, node);
+                    if general::assign_within_quota(reconciler, capacity, &task, node) {
+                        filters.placed(reconciler.state, node);
+                        *left -= 1;
+                    }
                 }
             },
             Err(waiting) => reconciler.hold(task.id, waiting),
@@ -89,6 +88,23 @@ pub(crate) fn preferred_node(
             .map(Some),
         None => Ok(filters.free_holder(reconciler.state, capacity, &uses)),
     }
+}
+
+/// Returns the nodes that a task without a required node must avoid, because they have an old copy
+/// of one of its unbound volumes.
+pub(crate) fn avoided_nodes(state: &State, uses: &[VolumeUse]) -> BTreeSet<NodeId> {
+    other_copies(state, uses).into_keys().collect()
+}
+
+/// Returns the nodes with a copy of an unbound volume, each with the name of such a volume.
+fn other_copies<'u>(state: &State, uses: &'u [VolumeUse]) -> BTreeMap<NodeId, &'u str> {
+    uses.iter()
+        .filter(|used| used.affinity == VolumeAffinity::Binds)
+        .flat_map(|used| {
+            let copies = state.volume_copies(&used.name);
+            copies.map(|node| (node, used.name.as_str()))
+        })
+        .collect()
 }
 
 fn choose(
@@ -267,43 +283,7 @@ fn wait_for_predecessor(
     matches!(waiting, Waiting::Predecessor(_)).then_some(waiting)
 }
 
-impl<'a> Filters<'a> {
-    fn new(
-        reconciler: &ServiceReconciler<'a>,
-        capacity: &CapacityTracker<'_>,
-        spec: &'a ServiceSpec,
-    ) -> Self {
-        Self {
-            needs: Requirements::of(reconciler.state, spec),
-            affinity: Affinity::of(reconciler, capacity, spec),
-            own: general::own_by_node(reconciler),
-        }
-    }
-
-    fn own_on(&self, node: NodeId) -> u64 {
-        self.own.get(&node).copied().unwrap_or(0)
-    }
-
-    fn placed(&mut self, state: &'a State, node: NodeId) {
-        *self.own.entry(node).or_default() += 1;
-        if let Some(node) = state.node(node) {
-            self.affinity.placed(node);
-        }
-    }
-
-    fn reject(
-        &self,
-        state: &State,
-        capacity: &CapacityTracker<'_>,
-        id: NodeId,
-    ) -> Option<NodeRejection> {
-        let Some(node) = state.node(id) else {
-            return Some(NodeRejection::NotAvailable);
-        };
-        let rejection = self.needs.reject(node, capacity.usage(id), self.own_on(id));
-        rejection.or_else(|| self.affinity.reject(node))
-    }
-
+impl Filters<'_> {
     fn best(
         &self,
         state: &State,
@@ -311,7 +291,10 @@ impl<'a> Filters<'a> {
         nodes: impl Iterator<Item = NodeId>,
     ) -> Option<NodeId> {
         let eligible = nodes.filter(|node| self.reject(state, capacity, *node).is_none());
-        eligible.min_by_key(|node| (self.own_on(*node), capacity.usage(*node).active))
+        eligible.min_by_key(|node| {
+            let penalty = state.node(*node).map(|it| self.needs.admission.penalty(it));
+            (penalty, self.own_on(*node), capacity.usage(*node).active)
+        })
     }
 
     fn among(
@@ -360,16 +343,7 @@ impl<'a> Filters<'a> {
         capacity: &CapacityTracker<'_>,
         uses: &[VolumeUse],
     ) -> Result<Option<NodeId>, Waiting> {
-        let unbound = uses
-            .iter()
-            .filter(|used| used.affinity == VolumeAffinity::Binds);
-        let avoided: BTreeMap<NodeId, &str> = unbound
-            .flat_map(|used| {
-                state
-                    .volume_copies(&used.name)
-                    .map(|node| (node, used.name.as_str()))
-            })
-            .collect();
+        let avoided = other_copies(state, uses);
         if avoided.is_empty() {
             return Ok(None);
         }

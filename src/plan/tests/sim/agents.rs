@@ -7,7 +7,7 @@ use swarmr_spec::id::Ids;
 use swarmr_spec::{NodeId, TaskId, Timestamp};
 use swarmr_state::command::TaskReport;
 use swarmr_state::objects::fence::ENDED_AFTER;
-use swarmr_state::objects::task::{ContainerStatus, DesiredState, TaskState};
+use swarmr_state::objects::task::{ContainerStatus, DesiredState, TaskDetail, TaskState};
 use swarmr_state::{State, Task};
 
 /// How containers of an image behave.
@@ -39,6 +39,8 @@ pub(crate) struct Agents {
     broken: BTreeSet<NodeId>,
     images: BTreeMap<String, Image>,
     containers: BTreeMap<TaskId, Container>,
+    /// The results of readiness probes. Other tasks have no probe.
+    readiness: BTreeMap<TaskId, bool>,
     /// For steps that take a random time; `None` when each takes a second.
     jitter: Option<Ids>,
 }
@@ -61,6 +63,7 @@ impl Agents {
             broken: BTreeSet::new(),
             images: BTreeMap::new(),
             containers: BTreeMap::new(),
+            readiness: BTreeMap::new(),
             jitter: None,
         }
     }
@@ -84,6 +87,14 @@ impl Agents {
 
     pub(crate) fn set_image(&mut self, image: &str, behaviour: Image) {
         self.images.insert(image.to_owned(), behaviour);
+    }
+
+    pub(crate) fn set_ready(&mut self, task: TaskId, ready: bool) {
+        self.readiness.insert(task, ready);
+    }
+
+    pub(crate) fn set_all_ready(&mut self) {
+        self.readiness.values_mut().for_each(|ready| *ready = true);
     }
 
     /// Returns whether a container is actually running, regardless of what the managers know.
@@ -136,6 +147,14 @@ impl Agents {
                     reports.push(TaskReport {
                         container: (image != Image::Stalls).then(|| process(container)),
                         ..report
+                    });
+                } else if let Some(ready) = self.readiness.get(&task.id)
+                    && task.status.state == TaskState::Running
+                    && *ready != task.is_ready()
+                {
+                    reports.push(TaskReport {
+                        container: Some(probed(task, *ready)),
+                        ..report(node.id, task.id, TaskState::Running, now)
                     });
                 }
             }
@@ -275,6 +294,21 @@ fn report(node: NodeId, task: TaskId, state: TaskState, at: Timestamp) -> TaskRe
         message: String::new(),
         err: err.to_owned(),
         container: None,
+    }
+}
+
+/// Returns the status of a running task whose readiness has changed.
+fn probed(task: &Task, ready: bool) -> ContainerStatus {
+    let reason = if ready { "" } else { "readiness probe failed" };
+    let detail = TaskDetail {
+        sequence: task.detail().map_or(0, |it| it.sequence) + 1,
+        ready,
+        reason: reason.to_owned(),
+        ..TaskDetail::default()
+    };
+    ContainerStatus {
+        detail: Some(Box::new(detail)),
+        ..process(TaskState::Running)
     }
 }
 

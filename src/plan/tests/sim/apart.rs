@@ -51,6 +51,9 @@ fn keep_apart(state: &State, one: &Task, other: &Task) -> bool {
     else {
         return false;
     };
+    if state.namespace_of(one.name()) != state.namespace_of(other.name()) {
+        return false;
+    }
     let rules = |service: &Service| {
         let extension = service.spec.extension();
         extension.anti_affinities

@@ -14,6 +14,7 @@ mod history;
 mod jobs;
 mod loads;
 mod managers;
+mod namespaces;
 mod nodes;
 mod placement_properties;
 mod planning;

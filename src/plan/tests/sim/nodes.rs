@@ -4,6 +4,7 @@ use std::net::Ipv4Addr;
 
 use swarmr_spec::device::Device;
 use swarmr_spec::generic::GenericResource;
+use swarmr_spec::taint::Taint;
 use swarmr_spec::{Availability, Nanos, NodeId, NodeSpec, Role};
 use swarmr_state::command::{AddNode, NodeObservation};
 use swarmr_state::objects::level::Release;
@@ -161,6 +162,15 @@ impl World {
             description: Some(description),
             addr: None,
         }]));
+    }
+
+    /// Adds or removes a taint such as `gpu=yes:NoSchedule`.
+    pub(crate) fn taint_node(&mut self, node: NodeId, taint: &str, is_set: bool) -> Reply {
+        let (label, value) = taint.parse::<Taint>().expect("a taint").label();
+        self.change_node(node, None, |spec| {
+            spec.labels.remove(&label);
+            spec.labels.extend(is_set.then_some((label, value)));
+        })
     }
 
     pub(crate) fn label_node(&mut self, node: NodeId, label: &str, value: &str) -> Reply {

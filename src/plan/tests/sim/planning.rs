@@ -83,8 +83,12 @@ impl World {
                 Some(_) => "waiting for the previous task to stop",
                 None => &step.message,
             };
+            let subject = match step.action.as_str() {
+                "preempt" => format!("{message}{node}"),
+                _ => format!("{node}{message}"),
+            };
             let line = format!(
-                "+{}s {:<6} {:<7} {}{node}{message}",
+                "+{}s {:<6} {:<7} {}{subject}",
                 step.after.0 / 1_000_000_000,
                 step.task,
                 step.action,

@@ -10,6 +10,8 @@
 //! node drain NAME now|LENGTH         tasks that remain after that time are stopped
 //! node shutdown|boot NAME            its host shuts down gracefully, or returns
 //! node label NAME LABEL=VALUE · node cpus NAME N · node has NAME ssd:1 · node device NAME gpu:0
+//! node taint|untaint NAME TAINT · node level NAME N
+//! namespace NAME [weight=N] [quota=LIST] · shares
 //! network create NAME [SUBNET]
 //! service create|update NAME WORD=VALUE …      (specs.rs defines the keys)
 //! service scale NAME=N · service rollback NAME [REVISION] · service rebalance|rm NAME
@@ -21,7 +23,7 @@
 //! clock TIME · jump LENGTH           time passes without a leader and without reports
 //! wall clock +LENGTH|-LENGTH         from now on, the leader's clock is wrong by that much
 //! image works|missing|fails|hangs|stalls|stays NAME · image crashes|exits NAME after=3s
-//! fail NAME.SLOT · complete NAME.SLOT
+//! fail NAME.SLOT · complete NAME.SLOT · unready NAME.SLOT · ready NAME.SLOT
 //! late NAME.SLOT                     an abandoned task turns out to have completed
 //! history limit N                    number of finished tasks to keep
 //! load NAME cpu=80% cpu=4.8 requests=300 callers=0 QUEUE=30 …   the load on its tasks (loads.rs); ? is unknown
@@ -44,10 +46,11 @@ use std::fmt::Write as _;
 use swarmr_spec::network::{Ipam, IpamConfig};
 use swarmr_spec::{Availability, Nanos, NetworkId, NetworkSpec, NodeId, Role};
 use swarmr_state::command::{ServiceAction, ServiceChange};
+use swarmr_state::objects::level::Release;
 use swarmr_state::objects::node::NodeState;
 use swarmr_state::objects::task::TaskState;
 use swarmr_state::objects::volume::VolumeAction;
-use swarmr_state::{Op, Reply, Service};
+use swarmr_state::{ClusterVersion, Op, Reply, Service};
 
 use crate::loads;
 use crate::nodes::Machine;
@@ -95,6 +98,27 @@ impl Script {
                 let (label, value) = label.split_once('=').expect("LABEL=VALUE");
                 let node = self.node(name);
                 self.world.label_node(node, label, value)
+            }
+            ["node", verb @ ("taint" | "untaint"), name, taint] => {
+                let node = self.node(name);
+                self.world.taint_node(node, taint, *verb == "taint")
+            }
+            ["node", "level", name, level] => {
+                let level = match *level {
+                    "2" => ClusterVersion::SECOND,
+                    _ => ClusterVersion::NEWEST,
+                };
+                let (node, version) = (self.node(name), String::new());
+                self.world
+                    .describe_node(node, |it| it.release = Some(Release { level, version }));
+                Reply::Done
+            }
+            ["namespace", name, words @ ..] => self.world.write_namespace(name, words),
+            ["shares"] => return self.titled(World::shares),
+            [verb @ ("ready" | "unready"), name] => {
+                let task = self.world.task_named(name).expect("the task");
+                self.world.agents.set_ready(task, *verb == "ready");
+                return String::new();
             }
             ["node", "cpus", name, cpus] => {
                 let node = self.node(name);

@@ -199,6 +199,8 @@ impl World {
                 | Wait::Stopped
                 | Wait::Suspended
                 | Wait::NoTimes(_)
+                | Wait::Unavailable(_)
+                | Wait::Rebalance(_)
                 | Wait::RunsStopping(_) => {
                     let _ = writeln!(text, "  {wait}");
                 }
@@ -235,6 +237,8 @@ impl World {
         };
         let why = match (&task.waiting, task.status.err.as_str()) {
             (Some(waiting), _) => self.waiting_text(waiting),
+            (None, _) if task.preempted_by.is_some() => "preempted".to_owned(),
+            (None, _) if !task.has_ended() && !task.is_ready() => "not ready".to_owned(),
             (None, err) => err.to_owned(),
         };
         let line = format!(
@@ -279,7 +283,11 @@ impl World {
             Waiting::NodeDown(Replacement::At(at)) => {
                 format!("node down, replaced at {}", clock(*at))
             }
+            Waiting::Preempting { node } => format!("preempting on {}", self.node_name(*node)),
             Waiting::NoSuitableNode(_)
+            | Waiting::Quota(_)
+            | Waiting::Ordered(_)
+            | Waiting::Recreate
             | Waiting::Volume(_)
             | Waiting::NodeDown(_)
             | Waiting::Leaving(_)
@@ -320,11 +328,12 @@ fn image<'a>(service: &'a Service, task: &Task) -> &'a str {
         .map_or("?", |spec| &spec.task_template.container_spec.image)
 }
 
-const fn stage(task: &Task) -> &'static str {
+fn stage(task: &Task) -> &'static str {
     match (task.desired, task.status.state) {
         (DesiredState::Shutdown | DesiredState::Remove, _) => "stopping",
         (_, TaskState::New | TaskState::Pending) => "unplaced",
         (DesiredState::Ready, _) => "held",
+        (_, TaskState::Running) if !task.is_ready() => "unready",
         (_, TaskState::Running) => "running",
         (_, TaskState::Ready | TaskState::Starting) => "starting",
         (_, _) => "preparing",

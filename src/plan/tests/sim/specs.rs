@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use swarmr_spec::container::Mount;
+use swarmr_spec::container::{ContainerSpec, Mount};
 use swarmr_spec::extension::init::InitContainer;
 use swarmr_spec::extension::{
-    AffinityRule, Autoscale, Extension, Rebalance, RestartExtension, RollingExtension, Strategy,
+    AffinityRule, Amount, Autoscale, ContainerRole, DisruptionBudget, Extension, Ordered,
+    Rebalance, RestartExtension, RollingExtension, Strategy, TaskContainer,
 };
 use swarmr_spec::policy::{RestartCondition, RestartPolicy, UpdateConfig};
 use swarmr_spec::schedule::Concurrency;
@@ -178,7 +179,9 @@ fn autoscale(words: &Words) -> Option<Autoscale> {
 
 /// Builds swarmr's extension from settings such as `deadline=10m rollback-deadline=1m
 /// steps=10%,50%:5m step-delay=1m max-delay=1m backoff=2 reset=10m revisions=5 device=… gpus=…
-/// autoscale=max=9,cpu=60% route=web.test=80 steps-by=requests max-error-rate=5%`.
+/// autoscale=max=9,cpu=60% route=web.test=80 steps-by=requests max-error-rate=5% surge=25%
+/// unavailable=1 recreate=yes ordered=yes|parallel partition=2 min-available=2 max-unavailable=1
+/// tolerate=gpu priority=10 preempt=no containers=init:2,sidecar:1`.
 fn extension(words: &Words) -> Option<Extension> {
     let word = |key: &str| words.get(key).map(String::as_str);
     let update = RollingExtension {
@@ -193,6 +196,9 @@ fn extension(words: &Words) -> Option<Extension> {
             .map(|unit| unit.parse().expect("tasks or requests"))
             .unwrap_or_default(),
         max_error_rate: word("max-error-rate").map(|rate| parse::error_rate(rate).expect("a rate")),
+        max_surge: amount(words, "surge"),
+        max_unavailable: amount(words, "unavailable"),
+        recreate: word("recreate") == Some("yes"),
         ..RollingExtension::default()
     };
     let rollback = RollingExtension {
@@ -232,9 +238,49 @@ fn extension(words: &Words) -> Option<Extension> {
             .map(|text| text.parse().expect("a route such as web.test=80"))
             .into_iter()
             .collect(),
+        ordered: word("ordered").map(|start| Ordered {
+            parallel_start: start == "parallel",
+            partition: word("partition").map_or(0, number),
+            ..Ordered::default()
+        }),
+        disruption_budget: Some(DisruptionBudget {
+            min_available: amount(words, "min-available"),
+            max_unavailable: amount(words, "max-unavailable"),
+            ..DisruptionBudget::default()
+        })
+        .filter(|budget| *budget != DisruptionBudget::default()),
+        tolerations: all("tolerate")
+            .map(|text| text.parse().expect("a toleration"))
+            .collect(),
+        priority: word("priority").map_or(0, |text| text.parse().expect("a priority")),
+        preempt: word("preempt").map(|text| text == "yes"),
+        containers: all("containers").map(container).collect(),
         ..Extension::default()
     };
     (extension != Extension::default()).then_some(extension)
+}
+
+fn amount(words: &Words, key: &str) -> Option<Amount> {
+    let text = words.get(key)?;
+    Some(text.parse().expect("a number or a percentage"))
+}
+
+/// Parses `init:CPUS` or `sidecar:CPUS`.
+fn container(text: &str) -> TaskContainer {
+    let (role, cpus) = text.split_once(':').expect("ROLE:CPUS");
+    TaskContainer {
+        name: role.to_owned(),
+        role: match role {
+            "init" => ContainerRole::Init,
+            _ => ContainerRole::Sidecar,
+        },
+        container_spec: ContainerSpec {
+            image: format!("{role}:1"),
+            ..ContainerSpec::default()
+        },
+        resources: resources(&[("cpus".to_owned(), cpus.to_owned())].into()),
+        ..TaskContainer::default()
+    }
 }
 
 fn restart_policy(words: &Words) -> Option<RestartPolicy> {
@@ -262,7 +308,8 @@ fn placement(words: &Words) -> Option<Placement> {
     let placement = Placement {
         constraints: list("constraint")
             .filter(|it| *it != "none")
-            .map(ToOwned::to_owned)
+            // `~` stands for a space and `|` for a comma: `node.labels.zone~in~(a|b)`.
+            .map(|text| text.replace('~', " ").replace('|', ","))
             .collect(),
         preferences: list("spread")
             .map(|descriptor| PlacementPreference {

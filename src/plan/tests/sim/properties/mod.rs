@@ -2,8 +2,11 @@
 
 mod always;
 mod found;
+mod guarantees;
 mod quiet;
 mod rest;
+mod shares;
+mod sharing;
 mod volumes;
 
 use std::cell::RefCell;
