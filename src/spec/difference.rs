@@ -2,7 +2,7 @@
 
 use crate::ServiceSpec;
 use crate::container::ContainerSpec;
-use crate::extension::Extension;
+use crate::extension::{ContainerOptions, Extension, TaskContainer};
 use crate::routing::HttpRoute;
 
 /// Describes each change from `previous` to `spec` in a few words. The result is empty if nothing
@@ -11,6 +11,16 @@ pub fn differences(previous: &ServiceSpec, spec: &ServiceSpec) -> Vec<String> {
     let mut found = Vec::new();
     let (old, new) = (&previous.task_template, &spec.task_template);
     container(&old.container_spec, &new.container_spec, &mut found);
+    options(
+        previous.main_container().options,
+        spec.main_container().options,
+        &mut found,
+    );
+    containers(
+        previous.other_containers(),
+        spec.other_containers(),
+        &mut found,
+    );
     let replicas = |spec: &ServiceSpec| spec.replicas();
     if let (Some(old), Some(new)) = (replicas(previous), replicas(spec))
         && old != new
@@ -41,6 +51,17 @@ pub fn differences(previous: &ServiceSpec, spec: &ServiceSpec) -> Vec<String> {
             previous.rollback_config != spec.rollback_config,
         ),
         ("ports", previous.endpoint_spec != spec.endpoint_spec),
+        (
+            "task volumes",
+            previous.task_volumes() != spec.task_volumes(),
+        ),
+        ("ordering", previous.ordered() != spec.ordered()),
+        (
+            "disruption budget",
+            previous.disruption_budget() != spec.disruption_budget(),
+        ),
+        ("tolerations", previous.tolerations() != spec.tolerations()),
+        ("priority", previous.priority() != spec.priority()),
         ("swarmr settings", other_settings_differ(previous, spec)),
     ] {
         if differs {
@@ -51,16 +72,78 @@ pub fn differences(previous: &ServiceSpec, spec: &ServiceSpec) -> Vec<String> {
     found
 }
 
-/// Returns whether swarmr's settings differ in anything but the routes.
+/// Returns whether swarmr's settings differ in anything that has no description of its own.
 fn other_settings_differ(previous: &ServiceSpec, spec: &ServiceSpec) -> bool {
-    if previous.listed_routes() == spec.listed_routes() {
-        return previous.swarmr != spec.swarmr;
+    if previous.swarmr == spec.swarmr {
+        return false;
     }
     let rest = |spec: &ServiceSpec| Extension {
         routes: Vec::new(),
+        container: None,
+        containers: Vec::new(),
+        task_volumes: Vec::new(),
+        ordered: None,
+        disruption_budget: None,
+        tolerations: Vec::new(),
+        priority: 0,
         ..spec.extension()
     };
-    rest(previous) != rest(spec)
+    // Two settings that differ only in their form, such as an empty and an absent one, still count.
+    rest(previous) != rest(spec) || previous.extension() == spec.extension()
+}
+
+/// Describes the containers besides the main one that were added, changed or removed.
+fn containers(old: &[TaskContainer], new: &[TaskContainer], found: &mut Vec<String>) {
+    let count = found.len();
+    for after in new {
+        let Some(before) = old.iter().find(|it| it.name == after.name) else {
+            found.push(format!("container {} added", after.name));
+            continue;
+        };
+        let mut changes = Vec::new();
+        container(&before.container_spec, &after.container_spec, &mut changes);
+        options(&before.options, &after.options, &mut changes);
+        for (name, differs) in [
+            ("role", before.role != after.role),
+            ("resources", before.resources != after.resources),
+            ("host settings", before.host_config != after.host_config),
+        ] {
+            changes.extend(differs.then(|| name.to_owned()));
+        }
+        found.extend(
+            changes
+                .iter()
+                .map(|it| format!("{it} in container {}", after.name)),
+        );
+    }
+    let gone = old
+        .iter()
+        .filter(|before| new.iter().all(|it| it.name != before.name));
+    found.extend(gone.map(|it| format!("container {} removed", it.name)));
+    if found.len() == count && old != new {
+        found.push("order of containers".to_owned());
+    }
+}
+
+fn options(old: &ContainerOptions, new: &ContainerOptions, found: &mut Vec<String>) {
+    for (name, differs) in [
+        ("container name", old.name != new.name),
+        ("startup probe", old.startup_probe != new.startup_probe),
+        (
+            "readiness probe",
+            old.readiness_probe != new.readiness_probe,
+        ),
+        ("liveness probe", old.liveness_probe != new.liveness_probe),
+        (
+            "hooks",
+            old.post_start != new.post_start || old.pre_stop != new.pre_stop,
+        ),
+        ("env sources", old.env_from != new.env_from),
+        ("task volume mounts", old.volume_mounts != new.volume_mounts),
+        ("named ports", old.ports != new.ports),
+    ] {
+        found.extend(differs.then(|| name.to_owned()));
+    }
 }
 
 /// Lists the addresses of the routes that were added or changed, and of those that were removed.

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::Bound;
 use std::str::FromStr;
 
 use schemars::JsonSchema;
@@ -83,7 +84,9 @@ impl Taint {
 
 impl NodeSpec {
     pub fn taints(&self) -> impl Iterator<Item = Taint> {
-        let labels = self.labels.iter();
+        let from_prefix = (Bound::Included(LABEL_PREFIX), Bound::Unbounded);
+        let labels = self.labels.range::<str, _>(from_prefix);
+        let labels = labels.take_while(|(name, _)| name.starts_with(LABEL_PREFIX));
         labels.filter_map(|(name, value)| Taint::from_label(name, value))
     }
 }

@@ -5,6 +5,7 @@ use super::*;
 fn holds(text: &str) -> bool {
     let labels = Labels::from([
         ("zone".to_owned(), "a".to_owned()),
+        ("cores".to_owned(), "16".to_owned()),
         ("Rack".to_owned(), "r 1".to_owned()),
     ]);
     let engine_labels = Labels::from([("storage".to_owned(), "ssd".to_owned())]);
@@ -109,4 +110,36 @@ fn a_platform_matches_the_kernels_names() {
     assert!(platform("", "").runs_on("riscv64", "linux"));
     assert!(!platform("arm64", "linux").runs_on("x86_64", "linux"));
     assert!(!platform("amd64", "windows").runs_on("x86_64", "linux"));
+}
+
+#[test]
+fn sets_existence_and_numbers_are_compared() {
+    for (text, expected) in [
+        ("node.labels.zone in (b,A)", true),
+        ("node.labels.disk in (ssd)", false),
+        ("node.labels.disk notin (ssd)", true),
+        ("node.platform.arch notin (arm64,amd64)", false),
+        ("node.ip in (10.2.0.0/16,10.1.0.0/16)", true),
+        ("engine.labels.storage exists", true),
+        ("node.labels.example.com/gpu notexists", true),
+        ("node.labels.cores>9", true),
+        ("node.labels.cores<16", false),
+        ("node.labels.zone<1", false),
+        ("node.labels.disk<1", false),
+    ] {
+        assert_eq!(holds(text), expected, "{text}");
+        assert_eq!(text.parse::<Constraint>().unwrap().to_string(), text);
+    }
+    for wrong in [
+        "node.labels.a in ()",
+        "node.labels.a in b",
+        "node.labels.a>=1",
+        "node.role exists",
+        "node.ip notin (x)",
+        "node.labels.a",
+    ] {
+        assert!(wrong.parse::<Constraint>().is_err(), "{wrong}");
+    }
+    // With one of Docker's operators, the words of the other forms are part of the value.
+    assert!(holds("node.labels.zone!=a in (a)") && !holds("node.labels.zone==a exists"));
 }

@@ -6,6 +6,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::ContainerRole;
 use crate::nullable::{is_default, nullable};
 use crate::schedule::Clock;
 use crate::service::Resources;
@@ -181,18 +182,27 @@ impl ServiceSpec {
         self.swarmr.as_ref()?.autoscale.as_ref()
     }
 
-    /// Returns the amount of CPU or memory that counts as 100 percent for a task: its limit, or
-    /// else its reservation. The unit is nano-CPUs or bytes.
+    /// Returns the amount of CPU or memory that counts as 100 percent for a task: the limits of its
+    /// long-running containers if each has one, or else their reservations. The unit is nano-CPUs or
+    /// bytes.
     pub fn share_of(&self, measure: Measure<'_>) -> Option<i64> {
-        let resources = self.task_template.resources.as_ref()?;
-        let amount = |of: &Resources| match measure {
-            Measure::Cpu => of.nano_cpus,
-            Measure::Memory => of.memory_bytes,
+        let amount = |of: Option<&Resources>| match measure {
+            Measure::Cpu => of.map_or(0, |it| it.nano_cpus),
+            Measure::Memory => of.map_or(0, |it| it.memory_bytes),
             Measure::Requests | Measure::Metric(_) => 0,
         };
-        let value = [&resources.limits, &resources.reservations];
-        let mut amounts = value.into_iter().flatten().map(amount);
-        amounts.find(|amount| *amount > 0)
+        let running = self
+            .containers()
+            .filter(|it| it.role != ContainerRole::Init);
+        let is_limited = running.clone().all(|it| amount(it.limits()) > 0);
+        let amounts = running.map(|it| {
+            amount(if is_limited {
+                it.limits()
+            } else {
+                it.reservations()
+            })
+        });
+        Some(amounts.fold(0, i64::saturating_add)).filter(|total| *total > 0)
     }
 }
 

@@ -1,1 +1,72 @@
 //! Tests of label selectors and selector ports.
+
+use super::*;
+use crate::service::Labels;
+
+#[test]
+fn selectors_match_as_in_kubernetes() {
+    let labels = Labels::from([
+        ("app".to_owned(), "web".to_owned()),
+        ("empty".to_owned(), String::new()),
+    ]);
+    let matches = |text: &str| {
+        let selector: LabelSelector = text.parse().unwrap();
+        assert_eq!(selector.to_string().parse(), Ok(selector.clone()));
+        selector.matches_labels(&labels)
+    };
+    for text in [
+        "",
+        "app=web",
+        "app == web",
+        "tier!=db",
+        "app in (db, web),empty",
+        "tier notin (a,b)",
+        "!tier",
+        "empty=",
+    ] {
+        assert!(matches(text), "{text}");
+    }
+    for text in [
+        "app=Web",
+        "app!=web",
+        "tier=",
+        "tier in (a)",
+        "app notin (a,web)",
+        "!empty",
+        "app=web,app=db",
+    ] {
+        assert!(!matches(text), "{text}");
+    }
+    for text in [
+        ",",
+        "a=b,",
+        "=b",
+        "a=b=c",
+        "a in ()",
+        "a in (b",
+        "a within (b)",
+        "a b",
+        "a>1",
+        "!a=b",
+    ] {
+        assert!(text.parse::<LabelSelector>().is_err(), "{text}");
+    }
+}
+
+#[test]
+fn a_port_reads_back() {
+    for text in ["80", "80:http", "53:5353/udp,name=dns,published=0"] {
+        assert_eq!(text.parse::<SelectorPort>().unwrap().to_string(), text);
+    }
+    for text in [
+        "",
+        "0",
+        "http",
+        "80:",
+        "80/icmp",
+        "80,published=65536",
+        "80,mode=host",
+    ] {
+        assert!(text.parse::<SelectorPort>().is_err(), "{text}");
+    }
+}

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use super::Findings;
 use super::affinity::check_affinities;
 use super::autoscale::check_autoscale;
-use super::host::check_host_config;
 use super::inventory::{check_device_requests, check_devices};
 use super::ports::check_ports;
 use super::routes::check_routed_update;
@@ -49,9 +48,6 @@ pub(super) fn check_extension(spec: &ServiceSpec, extension: &Extension, found: 
     }
     if let Some(restart) = &extension.restart {
         check_restart(spec, restart, found);
-    }
-    if let Some(host) = &extension.host_config {
-        check_host_config(spec, host, found);
     }
     if let Some(connections) = &extension.connections {
         check_connections(spec, connections, found);

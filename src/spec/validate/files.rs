@@ -12,7 +12,7 @@ use crate::{ConfigSpec, ContainerSpec, SecretSpec, template};
 /// Returns all validation errors of a config.
 pub fn validate_config(spec: &ConfigSpec) -> Vec<Problem> {
     let mut found = Findings::default();
-    check_name(FileKind::Config, &spec.name, &mut found);
+    check_name("Name", FileKind::Config, &spec.name, &mut found);
     let length = spec.data.0.len();
     if length == 0 || length > MAX_CONFIG_BYTES {
         found.add(
@@ -29,7 +29,7 @@ pub fn validate_config(spec: &ConfigSpec) -> Vec<Problem> {
 /// Returns all validation errors of a secret. They never quote its data.
 pub fn validate_secret(spec: &SecretSpec) -> Vec<Problem> {
     let mut found = Findings::default();
-    check_name(FileKind::Secret, &spec.name, &mut found);
+    check_name("Name", FileKind::Secret, &spec.name, &mut found);
     let length = spec.data.expose().len();
     if length == 0 || length >= SECRET_BYTES_LIMIT {
         found.add(
@@ -43,12 +43,12 @@ pub fn validate_secret(spec: &SecretSpec) -> Vec<Problem> {
     found.problems
 }
 
-fn check_name(kind: FileKind, name: &str, found: &mut Findings) {
+pub(super) fn check_name(field: &str, kind: FileKind, name: &str, found: &mut Findings) {
     let edges_fit = name.starts_with(|first: char| first.is_ascii_alphanumeric())
         && name.ends_with(|last: char| last.is_ascii_alphanumeric());
     if !edges_fit || name.len() > MAX_FILE_NAME_LENGTH || !name.chars().all(is_name_char) {
         found.name(
-            "Name",
+            field,
             name,
             is_name_char,
             &format!(
@@ -99,8 +99,7 @@ pub fn template_warnings(templating: Option<&Templating>, data: &[u8]) -> Vec<Pr
 }
 
 /// Validates secret and config references. The state machine checks that the objects exist.
-pub(super) fn check_references(container: &ContainerSpec, found: &mut Findings) {
-    let at = "TaskTemplate.ContainerSpec";
+pub(super) fn check_references(at: &str, container: &ContainerSpec, found: &mut Findings) {
     let mut paths: BTreeSet<String> = container
         .mounts
         .iter()

@@ -4,22 +4,23 @@ use std::collections::BTreeSet;
 
 use super::Findings;
 use super::extension::check_known;
-use crate::ServiceSpec;
-use crate::extension::HostConfig;
+use crate::extension::{ContainerRef, HostConfig};
 
-const AT: &str = "Swarmr.HostConfig";
 /// The weights that the kernel's block I/O scheduler accepts.
 const WEIGHTS: std::ops::RangeInclusive<u16> = 10..=1000;
 
-pub(super) fn check_host_config(spec: &ServiceSpec, host: &HostConfig, found: &mut Findings) {
-    check_known(AT, &host.other, found);
-    check_modes(host, found);
-    check_cpu(spec, host, found);
-    check_devices(host, found);
-    check_tmpfs(spec, host, found);
+pub(super) fn check_host_config(at: &str, container: ContainerRef<'_>, found: &mut Findings) {
+    let Some(host) = container.host_config else {
+        return;
+    };
+    check_known(at, &host.other, found);
+    check_modes(at, host, found);
+    check_cpu(at, container, host, found);
+    check_devices(at, host, found);
+    check_tmpfs(at, container, host, found);
     if host.shm_size < 0 {
         found.add(
-            format!("{AT}.ShmSize"),
+            format!("{at}.ShmSize"),
             host.shm_size.to_string(),
             "expected a non-negative number of bytes",
             "use a size such as 64m",
@@ -27,8 +28,8 @@ pub(super) fn check_host_config(spec: &ServiceSpec, host: &HostConfig, found: &m
     }
 }
 
-fn check_tmpfs(spec: &ServiceSpec, host: &HostConfig, found: &mut Findings) {
-    let mounts = spec.task_template.container_spec.mounts.iter();
+fn check_tmpfs(at: &str, container: ContainerRef<'_>, host: &HostConfig, found: &mut Findings) {
+    let mounts = container.spec.mounts.iter();
     let mut targets: BTreeSet<&str> = mounts.map(|it| it.target.trim_end_matches('/')).collect();
     for target in host.tmpfs.keys() {
         let (allowed, fix) = if !target.starts_with('/') {
@@ -44,13 +45,13 @@ fn check_tmpfs(spec: &ServiceSpec, host: &HostConfig, found: &mut Findings) {
         } else {
             continue;
         };
-        found.add(format!("{AT}.Tmpfs"), format!("{target:?}"), allowed, fix);
+        found.add(format!("{at}.Tmpfs"), format!("{target:?}"), allowed, fix);
     }
 }
 
 /// Validates the namespace modes. Sharing another container's namespace is not allowed, because
 /// that container may be on another node.
-fn check_modes(host: &HostConfig, found: &mut Findings) {
+fn check_modes(at: &str, host: &HostConfig, found: &mut Findings) {
     let modes: [(&str, &str, &[&str]); 5] = [
         (
             "IpcMode",
@@ -65,7 +66,7 @@ fn check_modes(host: &HostConfig, found: &mut Findings) {
     for (name, mode, allowed) in modes {
         if !mode.is_empty() && !allowed.contains(&mode) {
             found.add(
-                format!("{AT}.{name}"),
+                format!("{at}.{name}"),
                 format!("{mode:?}"),
                 &format!("expected {}", allowed.join(", ")),
                 "omit it to use the engine's default",
@@ -74,13 +75,12 @@ fn check_modes(host: &HostConfig, found: &mut Findings) {
     }
 }
 
-fn check_cpu(spec: &ServiceSpec, host: &HostConfig, found: &mut Findings) {
-    let limits = spec.task_template.resources.as_ref();
-    let limits = limits.and_then(|resources| resources.limits.as_ref());
+fn check_cpu(at: &str, container: ContainerRef<'_>, host: &HostConfig, found: &mut Findings) {
+    let limits = container.limits();
     let is_limited = limits.is_some_and(|limits| limits.nano_cpus != 0);
     if is_limited && (host.cpu_period != 0 || host.cpu_quota != 0) {
         found.add(
-            format!("{AT}.CpuQuota"),
+            format!("{at}.CpuQuota"),
             host.cpu_quota.to_string(),
             "a CPU limit already sets the period and quota",
             "remove the limit, or CpuPeriod and CpuQuota",
@@ -88,14 +88,14 @@ fn check_cpu(spec: &ServiceSpec, host: &HostConfig, found: &mut Findings) {
     }
 }
 
-fn check_devices(host: &HostConfig, found: &mut Findings) {
+fn check_devices(at: &str, host: &HostConfig, found: &mut Findings) {
     let devices = host.blkio_weight_device.iter();
     let weights = devices.map(|device| ("BlkioWeightDevice", device.weight));
     let all = (host.blkio_weight != 0).then_some(("BlkioWeight", host.blkio_weight));
     for (name, weight) in all.into_iter().chain(weights) {
         if !WEIGHTS.contains(&weight) {
             found.add(
-                format!("{AT}.{name}"),
+                format!("{at}.{name}"),
                 weight.to_string(),
                 "expected a weight from 10 to 1000",
                 "the default is 500",
@@ -112,7 +112,7 @@ fn check_devices(host: &HostConfig, found: &mut Findings) {
         for limit in rates {
             if !limit.path.starts_with('/') || limit.rate <= 0 {
                 found.add(
-                    format!("{AT}.{name}"),
+                    format!("{at}.{name}"),
                     format!("{:?} at {}", limit.path, limit.rate),
                     "expected the absolute path of a block device and a rate greater than 0",
                     "use values such as /dev/sda and 1048576",

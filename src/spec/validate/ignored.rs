@@ -5,13 +5,11 @@ use std::net::IpAddr;
 use super::{Findings, quoted};
 use crate::ContainerSpec;
 
-const AT: &str = "TaskTemplate.ContainerSpec";
-
-pub(super) fn check_ignored(container: &ContainerSpec, found: &mut Findings) {
+pub(super) fn check_ignored(at: &str, container: &ContainerSpec, found: &mut Findings) {
     let isolation = container.isolation.as_deref().unwrap_or_default();
     if !matches!(isolation, "" | "default") {
         found.warn(
-            format!("{AT}.Isolation"),
+            format!("{at}.Isolation"),
             quoted(isolation),
             "it has no effect, because Linux has only the default isolation",
             "remove it",
@@ -23,7 +21,7 @@ pub(super) fn check_ignored(container: &ContainerSpec, found: &mut Findings) {
         .and_then(|it| it.test.first());
     if let Some(kind) = test.filter(|it| !matches!(it.as_str(), "NONE" | "CMD" | "CMD-SHELL")) {
         found.warn(
-            format!("{AT}.Healthcheck.Test"),
+            format!("{at}.Healthcheck.Test"),
             quoted(kind),
             "the engine ignores health checks of this type",
             "start the list with CMD or CMD-SHELL",
@@ -34,7 +32,7 @@ pub(super) fn check_ignored(container: &ContainerSpec, found: &mut Findings) {
         let is_address = |word: &str| word == "host-gateway" || word.parse::<IpAddr>().is_ok();
         if !(words.next().is_some_and(is_address) && words.next().is_some()) {
             found.warn(
-                format!("{AT}.Hosts[{index}]"),
+                format!("{at}.Hosts[{index}]"),
                 quoted(line),
                 "expected an IP address, a space and a host name",
                 "use the format of /etc/hosts",
@@ -43,7 +41,7 @@ pub(super) fn check_ignored(container: &ContainerSpec, found: &mut Findings) {
     }
     if !(-1000..=1000).contains(&container.oom_score_adj) {
         found.warn(
-            format!("{AT}.OomScoreAdj"),
+            format!("{at}.OomScoreAdj"),
             container.oom_score_adj.to_string(),
             "the engine accepts -1000 to 1000",
             "",
@@ -57,7 +55,7 @@ pub(super) fn check_ignored(container: &ContainerSpec, found: &mut Findings) {
         let mode = privileges.and_then(|it| it[profile]["Mode"].as_str());
         if let Some(mode) = mode.filter(|mode| !mode.is_empty() && !modes.contains(mode)) {
             found.warn(
-                format!("{AT}.Privileges.{profile}.Mode"),
+                format!("{at}.Privileges.{profile}.Mode"),
                 quoted(mode),
                 "the mode is unknown, so the default profile is used",
                 &format!("use one of {}", modes.join(", ")),

@@ -7,10 +7,15 @@ use crate::device::{DeviceMapping, DeviceRequest};
 use crate::generic::GenericResource;
 use crate::parse::is_permissions;
 
-pub(super) fn check_generic(kind: &str, resources: &[GenericResource], found: &mut Findings) {
+pub(super) fn check_generic(
+    at: &str,
+    kind: &str,
+    resources: &[GenericResource],
+    found: &mut Findings,
+) {
     let mut seen = BTreeSet::new();
     for (place, resource) in resources.iter().enumerate() {
-        let field = format!("TaskTemplate.Resources.{kind}.GenericResources[{place}]");
+        let field = format!("{at}.{kind}.GenericResources[{place}]");
         if kind == "Limits" {
             found.add(
                 field,

@@ -2,27 +2,42 @@
 
 use serde_json::Value;
 
+use super::task_volumes::{INNER_PATH, is_inner_path};
 use super::{Findings, Problem, is_name_char, quoted};
 use crate::ServiceSpec;
-use crate::container::Mount;
+use crate::container::{ContainerSpec, Mount, RESERVED_LABELS};
 use crate::template::invalid_placeholder;
 
-const CONTAINER: &str = "TaskTemplate.ContainerSpec";
-
 pub(super) fn check_launch(spec: &ServiceSpec, found: &mut Findings) {
-    let container = &spec.task_template.container_spec;
-    check_template(format!("{CONTAINER}.Hostname"), &container.hostname, found);
-    check_environment(CONTAINER, &container.env, found);
+    for (container, fields) in spec.containers_with_fields() {
+        check_container(&fields.spec, container.spec, found);
+    }
     let inits = spec.swarmr.iter().flat_map(|it| &it.init_containers);
     for (index, init) in inits.enumerate() {
         check_environment(&format!("Swarmr.InitContainers[{index}]"), &init.env, found);
     }
+}
+
+fn check_container(at: &str, container: &ContainerSpec, found: &mut Findings) {
+    check_template(format!("{at}.Hostname"), &container.hostname, found);
+    check_environment(at, &container.env, found);
+    for label in RESERVED_LABELS
+        .into_iter()
+        .filter(|it| container.labels.contains_key(*it))
+    {
+        found.add(
+            format!("{at}.Labels"),
+            quoted(label),
+            "only swarmr sets this label",
+            "remove it",
+        );
+    }
     for (index, mount) in container.mounts.iter().enumerate() {
-        check_mount(&format!("{CONTAINER}.Mounts[{index}]"), mount, found);
+        check_mount(&format!("{at}.Mounts[{index}]"), mount, found);
     }
     if !container.dir.is_empty() && !container.dir.starts_with('/') {
         found.warn(
-            format!("{CONTAINER}.Dir"),
+            format!("{at}.Dir"),
             quoted(&container.dir),
             "the working directory must be an absolute path",
             "start it with /",
@@ -69,6 +84,14 @@ fn check_mount(at: &str, mount: &Mount, found: &mut Findings) {
     check_template(format!("{at}.Target"), &mount.target, found);
     for value in mount.clone().volume_templates() {
         check_template(format!("{at}.VolumeOptions"), value, found);
+    }
+    if let Some(path) = mount.sub_path().filter(|path| !is_inner_path(path)) {
+        found.add(
+            format!("{at}.VolumeOptions.Subpath"),
+            quoted(path),
+            INNER_PATH,
+            "",
+        );
     }
     if mount.target == "/" {
         found.warn(
@@ -123,7 +146,10 @@ mod tests {
             let spec = spec(container);
             let problems = [validate(&spec), warnings(&spec)].concat();
             assert_eq!(problems.len(), 1, "{field}: {problems:?}");
-            assert_eq!(problems[0].field, format!("{CONTAINER}.{field}"));
+            assert_eq!(
+                problems[0].field,
+                format!("TaskTemplate.ContainerSpec.{field}")
+            );
             assert!(!problems[0].to_string().contains("hunter2"));
         }
         let valid = json!({

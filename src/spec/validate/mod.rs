@@ -5,6 +5,7 @@
 
 mod affinity;
 mod autoscale;
+mod container;
 mod extension;
 mod files;
 mod host;
@@ -16,12 +17,18 @@ mod mounts;
 mod namespace;
 mod network_policy;
 mod objects;
+mod pod;
 mod ports;
+mod probe;
 mod quote;
+mod rollout;
 mod routes;
 mod selector;
 mod service;
 mod start;
+mod task_volumes;
+#[cfg(test)]
+mod tests;
 
 use std::fmt;
 

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::Findings;
-use crate::ServiceSpec;
 use crate::container::Mount;
 use crate::nullable::is_trivial;
 use crate::volume::{NameScope, PIN_LABEL};
@@ -16,10 +15,10 @@ const UNMOUNTABLE: [(&str, &str); 2] = [
     ("cluster", "cluster volumes are not supported yet"),
 ];
 
-pub(super) fn check_mounts(mounts: &[Mount], found: &mut Findings) {
+pub(super) fn check_mounts(container: &str, mounts: &[Mount], found: &mut Findings) {
     let (mut targets, mut directories) = (BTreeSet::new(), BTreeSet::new());
     for (place, mount) in mounts.iter().enumerate() {
-        let at = format!("TaskTemplate.ContainerSpec.Mounts[{place}]");
+        let at = format!("{container}.Mounts[{place}]");
         found.leniently(|found| check_target(mount, &at, found));
         let duplicate = |found: &mut Findings| {
             found.add(
@@ -73,8 +72,8 @@ fn check_option_groups(mount: &Mount, kind: &str, at: &str, found: &mut Findings
     }
 }
 
-pub(super) fn check_pins(spec: &ServiceSpec, found: &mut Findings) {
-    for (place, mount) in spec.task_template.container_spec.mounts.iter().enumerate() {
+pub(super) fn check_pins(container: &str, mounts: &[Mount], is_global: bool, found: &mut Findings) {
+    for (place, mount) in mounts.iter().enumerate() {
         let Some(text) = mount.pin_text() else {
             continue;
         };
@@ -84,14 +83,14 @@ pub(super) fn check_pins(spec: &ServiceSpec, found: &mut Findings) {
             Some(true) if !mount.is_named_volume() => {
                 "only a named volume can bind tasks to a node"
             }
-            Some(true) if spec.is_global() => "the tasks of a global service never change nodes",
+            Some(true) if is_global => "the tasks of a global service never change nodes",
             Some(true) if matches!(mount.name_scope(), NameScope::Node | NameScope::Task) => {
                 "a volume whose name depends on the node or the task cannot bind a slot"
             }
             Some(true) => continue,
         };
         found.add(
-            format!("TaskTemplate.ContainerSpec.Mounts[{place}].VolumeOptions.Labels.{PIN_LABEL}"),
+            format!("{container}.Mounts[{place}].VolumeOptions.Labels.{PIN_LABEL}"),
             format!("{text:?}"),
             problem,
             "correct or remove the pin option",

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use super::container::check_amounts;
 use super::extension::check_known;
-use super::service::check_amounts;
 use super::{Findings, MAX_LABEL_LENGTH, Problem, is_dns_label, is_name_char, quoted};
 use crate::namespace::{MAX_NAME_LENGTH, NAME_LABEL, NamespaceSpec, QuotaResource};
 use crate::network::is_nodes_own;

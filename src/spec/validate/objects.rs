@@ -6,6 +6,7 @@ use super::{Findings, MAX_LABEL_LENGTH, Problem, is_name_char, quoted};
 use crate::local_network::LocalNetworkSpec;
 use crate::network::{IpamConfig, Subnet, is_nodes_own};
 use crate::subnet6::Subnet6;
+use crate::taint::{self, Taint};
 use crate::{NetworkSpec, NodeSpec};
 
 const MTU: &str = "com.docker.network.driver.mtu";
@@ -183,13 +184,21 @@ fn check_network_name(name: &str, found: &mut Findings) {
 /// Returns all validation errors of a node spec.
 pub fn validate_node(spec: &NodeSpec) -> Vec<Problem> {
     let mut found = Findings::default();
-    if spec.labels.keys().any(|name| name.is_empty()) {
-        found.add(
-            "Labels",
-            "an empty name".to_owned(),
-            "expected name=value",
-            "give the label a name",
-        );
+    found.labels(&spec.labels);
+    for (name, value) in &spec.labels {
+        if name.starts_with(taint::LABEL_PREFIX) && Taint::from_label(name, value).is_none() {
+            found.add(
+                "Labels",
+                quoted(&format!("{name}={value}")),
+                &format!(
+                    "expected a taint, {}EFFECT.KEY=VALUE, with the effect NoSchedule, PreferNoSchedule or \
+                     NoExecute, {}",
+                    taint::LABEL_PREFIX,
+                    taint::CHARACTERS
+                ),
+                "use --taint-add KEY[=VALUE]:EFFECT",
+            );
+        }
     }
     found.problems
 }

@@ -2,25 +2,20 @@
 
 use std::collections::BTreeSet;
 
+use super::container::check_containers;
 use super::extension::check_extension;
-use super::files::check_references;
-use super::ignored::check_ignored;
-use super::inventory::check_generic;
 use super::job::check_job;
 use super::launch::check_launch;
-use super::mounts::{check_mounts, check_pins};
+use super::pod::check_pod;
+use super::rollout::check_rollout;
 use super::routes::check_routes;
 use super::start::{check_dependencies, check_init_containers};
-use super::{
-    Findings, MAX_LABEL_LENGTH, MAX_NANO_CPUS, MAX_REPLICAS, MIN_MEMORY_BYTES, MIN_NANO_CPUS,
-    Problem, is_name_char, quoted,
-};
-use crate::constraint::{Constraint, ParseConstraintError};
-use crate::container::{ContainerSpec, Healthcheck};
+use super::{Findings, MAX_LABEL_LENGTH, MAX_REPLICAS, Problem, is_name_char};
+use crate::constraint::{Constraint, ParseConstraintError, is_set_based};
 use crate::policy::{RestartPolicy, UpdateConfig};
-use crate::service::{EndpointMode, Placement, PublishMode, ResourceRequirements, Resources};
+use crate::service::{EndpointMode, Placement, PublishMode};
 use crate::topology::Topology;
-use crate::{Mode, Nanos, ServiceSpec, image};
+use crate::{Mode, ServiceSpec};
 
 /// Returns all validation errors of a service.
 pub fn validate(spec: &ServiceSpec) -> Vec<Problem> {
@@ -37,10 +32,7 @@ fn check(spec: &ServiceSpec) -> Findings {
     let mut found = Findings::default();
     check_service_name(&spec.name, &mut found);
     check_replicas(&spec.mode, &mut found);
-    check_container(&spec.task_template.container_spec, &mut found);
-    if let Some(resources) = &spec.task_template.resources {
-        check_resources(resources, &mut found);
-    }
+    check_containers(spec, &mut found);
     if let Some(policy) = &spec.task_template.restart_policy {
         check_restart_policy(policy, &mut found);
     }
@@ -57,8 +49,9 @@ fn check(spec: &ServiceSpec) -> Findings {
         check_extension(spec, extension, &mut found);
         check_dependencies(&spec.name, extension, &mut found);
         check_init_containers(extension, &mut found);
+        check_pod(spec, extension, &mut found);
+        check_rollout(spec, extension, &mut found);
     }
-    check_pins(spec, &mut found);
     check_job(spec, &mut found);
     check_endpoint(spec, &mut found);
     check_networks(spec, &mut found);
@@ -100,150 +93,6 @@ fn check_replicas(mode: &Mode, found: &mut Findings) {
     }
 }
 
-fn check_container(container: &ContainerSpec, found: &mut Findings) {
-    let at = "TaskTemplate.ContainerSpec";
-    if let Err(error) = image::check_reference(&container.image) {
-        found.add(
-            format!("{at}.Image"),
-            quoted(&container.image),
-            &format!("invalid image reference: {error}"),
-            "use [HOST[:PORT]/]PATH[:TAG][@DIGEST], in lower case",
-        );
-    }
-    if let Some(grace) = container.stop_grace_period {
-        found.leniently(|found| found.length(format!("{at}.StopGracePeriod"), grace));
-    }
-    if let Some(health) = &container.healthcheck {
-        check_healthcheck(health, found);
-    }
-    check_mounts(&container.mounts, found);
-    check_references(container, found);
-    check_ignored(container, found);
-    for (place, entry) in container.env.iter().enumerate() {
-        if entry.is_empty() || entry.starts_with('=') {
-            found.warn(
-                format!("{at}.Env[{place}]"),
-                "a variable without a name".to_owned(),
-                "expected NAME=VALUE",
-                "give it a name",
-            );
-        }
-    }
-}
-
-fn check_healthcheck(health: &Healthcheck, found: &mut Findings) {
-    const SHORTEST: Nanos = Nanos::from_millis(1);
-    let at = "TaskTemplate.ContainerSpec.Healthcheck";
-    for (name, length) in [
-        ("Interval", health.interval),
-        ("Timeout", health.timeout),
-        ("StartPeriod", health.start_period),
-        ("StartInterval", health.start_interval),
-    ] {
-        if length != Nanos::ZERO && length < SHORTEST {
-            found.add(
-                format!("{at}.{name}"),
-                format!("{} ns", length.0),
-                "expected 0 (inherit from the image) or at least 1 ms",
-                "use a duration such as 10s",
-            );
-        }
-    }
-    if health.retries < 0 {
-        found.add(
-            format!("{at}.Retries"),
-            health.retries.to_string(),
-            "expected 0 (inherit from the image) or more",
-            "",
-        );
-    }
-}
-
-fn check_resources(resources: &ResourceRequirements, found: &mut Findings) {
-    for (kind, amounts) in [
-        ("Limits", &resources.limits),
-        ("Reservations", &resources.reservations),
-    ] {
-        if let Some(amounts) = amounts {
-            check_amounts(&format!("TaskTemplate.Resources.{kind}"), amounts, found);
-            check_generic(kind, &amounts.generic_resources, found);
-        }
-    }
-    check_swap(resources, found);
-    let (Some(limits), Some(reservations)) = (&resources.limits, &resources.reservations) else {
-        return;
-    };
-    for (name, limit, reserved) in [
-        ("NanoCPUs", limits.nano_cpus, reservations.nano_cpus),
-        (
-            "MemoryBytes",
-            limits.memory_bytes,
-            reservations.memory_bytes,
-        ),
-    ] {
-        if limit > 0 && reserved > limit {
-            found.warn(
-                format!("TaskTemplate.Resources.Reservations.{name}"),
-                reserved.to_string(),
-                &format!("it exceeds the limit of {limit}"),
-                "lower the reservation or raise the limit",
-            );
-        }
-    }
-}
-
-fn check_swap(resources: &ResourceRequirements, found: &mut Findings) {
-    let limits = resources.limits.as_ref();
-    let is_limited = limits.is_some_and(|limits| limits.memory_bytes > 0);
-    if let Some(bytes) = resources.swap_bytes
-        && (bytes < -1 || !is_limited)
-    {
-        found.add(
-            "TaskTemplate.Resources.SwapBytes",
-            bytes.to_string(),
-            "expected 0 or more bytes, or -1 for unlimited, together with a memory limit",
-            "set Limits.MemoryBytes too",
-        );
-    }
-    if let Some(share) = resources.memory_swappiness
-        && !(-1..=100).contains(&share)
-    {
-        found.add(
-            "TaskTemplate.Resources.MemorySwappiness",
-            share.to_string(),
-            "expected 0 to 100, or -1 for the host's default",
-            "omit it to use the host's default",
-        );
-    }
-}
-
-pub(super) fn check_amounts(at: &str, amounts: &Resources, found: &mut Findings) {
-    if amounts.nano_cpus != 0 && amounts.nano_cpus < MIN_NANO_CPUS {
-        found.add(
-            format!("{at}.NanoCPUs"),
-            amounts.nano_cpus.to_string(),
-            "invalid cpu value: Must be at least 1000000 (0.001 CPUs)",
-            "use a number of CPUs such as 0.5",
-        );
-    }
-    if amounts.nano_cpus > MAX_NANO_CPUS {
-        found.warn(
-            format!("{at}.NanoCPUs"),
-            amounts.nano_cpus.to_string(),
-            "invalid cpu value: Must be at most 8192000000000 (8192 CPUs)",
-            "use a number of CPUs such as 0.5",
-        );
-    }
-    if amounts.memory_bytes != 0 && amounts.memory_bytes < MIN_MEMORY_BYTES {
-        found.add(
-            format!("{at}.MemoryBytes"),
-            amounts.memory_bytes.to_string(),
-            "invalid memory value: Must be at least 4MiB (4194304 bytes)",
-            "use a size such as 64m",
-        );
-    }
-}
-
 fn check_restart_policy(policy: &RestartPolicy, found: &mut Findings) {
     for (name, length) in [("Delay", policy.delay), ("Window", policy.window)] {
         if let Some(length) = length {
@@ -259,7 +108,9 @@ fn check_placement(placement: &Placement, found: &mut Findings) {
         };
         let field = format!("TaskTemplate.Placement.Constraints[{place}]");
         let (got, allowed) = (format!("{constraint:?}"), error.to_string());
-        if matches!(&error, ParseConstraintError::Key { key, .. } if is_well_formed(key)) {
+        if !is_set_based(constraint)
+            && matches!(&error, ParseConstraintError::Key { key, .. } if is_well_formed(key))
+        {
             found.warn(
                 field,
                 got,

@@ -1,0 +1,186 @@
+//! Validates task volumes, their mounts, and references to secrets and configs by name.
+
+use std::collections::BTreeSet;
+
+use super::extension::check_known;
+use super::files::check_name;
+use super::pod::{LOCAL_NAME, is_local_name};
+use super::{Findings, is_name_char, quoted};
+use crate::ServiceSpec;
+use crate::extension::{ContainerRef, TaskVolume, ValueRef};
+
+const MAX_VOLUMES: usize = 64;
+const MAX_MOUNTS: usize = 128;
+const MAX_FILES: usize = 256;
+const MAX_PATH_BYTES: usize = 1_024;
+const MAX_KEY_BYTES: usize = 253;
+
+pub(super) const INNER_PATH: &str =
+    "expected a relative path within the volume, without .. components";
+
+/// Returns whether `path` stays within the directory to which it is relative, unless it meets a link.
+pub(super) fn is_inner_path(path: &str) -> bool {
+    !path.starts_with('/')
+        && path.len() <= MAX_PATH_BYTES
+        && !path.contains('\0')
+        && path
+            .split('/')
+            .all(|part| part != ".." && part.len() <= 255)
+}
+
+pub(super) fn check_task_volumes(spec: &ServiceSpec, found: &mut Findings) {
+    found.at_most("Swarmr.TaskVolumes", spec.task_volumes().len(), MAX_VOLUMES);
+    let mounts = spec.containers().flat_map(|it| &it.options.volume_mounts);
+    let mounted: BTreeSet<&String> = mounts.map(|it| &it.name).collect();
+    let mut names = BTreeSet::new();
+    for (index, volume) in spec.task_volumes().iter().enumerate() {
+        let (at, name) = (format!("Swarmr.TaskVolumes[{index}]"), &volume.name);
+        check_known(&at, &volume.other, found);
+        if !is_local_name(name) {
+            found.name(format!("{at}.Name"), name, is_name_char, LOCAL_NAME);
+        } else if !names.insert(name) {
+            found.repeated(format!("{at}.Name"), quoted(name), "task volume name");
+        } else if !mounted.contains(name) {
+            found.warn(
+                format!("{at}.Name"),
+                quoted(name),
+                "no container mounts it",
+                "remove it",
+            );
+        }
+        if let Some(size) = volume.size_bytes {
+            let field = format!("{at}.SizeBytes");
+            if !volume.memory || !volume.files.is_empty() {
+                let allowed = "only a scratch volume in memory can have a size";
+                found.add(field, size.to_string(), allowed, "remove it");
+            } else if size == 0 || i64::try_from(size).is_err() {
+                let allowed = "expected a size greater than 0 and less than 8192p";
+                found.add(field, size.to_string(), allowed, "use a size such as 64m");
+            }
+        }
+        check_files(volume, &at, found);
+    }
+}
+
+fn check_files(volume: &TaskVolume, at: &str, found: &mut Findings) {
+    found.at_most(&format!("{at}.Files"), volume.files.len(), MAX_FILES);
+    let all: BTreeSet<&str> = volume.files.iter().map(|it| it.path.as_str()).collect();
+    let mut seen = BTreeSet::new();
+    for (index, file) in volume.files.iter().enumerate() {
+        let (at, path) = (format!("{at}.Files[{index}]"), &file.path);
+        check_known(&at, &file.other, found);
+        check_value_ref(&format!("{at}.From"), &file.from, found);
+        let field = format!("{at}.Path");
+        // The agent keeps the directory's versions under names that start with two dots.
+        let is_plain = !path.starts_with("..") && path.split('/').all(|it| !matches!(it, "" | "."));
+        if !is_inner_path(path) || !is_plain {
+            let allowed = "expected a relative file path that does not start with .., and has no \
+                           empty, . or .. components";
+            found.add(
+                field,
+                quoted(path),
+                allowed,
+                "use a path such as conf.d/site.conf",
+            );
+        } else if !seen.insert(path) {
+            found.repeated(field, quoted(path), "path");
+        } else if path
+            .match_indices('/')
+            .any(|(end, _)| all.contains(&path[..end]))
+        {
+            found.add(
+                field,
+                quoted(path),
+                "one of its directories is another file",
+                "rename one of them",
+            );
+        }
+        if file.mode() > 0o777 {
+            let allowed = "expected permission bits, such as 292 for 0444";
+            found.add(format!("{at}.Mode"), file.mode().to_string(), allowed, "");
+        }
+    }
+}
+
+pub(super) fn check_value_ref(at: &str, reference: &ValueRef, found: &mut Findings) {
+    check_known(at, &reference.other, found);
+    check_name(
+        &format!("{at}.Name"),
+        reference.kind,
+        &reference.name,
+        found,
+    );
+    if reference.key.len() > MAX_KEY_BYTES || reference.key.contains(char::is_control) {
+        let allowed = format!("expected at most {MAX_KEY_BYTES} bytes, without control characters");
+        found.add(format!("{at}.Key"), quoted(&reference.key), &allowed, "");
+    }
+}
+
+pub(super) fn check_volume_mounts(
+    spec: &ServiceSpec,
+    container: ContainerRef<'_>,
+    at: &str,
+    found: &mut Findings,
+) {
+    let mounts = &container.options.volume_mounts;
+    if mounts.is_empty() || mounts.len() > MAX_MOUNTS {
+        found.at_most(&format!("{at}.VolumeMounts"), mounts.len(), MAX_MOUNTS);
+        return;
+    }
+    let normalized = |path: &str| path.trim_end_matches('/').to_owned();
+    let tmpfs = container
+        .host_config
+        .into_iter()
+        .flat_map(|it| it.tmpfs.keys());
+    let others = container
+        .spec
+        .mounts
+        .iter()
+        .map(|it| &it.target)
+        .chain(tmpfs);
+    let mut targets: BTreeSet<String> = others.map(|it| normalized(it)).collect();
+    targets.extend(container.spec.files().map(|it| it.path()));
+    for (index, mount) in mounts.iter().enumerate() {
+        let at = format!("{at}.VolumeMounts[{index}]");
+        check_known(&at, &mount.other, found);
+        let target = normalized(&mount.target);
+        if !target.strip_prefix('/').is_some_and(is_inner_path) {
+            let allowed = "expected an absolute path other than /, without .. components";
+            found.add(format!("{at}.Target"), quoted(&mount.target), allowed, "");
+        } else if !targets.insert(target) {
+            found.repeated(format!("{at}.Target"), quoted(&mount.target), "mount point");
+        }
+        let volume = spec.task_volumes().iter().find(|it| it.name == mount.name);
+        if volume.is_none() {
+            let allowed = "Swarmr.TaskVolumes has no volume of this name";
+            found.add(
+                format!("{at}.Name"),
+                quoted(&mount.name),
+                allowed,
+                "add it there",
+            );
+        }
+        let (field, path) = (format!("{at}.SubPath"), &mount.sub_path);
+        if !is_inner_path(path) {
+            found.add(field, quoted(path), INNER_PATH, "");
+        } else if volume.is_some_and(|it| !may_contain(it, path.trim_end_matches('/'))) {
+            found.add(
+                field,
+                quoted(path),
+                "the volume has no such file or directory",
+                "",
+            );
+        }
+    }
+}
+
+/// Returns whether `path` can exist in a volume. In a scratch volume, it is created.
+fn may_contain(volume: &TaskVolume, path: &str) -> bool {
+    let mut rests = volume
+        .files
+        .iter()
+        .filter_map(|it| it.path.strip_prefix(path));
+    volume.files.is_empty()
+        || path.is_empty()
+        || rests.any(|it| it.is_empty() || it.starts_with('/'))
+}
