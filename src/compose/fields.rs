@@ -7,7 +7,7 @@ use swarmr_spec::parse;
 use swarmr_spec::service::Labels;
 
 use crate::finding::Findings;
-use crate::node::{Node, Place, Value, path};
+use crate::node::{Entry, Node, Place, Value, path};
 
 /// The keys of one map that have not been consumed yet.
 #[derive(Debug)]
@@ -228,6 +228,33 @@ impl<'a> Fields<'a> {
         let at = path(&self.at, key);
         let findings = self.findings;
         self.take(key).map(|node| Self::new(node, at, findings))
+    }
+
+    /// Removes the given `keys` from the nested map `key`, and returns them as a map of their own.
+    pub(crate) fn split_off(&mut self, key: &str, keys: &[&str]) -> Self {
+        let place = self.peek(key).map_or(self.place(), |it| &it.place).clone();
+        let entries = self.node.get_mut(key).and_then(Node::as_map_mut);
+        let taken = entries.map(|all| {
+            all.extract_if(.., |it| keys.contains(&it.key.as_str()))
+                .collect()
+        });
+        let node = Node::new(&place, Value::Map(taken.unwrap_or_default()));
+        Self::new(node, path(&self.at, key), self.findings)
+    }
+
+    /// Adds items to the list `key`, which is created if it is absent.
+    pub(crate) fn append(&mut self, key: &'static str, items: Vec<Node>) {
+        if items.is_empty() {
+            return;
+        }
+        let mut all = self.list(key);
+        // The key stays unconsumed.
+        self.known.pop();
+        all.extend(items);
+        let list = Node::new(self.place(), Value::List(all));
+        if let Some(entries) = self.node.as_map_mut() {
+            entries.push(Entry::new(key, list));
+        }
     }
 
     /// Name-value pairs. A name without a value gets the empty string.

@@ -90,6 +90,10 @@ impl Findings {
         }
     }
 
+    pub fn error_count(&self) -> usize {
+        self.0.borrow().iter().filter(|it| it.is_error).count()
+    }
+
     pub fn any_error(&self) -> bool {
         self.0.borrow().iter().any(|finding| finding.is_error)
     }

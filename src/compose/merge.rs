@@ -211,6 +211,10 @@ fn identity(item: &Node, key: &str) -> String {
             .as_text()
             .and_then(|it| it.split(':').next())
             .map(str::to_owned),
+        "env_secrets" | "env_configs" | "named_ports" => item
+            .as_text()
+            .and_then(|it| it.split('=').next())
+            .map(str::to_owned),
         _ => item.as_text().map(str::to_owned),
     };
     identity.unwrap_or_else(|| yaml::write(item))

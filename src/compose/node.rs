@@ -166,6 +166,12 @@ impl Entry {
     }
 }
 
+/// Returns whether a top-level key is an extension that swarmr does not read. Such keys usually hold
+/// YAML anchors.
+pub(crate) fn is_foreign_extension(key: &str) -> bool {
+    key.starts_with("x-") && key != "x-swarmr"
+}
+
 /// Joins a key path and a key: `services.web` and `image` give `services.web.image`.
 pub(crate) fn path(parent: &str, key: &str) -> String {
     if parent.is_empty() {

@@ -16,9 +16,10 @@ pub fn filled(spec: &ServiceSpec) -> ServiceSpec {
     spec.task_template
         .runtime
         .get_or_insert("container".to_owned());
-    let container = &mut spec.task_template.container_spec;
-    if container.isolation.as_deref().is_none_or(str::is_empty) {
-        container.isolation = Some("default".to_owned());
+    for container in spec.container_specs_mut() {
+        if container.isolation.as_deref().is_none_or(str::is_empty) {
+            container.isolation = Some("default".to_owned());
+        }
     }
     if let Mode::Replicated(replicated) = &mut spec.mode {
         replicated.replicas.get_or_insert(1);
@@ -41,12 +42,13 @@ fn normalized(spec: &ServiceSpec) -> Value {
     spec.task_template.force_update = 0;
     // Normalize image names, mount sources and aliases, which Docker's client and swarmr's write
     // differently.
-    let container = &mut spec.task_template.container_spec;
-    let image = container.image.trim_start_matches("docker.io/");
-    container.image = image.strip_prefix("library/").unwrap_or(image).to_owned();
-    for mount in &mut container.mounts {
-        if mount.source.len() > 1 && mount.source.ends_with('/') {
-            mount.source.pop();
+    for container in spec.container_specs_mut() {
+        let image = container.image.trim_start_matches("docker.io/");
+        container.image = image.strip_prefix("library/").unwrap_or(image).to_owned();
+        for mount in &mut container.mounts {
+            if mount.source.len() > 1 && mount.source.ends_with('/') {
+                mount.source.pop();
+            }
         }
     }
     for network in &mut spec.task_template.networks {
@@ -81,8 +83,11 @@ fn strip(value: &mut Value) {
     match value {
         Value::Object(fields) => {
             fields.values_mut().for_each(strip);
-            // Keep the global modes, which are empty objects that are identified only by their key.
-            fields.retain(|key, value| !is_empty(value) || key.starts_with("Global"));
+            // Keep the global modes and `Ordered`, which have a meaning as empty objects, and the empty
+            // value of a toleration.
+            let matters =
+                |key: &str| key.starts_with("Global") || ["Ordered", "Value"].contains(&key);
+            fields.retain(|key, value| !is_empty(value) || matters(key));
         }
         Value::Array(items) => items.iter_mut().for_each(strip),
         _ => {}
@@ -131,6 +136,8 @@ mod tests {
             "TaskTemplate": {"Runtime": "container", "ContainerSpec": {"Isolation": "default",
                 "Privileges": {"CredentialSpec": null, "NoNewPrivileges": false}}}}));
         assert!(same(&written, &kept));
+        let ordered = spec(json!({"Swarmr": {"Ordered": {}}}));
+        assert!(!same(&ordered, &spec(json!({}))));
         for (pointer, value) in [
             ("/Mode", json!({"Global": {}})),
             ("/Mode", json!({"Replicated": {"Replicas": 0}})),

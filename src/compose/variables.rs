@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::finding::Findings;
-use crate::node::{Node, Place, Value, path};
+use crate::node::{Node, Place, Value, is_foreign_extension, path};
 
 /// Maximum nesting depth of defaults.
 const MAX_DEPTH: usize = 16;
@@ -239,7 +239,7 @@ impl<'a> Lookup<'a> {
 /// Escapes `$` as `$$` in every string that [`Lookup::apply`] would interpolate.
 pub(crate) fn escape(tree: &mut Node) {
     for entry in tree.as_map_mut().into_iter().flatten() {
-        if !entry.key.starts_with("x-") {
+        if !is_foreign_extension(&entry.key) {
             double(&mut entry.node);
         }
     }

@@ -1,14 +1,17 @@
 //! Secrets and configs of a stack. Their content is immutable, so new content creates a new
-//! object: `s_key`, then `s_key.2`, and so on. Services use the newest.
+//! object: `s_key`, then `s_key.2`, and so on. Services use the newest. One that is in a config directory
+//! gets a new version under its name instead, which running tasks receive.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 use serde_json::{Value, json};
+use swarmr_api_types::file::Renewed;
 use swarmr_api_types::{Created, Version};
 use swarmr_compose::StackFile;
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::config::Payload;
+use swarmr_spec::file::FileKind;
 use swarmr_spec::nullable::nullable;
 use swarmr_spec::routing::HttpRoute;
 use swarmr_spec::service::Labels;
@@ -81,8 +84,15 @@ pub(super) async fn ensure(
     client: &Client,
     kind: Kind,
     files: &[StackFile],
+    services: &[ServiceSpec],
     journal: &mut ChangeLog<'_>,
 ) -> Result<BTreeMap<String, FileRef>, DeployError> {
+    let volumes = services.iter().flat_map(ServiceSpec::task_volumes);
+    let followed = volumes
+        .flat_map(|volume| &volume.files)
+        .map(|file| &file.from);
+    let followed = followed.filter(|from| from.kind.word() == kind.noun());
+    let followed: BTreeSet<&String> = followed.map(|from| &from.name).collect();
     let mut placed = BTreeMap::new();
     for file in files {
         let named = filters(&[("name".to_owned(), file.name.clone())]).unwrap_or_default();
@@ -106,7 +116,9 @@ pub(super) async fn ensure(
             }
             None => create(client, kind, file, &file.name, journal).await?,
             Some((generation, listed)) => {
-                renew(client, kind, file, generation, listed, journal).await?
+                let next = (!followed.contains(&file.name))
+                    .then(|| format!("{}.{}", file.name, generation + 1));
+                renew(client, kind, file, next, listed, journal).await?
             }
         };
         placed.insert(file.name.clone(), object);
@@ -160,17 +172,17 @@ async fn create(
     })
 }
 
-/// Keeps the object if its content is unchanged, and otherwise creates the next generation.
+/// Keeps the object if its content is unchanged, and otherwise creates the generation `next`. Without
+/// that, it updates the object in place.
 async fn renew(
     client: &Client,
     kind: Kind,
     file: &StackFile,
-    generation: u64,
+    next: Option<String>,
     listed: ListedFile,
     journal: &mut ChangeLog<'_>,
 ) -> Result<FileRef, DeployError> {
-    let next = format!("{}.{}", file.name, generation + 1);
-    let (id, name) = (listed.id, listed.spec.name);
+    let (mut id, name) = (listed.id, listed.spec.name);
     let is_same = match kind {
         Kind::Config => file.data.as_ref() == Some(&listed.spec.data),
         // A secret's content cannot be read back, so it is compared by submitting it as an update,
@@ -196,7 +208,19 @@ async fn renew(
         }
     };
     if !is_same {
-        return create(client, kind, file, &next, journal).await;
+        if let Some(next) = next {
+            return create(client, kind, file, &next, journal).await;
+        }
+        if journal.begin(Verb::Update, &format!("{} {name}", kind.noun()), "content")? {
+            let version = listed.version.index.to_string();
+            let path = ["swarmr", "v1", kind.path(), &id, "renew"];
+            let target = target(&path, &[("version", &version)]);
+            id = client
+                .post::<_, Renewed>(&target, &body(file, &name))
+                .await?
+                .id;
+        }
+        return Ok(FileRef { name, id });
     }
     if file.labels != listed.spec.labels
         && journal.begin(Verb::Update, &format!("{} {name}", kind.noun()), "labels")?
@@ -209,11 +233,28 @@ async fn renew(
 }
 
 /// Rewrites a service's references from the names in the Compose file to the objects' names and IDs.
-pub(super) fn resolve_references(
-    references: &mut [Value],
-    kind: Kind,
-    placed: &BTreeMap<String, FileRef>,
+pub(super) fn resolve_all(
+    spec: &mut ServiceSpec,
+    secrets: &BTreeMap<String, FileRef>,
+    configs: &BTreeMap<String, FileRef>,
 ) {
+    spec.rename_route_secrets(|name| secrets.get(name).map(|file| file.name.clone()));
+    for container in spec.container_specs_mut() {
+        resolve_references(&mut container.secrets, Kind::Secret, secrets);
+        resolve_references(&mut container.configs, Kind::Config, configs);
+    }
+    for reference in spec.value_refs_mut() {
+        let placed = match reference.kind {
+            FileKind::Secret => secrets,
+            FileKind::Config => configs,
+        };
+        if let Some(file) = placed.get(&reference.name) {
+            reference.name.clone_from(&file.name);
+        }
+    }
+}
+
+fn resolve_references(references: &mut [Value], kind: Kind, placed: &BTreeMap<String, FileRef>) {
     let (name, id) = (format!("{}Name", kind.word()), format!("{}ID", kind.word()));
     for reference in references {
         if let Some(object) = reference[&name].as_str().and_then(|name| placed.get(name)) {
@@ -225,9 +266,13 @@ pub(super) fn resolve_references(
 
 /// Returns the names of the secrets and configs that a service's containers and routes use.
 pub fn files_of(spec: &ServiceSpec) -> Vec<String> {
-    let (container, routes) = (&spec.task_template.container_spec, spec.routes());
-    let names = referenced_names(&container.secrets, Kind::Secret)
-        .chain(referenced_names(&container.configs, Kind::Config))
+    let routes = spec.routes();
+    let mounted = spec.container_specs().flat_map(|container| {
+        let secrets = referenced_names(&container.secrets, Kind::Secret);
+        secrets.chain(referenced_names(&container.configs, Kind::Config))
+    });
+    let names = mounted
+        .chain(spec.value_refs().map(|reference| reference.name.as_str()))
         .chain(routes.iter().flat_map(HttpRoute::secrets));
     names.map(str::to_owned).collect()
 }

@@ -7,6 +7,8 @@ use futures::future::join_all;
 use swarmr_api_types::Service;
 use swarmr_api_types::image::ResolvedImage;
 use swarmr_compose::IMAGE;
+use swarmr_spec::extension::TaskContainer;
+use swarmr_spec::service::Platform;
 use swarmr_spec::{ServiceSpec, image};
 use tokio::time::timeout;
 
@@ -30,9 +32,82 @@ const PLATFORMS_DEADLINE: Duration = Duration::from_secs(5);
 /// Delay before the command reports that it is waiting for a registry.
 const NOTICE_AFTER: Duration = Duration::from_secs(5);
 
-/// Pins the image of `spec` to its digest and records its platforms. Warnings go to `say`. The error
-/// explains why the tag cannot be resolved.
+/// Pins the images of `spec` to their digests and records their platforms. Warnings go to `say`. The
+/// error explains why the main container's tag cannot be resolved.
 pub async fn pin(
+    client: &Client,
+    spec: &mut ServiceSpec,
+    say: impl Fn(&str),
+) -> Result<(), String> {
+    let pinned = pin_main(client, spec, &say).await;
+    pin_others(client, spec, |_| true, &say).await;
+    pinned
+}
+
+/// Pins the images of the `Swarmr.Containers` that `wants` selects, and leaves only the platforms that
+/// they support too.
+async fn pin_others(
+    client: &Client,
+    spec: &mut ServiceSpec,
+    wants: impl Fn(&TaskContainer) -> bool,
+    say: impl Fn(&str),
+) {
+    let main = &spec.task_template.container_spec.image;
+    // The credentials are those of the main image's registry, and must not reach another one.
+    let anonymous = Client {
+        secret: None,
+        ..client.clone()
+    };
+    for container in spec.swarmr.iter_mut().flat_map(|it| &mut it.containers) {
+        if !wants(container) {
+            continue;
+        }
+        let image = &mut container.container_spec.image;
+        let shares_registry = image::registry(image) == image::registry(main);
+        let mut alone = ServiceSpec::default();
+        alone.task_template.container_spec.image.clone_from(image);
+        let client = if shares_registry { client } else { &anonymous };
+        if let Err(why) = pin_main(client, &mut alone, &say).await {
+            say(&unpinned_warning(&why));
+        }
+        let supported = alone.task_template.placement().platforms;
+        *image = alone.task_template.container_spec.image;
+        let Some(placement) = spec.task_template.placement.as_mut() else {
+            continue;
+        };
+        let is_supported = |it: &Platform| supported.contains(it);
+        if placement.platforms.iter().any(is_supported) {
+            placement.platforms.retain(is_supported);
+        } else if !supported.is_empty() && !placement.platforms.is_empty() {
+            say(&format!(
+                "warning: images {main} and {image} have no platform in common"
+            ));
+        }
+    }
+}
+
+/// Returns whether `deployed` is `image` with a digest.
+pub(super) fn is_pinned_form(deployed: &str, image: &str) -> bool {
+    let added = deployed.strip_prefix(image);
+    added.is_some_and(|rest| {
+        rest.starts_with("@sha256:") || (rest.is_empty() && image.contains('@'))
+    })
+}
+
+/// Returns the image of the container `name` in `deployed`, if that is `image` with a digest.
+pub(super) fn pinned_image<'a>(
+    deployed: &'a ServiceSpec,
+    name: &str,
+    image: &str,
+) -> Option<&'a str> {
+    let container = deployed
+        .other_containers()
+        .iter()
+        .find(|it| it.name == name)?;
+    Some(container.container_spec.image.as_str()).filter(|it| is_pinned_form(it, image))
+}
+
+async fn pin_main(
     client: &Client,
     spec: &mut ServiceSpec,
     say: impl Fn(&str),
@@ -89,8 +164,16 @@ pub(super) async fn pin_all(
             Some(login) => order.client.with_login(login),
             None => order.client.clone(),
         };
+        let explicit = spec.task_template.placement.clone();
+        let explicit = explicit.filter(|it| !it.platforms.is_empty());
         if order.resolve.should_resolve(spec, previous) {
             pin_member(&client, spec, previous, journal).await;
+        }
+        let wants =
+            |container: &TaskContainer| order.resolve.should_resolve_other(container, previous);
+        pin_others(&client, spec, wants, |text| journal.say(text)).await;
+        if explicit.is_some() {
+            spec.task_template.placement = explicit;
         }
         (spec.name.clone(), client)
     });
@@ -108,6 +191,21 @@ impl ResolvePolicy {
             Self::Never => false,
         }
     }
+
+    fn should_resolve_other(self, container: &TaskContainer, previous: Option<&Service>) -> bool {
+        let image = &container.container_spec.image;
+        let deployed = previous
+            .into_iter()
+            .flat_map(|it| it.spec.other_containers());
+        let mut deployed = deployed
+            .filter(|it| it.name == container.name)
+            .map(|it| &it.container_spec.image);
+        match self {
+            Self::Always => true,
+            Self::Changed => !deployed.any(|it| it == image || is_pinned_form(it, image)),
+            Self::Never => false,
+        }
+    }
 }
 
 /// Pins the image of one service of a stack. `previous` is the currently deployed service.
@@ -120,7 +218,7 @@ async fn pin_member(
     let name = spec.task_template.container_spec.image.clone();
     let written = spec.task_template.placement.clone();
     let previous = previous.map(|previous| &previous.spec.task_template);
-    if let Err(why) = pin(client, spec, |text| journal.say(text)).await {
+    if let Err(why) = pin_main(client, spec, |text| journal.say(text)).await {
         let running = previous.map(|previous| previous.container_spec.image.as_str());
         let is_pinned = |image: &&str| image.starts_with(&format!("{name}@"));
         journal.say(&match running.filter(is_pinned) {
@@ -129,14 +227,13 @@ async fn pin_member(
         });
         return;
     }
-    let is_explicit = written.as_ref().is_some_and(|it| !it.platforms.is_empty());
     // If the image is unchanged, do not add platforms: that alone would count as an update, and
     // would run a job again.
     let is_unchanged = previous.is_some_and(|previous| {
         previous.container_spec.image == spec.task_template.container_spec.image
             && previous.placement().platforms.is_empty()
     });
-    if is_explicit || is_unchanged {
+    if is_unchanged {
         spec.task_template.placement = written;
     }
 }

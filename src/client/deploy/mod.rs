@@ -1,6 +1,7 @@
 //! Deploys a stack through the API. Used by the CLI and the web UI.
 //!
-//! Networks come first, then secrets and configs, then services. Objects that already match are left
+//! Networks come first, then secrets and configs, network policies, services and selector services.
+//! Objects that already match are left
 //! unchanged, so deploying is idempotent.
 
 mod change;
@@ -8,6 +9,7 @@ mod error;
 mod files;
 mod images;
 mod networks;
+mod objects;
 mod order;
 mod remove;
 mod routes;
@@ -19,6 +21,7 @@ pub use self::change::{ChangeLog, DeployMode, Reporter};
 pub use self::error::DeployError;
 pub use self::files::{Kind, ListedFile, files_of};
 pub use self::images::{RESOLVE_DEADLINE, ResolvePolicy, pin, unpinned_warning};
+pub use self::objects::{StackObjects, remove_stack_objects, restore_stack_objects};
 pub use self::remove::{remove_object, remove_services};
 pub use self::services::{DeployedService, deploy_services, place as deploy_service};
 use swarmr_api_types::Service;
@@ -34,7 +37,8 @@ pub struct DeployOptions<'a> {
     pub resolve: ResolvePolicy,
     /// The registry credentials for each service's image, if any.
     pub logins: Vec<Option<String>>,
-    /// Whether to remove services that are no longer in the Compose files.
+    /// Whether to remove the services, selector services and network policies that are
+    /// no longer in the Compose files.
     pub prunes: bool,
 }
 
@@ -46,6 +50,8 @@ pub struct Deployment {
     pub files: BTreeSet<String>,
     /// The stack's services as they were before the deployment.
     pub previous: Vec<Service>,
+    /// Its selector services and network policies as they were before the deployment.
+    pub previous_objects: StackObjects,
 }
 
 /// Returns the filter that matches a stack's objects.
@@ -71,8 +77,34 @@ pub async fn deploy(
 
     let clients = images::pin_all(order, &mut stack.services, &existing, journal).await;
     let networks = networks::ensure(client, &stack.networks, journal).await?;
-    let secrets = files::ensure(client, Kind::Secret, &stack.secrets, journal).await?;
-    let configs = files::ensure(client, Kind::Config, &stack.configs, journal).await?;
+    let secrets = files::ensure(
+        client,
+        Kind::Secret,
+        &stack.secrets,
+        &stack.services,
+        journal,
+    )
+    .await?;
+    let configs = files::ensure(
+        client,
+        Kind::Config,
+        &stack.configs,
+        &stack.services,
+        journal,
+    )
+    .await?;
+    let objects = StackObjects::of(client, &stack.name).await?;
+    // New tasks start under their policies, and a service can take over a selector service's name.
+    objects::ensure(client, &stack.network_policies, &objects.policies, journal).await?;
+    if order.prunes {
+        objects::prune(
+            client,
+            &stack.selector_services,
+            &objects.selectors,
+            journal,
+        )
+        .await?;
+    }
     order::volume_owners_first(&mut stack.services);
     let is_gone =
         |service: &&Service| !stack.services.iter().any(|it| it.name == service.spec.name);
@@ -81,18 +113,26 @@ pub async fn deploy(
     let mut specs = Vec::new();
     for mut spec in stack.services {
         let client = clients.get(&spec.name).unwrap_or(client);
-        spec.rename_route_secrets(|name| secrets.get(name).map(|file| file.name.clone()));
-        let container = &mut spec.task_template.container_spec;
-        files::resolve_references(&mut container.secrets, Kind::Secret, &secrets);
-        files::resolve_references(&mut container.configs, Kind::Config, &configs);
+        files::resolve_all(&mut spec, &secrets, &configs);
         specs.push((spec, client));
     }
     let deployed = deploy_services(specs, &existing, &gone, &networks, journal).await?;
     remove_services(client, gone, None, journal).await?;
+    objects::ensure(
+        client,
+        &stack.selector_services,
+        &objects.selectors,
+        journal,
+    )
+    .await?;
+    if order.prunes {
+        objects::prune(client, &stack.network_policies, &objects.policies, journal).await?;
+    }
     let files = secrets.into_values().chain(configs.into_values());
     Ok(Deployment {
         services: deployed,
         files: files.map(|file| file.name).collect(),
         previous: existing,
+        previous_objects: objects,
     })
 }

@@ -29,7 +29,7 @@ pub async fn remove_object(
     Ok(())
 }
 
-fn ignore_not_found(reply: Result<(), ClientError>) -> Result<(), DeployError> {
+pub(super) fn ignore_not_found(reply: Result<(), ClientError>) -> Result<(), DeployError> {
     match reply {
         Err(ClientError::Refused { status, .. }) if status.as_u16() == 404 => Ok(()),
         reply => Ok(reply?),

@@ -3,14 +3,20 @@
 use std::collections::BTreeMap;
 
 use swarmr_api_types::format::word;
+use swarmr_api_types::namespace::Namespace;
+use swarmr_api_types::route::object::ObjectKind;
 use swarmr_api_types::service::UpdateStatus;
 use swarmr_api_types::{Created, Service, ServiceUpdated};
 use swarmr_compose::{IMAGE, filled, same};
 use swarmr_spec::difference::differences;
+use swarmr_spec::extension::ContainerRef;
+use swarmr_spec::namespace::{DEFAULT, has_prefix};
 use swarmr_spec::{Mode, ServiceSpec, validate};
 
 use super::DeployError;
 use super::change::{ChangeLog, DeployMode, Verb};
+use super::images::{is_pinned_form, pinned_image};
+use super::objects::list;
 use super::routes::{Handover, remove_routes};
 use crate::{Client, target};
 
@@ -102,7 +108,15 @@ pub async fn place(
     };
     let mut service = existing.clone();
     for attempt in 1.. {
-        let (old, new) = comparable(&spec, &service, networks);
+        let (old, mut new) = comparable(&spec, &service, networks);
+        let resources = |it: ContainerRef<'_>| (it.limits().cloned(), it.reservations().cloned());
+        if !old
+            .containers()
+            .map(resources)
+            .eq(new.containers().map(resources))
+        {
+            apply_namespace_defaults(client, &mut new).await?;
+        }
         if same(&old, &new) {
             // If an update is in progress, another client started it. The caller must still wait
             // for its outcome.
@@ -133,6 +147,19 @@ pub async fn place(
         }
     }
     Ok(deployed)
+}
+
+/// Fills in the default resources that the daemon would add, so that they do not count as a change.
+async fn apply_namespace_defaults(
+    client: &Client,
+    spec: &mut ServiceSpec,
+) -> Result<(), DeployError> {
+    let all: Vec<Namespace> = list(client, ObjectKind::Namespace).await?;
+    let own = all.iter().find(|it| has_prefix(&it.spec.name, &spec.name));
+    if let Some(namespace) = own.or_else(|| all.iter().find(|it| it.spec.name == DEFAULT)) {
+        namespace.spec.apply_defaults(spec);
+    }
+    Ok(())
 }
 
 fn is_in_progress(update: Option<&UpdateStatus>) -> bool {
@@ -190,10 +217,7 @@ fn comparable(
         &old.task_template.container_spec.image,
         &mut new.task_template.container_spec.image,
     );
-    let added = old_image.strip_prefix(image.as_str());
-    if added.is_some_and(|rest| {
-        rest.starts_with("@sha256:") || (rest.is_empty() && image.contains('@'))
-    }) {
+    if is_pinned_form(old_image, image) {
         image.clone_from(old_image);
         let platforms = |spec: &ServiceSpec| spec.task_template.placement().platforms;
         if platforms(&new).is_empty() {
@@ -202,6 +226,12 @@ fn comparable(
                 .placement
                 .get_or_insert_default()
                 .platforms = platforms;
+        }
+    }
+    for container in new.swarmr.iter_mut().flat_map(|it| &mut it.containers) {
+        let image = &mut container.container_spec.image;
+        if let Some(deployed) = pinned_image(&old, &container.name, image) {
+            deployed.clone_into(image);
         }
     }
     (old, new)

@@ -184,9 +184,8 @@ fn dependencies(scope: &Scope<'_>, service: &mut Fields<'_>) -> Vec<Dependency> 
 }
 
 /// Returns the names of the services in a dependency cycle, if there is one.
-pub(super) fn cycle(services: &[ServiceSpec]) -> Option<Vec<String>> {
+pub(super) fn cycle<'a>(services: impl Iterator<Item = &'a ServiceSpec>) -> Option<Vec<String>> {
     let waits: BTreeMap<&str, Vec<&str>> = services
-        .iter()
         .map(|service| {
             let extension = service.swarmr.iter();
             let others =

@@ -48,6 +48,12 @@ pub(super) fn host_config(scope: &Scope<'_>, service: &mut Fields<'_>) -> Option
 
 fn namespace(service: &mut Fields<'_>, key: &'static str) -> String {
     let mode = service.text(key).unwrap_or_default();
+    if key == "pid" && mode.starts_with("service:") {
+        service.warn(format!(
+            "pid: {mode} is ignored, because containers cannot share a PID namespace"
+        ));
+        return String::new();
+    }
     if mode.starts_with("service:") || mode.starts_with("container:") {
         service.warn(format!(
             "{key}: {mode} is ignored, because that container may be on another node"

@@ -4,18 +4,25 @@ mod container;
 mod deploy;
 mod extension;
 mod files;
+mod grouping;
 mod host;
 mod mounts;
 mod networks;
+mod objects;
+mod pod;
 mod ports;
 mod routes;
 mod service;
+mod task;
 mod tmpfs;
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_spec::config::Payload;
+use swarmr_spec::namespace::{qualify, qualify_network};
+use swarmr_spec::network_policy::NetworkPolicySpec;
+use swarmr_spec::selector::SelectorServiceSpec;
 use swarmr_spec::service::Labels;
 use swarmr_spec::{NetworkSpec, ServiceSpec};
 
@@ -43,6 +50,30 @@ pub struct Stack {
     pub configs: Vec<StackFile>,
     /// The service specs, which refer to networks, secrets and configs by name.
     pub services: Vec<ServiceSpec>,
+    /// They refer to their networks by name.
+    pub selector_services: Vec<SelectorServiceSpec>,
+    pub network_policies: Vec<NetworkPolicySpec>,
+}
+
+impl Stack {
+    /// Moves the objects that the file names explicitly, and the references to them, into a namespace,
+    /// except the networks in `keep_networks`. The stack's own name must already be qualified.
+    pub fn qualify(&mut self, namespace: &str, keep_networks: &[String]) {
+        let networks = self.networks.iter_mut().map(|it| &mut it.spec.name);
+        for name in networks.chain(self.selector_services.iter_mut().map(|it| &mut it.network)) {
+            *name = qualify_network(namespace, name, keep_networks);
+        }
+        for file in self.secrets.iter_mut().chain(&mut self.configs) {
+            file.name = qualify(namespace, &file.name);
+        }
+        for spec in &mut self.services {
+            spec.qualify_references(namespace, keep_networks);
+            // A deployment compares the networks in this order.
+            spec.task_template
+                .networks
+                .sort_by(|left, right| left.target.cmp(&right.target));
+        }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -86,6 +117,8 @@ struct Scope<'a> {
     secrets: BTreeMap<String, StackFile>,
     configs: BTreeMap<String, StackFile>,
     services: BTreeSet<String>,
+    /// For each service that is a container in the tasks of another, the name of that one.
+    owners: BTreeMap<String, String>,
     /// Services whose completion others wait for.
     run_once: BTreeSet<String>,
     /// Whether the file declares `version: 3.x`. Those files are written for `docker stack deploy`,
@@ -151,6 +184,7 @@ pub(crate) fn convert(
         secrets: BTreeMap::new(),
         configs: BTreeMap::new(),
         services: BTreeSet::new(),
+        owners: BTreeMap::new(),
         run_once: BTreeSet::new(),
         is_version_3: version
             .as_ref()
@@ -183,15 +217,31 @@ pub(crate) fn convert(
         .flat_map(|(_, fields)| extension::awaited_completions(fields))
         .collect();
     service::summarize_harmless_keys(&mut services, findings);
+    scope.owners = grouping::owners(&scope, &mut services);
     let mut used = BTreeSet::new();
     let place = top.place().clone();
-    let services: Vec<ServiceSpec> = services
+    let services: Vec<_> = services
         .into_iter()
         .map(|(name, fields)| service::service(&scope, &name, fields, &mut used))
         .collect();
-    if let Some(cycle) = extension::cycle(&services) {
+    let written_cycle = extension::cycle(services.iter().map(|it| &it.spec));
+    let services = task::merge(&scope, services);
+    if let Some(cycle) = written_cycle.or_else(|| extension::cycle(services.iter())) {
         let message = format!("dependency cycle between services: {}", cycle.join(", "));
         findings.error(&place, "services", message);
+    }
+    let (mut selector_services, mut network_policies) = (Vec::new(), Vec::new());
+    // Only read if present, so that the key is not listed among the expected ones of a Compose file.
+    if top.peek("x-swarmr").is_some()
+        && let Some(mut own) = top.inner("x-swarmr")
+    {
+        for (name, fields) in own.named("selector_services") {
+            selector_services.push(objects::selector_service(&scope, &name, fields, &mut used));
+        }
+        for (name, fields) in own.named("network_policies") {
+            network_policies.push(objects::network_policy(&scope, &name, fields));
+        }
+        own.end();
     }
     top.end();
     let networks = used.iter().map(|name| networks::used(&scope, name));
@@ -201,5 +251,7 @@ pub(crate) fn convert(
         secrets: scope.secrets.values().cloned().collect(),
         configs: scope.configs.values().cloned().collect(),
         services,
+        selector_services,
+        network_policies,
     }
 }

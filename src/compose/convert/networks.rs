@@ -10,7 +10,7 @@ use super::{Scope, StackNetwork};
 use crate::fields::Fields;
 
 /// The network of services that list none.
-const DEFAULT: &str = "default";
+pub(super) const DEFAULT: &str = "default";
 const OVERLAY: &str = "overlay";
 
 /// One entry of the top-level `networks`.
@@ -76,7 +76,7 @@ pub(super) fn attachments(
 ) -> Vec<NetworkAttachmentConfig> {
     let mut attachments = Vec::new();
     for (name, mut network) in fields.named("networks") {
-        if name != DEFAULT && !scope.networks.contains_key(&name) {
+        if !is_defined(scope, &name) {
             network
                 .error("the network is not defined in the top-level \"networks\": define it there");
             continue;
@@ -139,7 +139,11 @@ fn mode(scope: &Scope<'_>, fields: &mut Fields<'_>, is_alone: bool) -> Option<St
     is_alone.then_some(mode)
 }
 
-fn target(scope: &Scope<'_>, name: &str) -> String {
+pub(super) fn is_defined(scope: &Scope<'_>, name: &str) -> bool {
+    name == DEFAULT || scope.networks.contains_key(name)
+}
+
+pub(super) fn target(scope: &Scope<'_>, name: &str) -> String {
     let known = scope.networks.get(name);
     known.map_or_else(|| scope.scoped(name), |network| network.spec.name.clone())
 }

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use swarmr_spec::ServiceSpec;
+use swarmr_spec::extension::ContainerRole;
 use swarmr_spec::service::{EndpointMode, EndpointSpec, Labels, LogDriver, TaskSpec};
-use swarmr_spec::validate::{validate, warnings};
+use swarmr_spec::validate::{Problem, validate, warnings};
+use swarmr_spec::{ContainerSpec, ServiceSpec};
 
-use super::{IMAGE, Scope, container, deploy, extension, networks, ports, routes, tmpfs};
+use super::{IMAGE, Scope, container, deploy, extension, networks, pod, ports, routes, tmpfs};
 use crate::fields::Fields;
 use crate::finding::Findings;
 use crate::node::{Node, Value};
@@ -24,8 +25,6 @@ const IGNORED_KEYS: &[(&str, &str)] = &[
     ("links", "services on one network find each other by name"),
     ("mac_address", "tasks get their addresses from the cluster"),
     ("models", "models are not supported"),
-    ("post_start", "lifecycle hooks are not supported"),
-    ("pre_stop", "lifecycle hooks are not supported"),
     ("pre_start", "use x-swarmr.init_containers"),
     ("provider", "provider services are not supported"),
     ("pull_policy", "tags are resolved at each deployment"),
@@ -64,18 +63,31 @@ pub(super) fn summarize_harmless_keys(services: &mut [(String, Fields<'_>)], fin
     }
 }
 
+/// A service of the file that has been converted, but not yet merged with others or validated.
+pub(super) struct Converted<'a> {
+    /// Its name in the file.
+    pub(super) name: String,
+    pub(super) spec: ServiceSpec,
+    /// The value of `x-swarmr.role`.
+    pub(super) role: Option<ContainerRole>,
+    pub(super) fields: Fields<'a>,
+}
+
 /// Converts one service and adds its networks to `used`.
-pub(super) fn service(
+pub(super) fn service<'a>(
     scope: &Scope<'_>,
     name: &str,
-    mut fields: Fields<'_>,
+    mut fields: Fields<'a>,
     used: &mut BTreeSet<String>,
-) -> ServiceSpec {
+) -> Converted<'a> {
+    let owner = scope.owners.get(name);
+    let own_keys = pod::take_keys(&mut fields);
     let empty = Node::new(fields.place(), Value::Null);
     let at = format!("{}.deploy", fields.at());
-    let mut deploy = fields
-        .inner("deploy")
-        .unwrap_or_else(|| Fields::new(empty, at, scope.findings));
+    let mut deploy: Fields<'_> = match fields.inner("deploy") {
+        Some(deploy) => deploy,
+        None => Fields::new(empty, at, scope.findings),
+    };
     let mut resources = deploy.inner("resources");
     let mut labels = scope.labelled(deploy.pairs("labels"));
     let image = fields.peek("image").and_then(Node::as_text);
@@ -91,7 +103,10 @@ pub(super) fn service(
             resources: Some(deploy::resources(&mut fields, resources.as_mut())),
             restart_policy: deploy::restart_policy(&mut fields, &mut deploy),
             placement: Some(deploy::placement(&mut fields, &mut deploy)),
-            networks: networks::attachments(scope, name, &mut fields, used),
+            networks: match owner {
+                Some(_) => Vec::new(),
+                None => networks::attachments(scope, name, &mut fields, used),
+            },
             log_driver: fields.inner("logging").map(log_driver),
             ..TaskSpec::default()
         },
@@ -103,33 +118,57 @@ pub(super) fn service(
     };
     ports::publish(&mut spec, &mut fields);
     tmpfs::add(&mut spec, &mut fields);
+    let task_name = scope.scoped(owner.map_or(name, String::as_str));
+    let role = pod::apply(scope, &mut spec, &task_name, &mut fields, own_keys);
     routes::resolve_secrets(scope, &mut spec);
     if scope.run_once.contains(name) {
         deploy::run_once(&mut spec, &fields);
     }
     apply_autoscale_labels(&mut spec, &deploy);
     fields.warn_ignored(IGNORED_KEYS);
-    // Secrets and configs have no IDs until they are created, so validate a copy with placeholder
-    // IDs.
-    let mut presumed = spec.clone();
-    presumed.task_template.container_spec.presume_files();
-    for problem in validate(&presumed) {
-        // A missing image has already been reported.
-        if !(problem.field.ends_with(".Image")
-            && spec.task_template.container_spec.image.is_empty())
-        {
-            fields.error(problem.to_string());
-        }
-    }
-    for mistake in warnings(&presumed) {
-        fields.warn(mistake.to_string());
-    }
     if let Some(resources) = resources {
         resources.end();
     }
     deploy.end();
-    fields.end();
-    spec
+    Converted {
+        name: name.to_owned(),
+        spec,
+        role,
+        fields,
+    }
+}
+
+impl Converted<'_> {
+    /// Validates the service. `members` are the services that became its `Swarmr.Containers`, in that
+    /// order. The problems of a container are reported where the file defines it.
+    pub(super) fn finish(self, members: Vec<Self>) -> ServiceSpec {
+        let source = |problem: &Problem| {
+            let rest = problem.field.strip_prefix("Swarmr.Containers[");
+            let index = rest.and_then(|it| it.split(']').next()?.parse::<usize>().ok());
+            index.and_then(|index| members.get(index)).unwrap_or(&self)
+        };
+        // Secrets and configs have no IDs until they are created, so validate a copy with placeholder
+        // IDs.
+        let mut presumed = self.spec.clone();
+        presumed
+            .container_specs_mut()
+            .for_each(ContainerSpec::presume_files);
+        for problem in validate(&presumed) {
+            let Self { spec, fields, .. } = source(&problem);
+            // A missing image has already been reported.
+            if !(problem.field.ends_with(".Image")
+                && spec.task_template.container_spec.image.is_empty())
+            {
+                fields.error(problem.to_string());
+            }
+        }
+        for mistake in warnings(&presumed) {
+            source(&mistake).fields.warn(mistake.to_string());
+        }
+        members.into_iter().for_each(|member| member.fields.end());
+        self.fields.end();
+        self.spec
+    }
 }
 
 /// Applies the autoscaling labels, which Docker's own tools pass through.

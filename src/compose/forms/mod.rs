@@ -18,13 +18,15 @@ pub(crate) use lists::one_to_list;
 pub use paths::Folder;
 
 /// Keys whose short syntax cannot be parsed before interpolation.
-const PARSED: [&str; 8] = [
+const PARSED: [&str; 10] = [
     "command",
     "devices",
     "entrypoint",
     "env_file",
     "label_file",
     "ports",
+    "post_start",
+    "pre_stop",
     "security_opt",
     "volumes",
 ];
@@ -96,6 +98,14 @@ fn service(service: &mut Node, at: &str, context: &mut Context<'_>) {
             "dns" | "dns_search" | "dns_opt" | "tmpfs" | "profiles" => one_to_list(node),
             "label_file" => each(node, |item| folder.resolve(Some(item))),
             "command" | "entrypoint" => words_to_list(node, &at, findings),
+            "post_start" | "pre_stop" => each(node, |hook| {
+                if let Some(command) = hook.get_mut("command") {
+                    words_to_list(command, &at, findings);
+                }
+                if let Some(environment) = hook.get_mut("environment") {
+                    pairs_to_map(environment, &at, findings);
+                }
+            }),
             "networks" => names_to_map(node, &at, findings),
             "depends_on" => list_to_map(node, &at, findings, |place| {
                 let condition = Node::text(place, "service_started");

@@ -6,7 +6,7 @@ use super::{LoadContext, Loader, SECTIONS};
 use crate::fields::Fields;
 use crate::forms::{one_to_list, text_to_map};
 use crate::merge::{FILE, merge};
-use crate::node::{Entry, Node, Value, path};
+use crate::node::{Entry, Node, Value, is_foreign_extension, path};
 use crate::yaml;
 
 /// Maximum nesting depth of includes.
@@ -93,7 +93,7 @@ impl Loader<'_> {
         let mut tree = self.files(&paths, &inner, &place);
         // Drop the keys that apply only to the included file. Keep all others, so that a misspelt
         // section is reported.
-        let is_local = |key: &str| ["version", "name"].contains(&key) || key.starts_with("x-");
+        let is_local = |key: &str| ["version", "name"].contains(&key) || is_foreign_extension(key);
         tree.as_map_mut()?.retain(|entry| !is_local(&entry.key));
         Some(tree)
     }

@@ -11,7 +11,7 @@ use crate::file_set::FileSet;
 use crate::finding::Findings;
 use crate::forms::{self, Folder};
 use crate::merge::{FILE, clean, merge};
-use crate::node::{Entry, Node, Place, Value, path};
+use crate::node::{Entry, Node, Place, Value, is_foreign_extension, path};
 use crate::variables::{Lookup, Variables};
 use crate::{dotenv, yaml};
 
@@ -220,7 +220,7 @@ impl<'a> Loader<'a> {
         if self.request.expands {
             let mut budget = self.budget.get();
             for entry in tree.as_map_mut().into_iter().flatten() {
-                if !entry.key.starts_with("x-") {
+                if !is_foreign_extension(&entry.key) {
                     let variables = &context.variables;
                     variables.apply(&mut entry.node, &entry.key, self.findings, &mut budget);
                 }

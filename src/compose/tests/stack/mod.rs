@@ -5,6 +5,7 @@ mod corpus;
 mod forms;
 mod malformed;
 mod merging;
+mod pods;
 mod properties;
 mod routes;
 

@@ -46,7 +46,7 @@ secrets:
 ";
 
 /// Converts files that are merged in the given order.
-fn convert(texts: &[&str]) -> Stack {
+pub(super) fn convert(texts: &[&str]) -> Stack {
     let names = ["0", "1"];
     let read = |path: &str| {
         let index: usize = path.trim_start_matches("/app/").parse().ok()?;

@@ -1,0 +1,249 @@
+//! The selector services and network policies of a stack.
+
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use swarmr_api_types::network_policy::NetworkPolicy;
+use swarmr_api_types::route::object::ObjectKind;
+use swarmr_api_types::selector::SelectorService;
+use swarmr_compose::NAMESPACE;
+use swarmr_spec::network_policy::NetworkPolicySpec;
+use swarmr_spec::selector::SelectorServiceSpec;
+use swarmr_spec::service::Labels;
+
+use super::DeployError;
+use super::change::{ChangeLog, Verb};
+use super::remove::ignore_not_found;
+use crate::{Client, ClientError, target};
+
+/// The selector services and network policies that have a stack's label.
+#[derive(Debug, Default)]
+pub struct StackObjects {
+    /// They refer to their networks by name, as a Compose file does.
+    pub(super) selectors: Vec<Deployed<SelectorServiceSpec>>,
+    pub(super) policies: Vec<Deployed<NetworkPolicySpec>>,
+}
+
+#[derive(Debug)]
+pub(super) struct Deployed<S> {
+    version: u64,
+    spec: S,
+}
+
+/// The spec of an object that the API addresses by name.
+pub(super) trait NamedSpec: Clone + PartialEq + Serialize + Sync {
+    const KIND: ObjectKind;
+
+    fn name(&self) -> &str;
+}
+
+impl NamedSpec for SelectorServiceSpec {
+    const KIND: ObjectKind = ObjectKind::SelectorService;
+
+    fn name(&self) -> &str {
+        &self.name
+    }
+}
+
+impl NamedSpec for NetworkPolicySpec {
+    const KIND: ObjectKind = ObjectKind::NetworkPolicy;
+
+    fn name(&self) -> &str {
+        &self.name
+    }
+}
+
+impl StackObjects {
+    pub(super) async fn of(client: &Client, stack: &str) -> Result<Self, ClientError> {
+        let is_in_stack = |labels: &Labels| labels.get(NAMESPACE).is_some_and(|it| it == stack);
+        let selectors: Vec<SelectorService> = list(client, ObjectKind::SelectorService).await?;
+        let policies: Vec<NetworkPolicy> = list(client, ObjectKind::NetworkPolicy).await?;
+        let selectors = selectors
+            .into_iter()
+            .filter(|it| is_in_stack(&it.spec.labels));
+        let selectors = selectors.map(|it| Deployed {
+            version: it.meta.version.index,
+            spec: SelectorServiceSpec {
+                network: it.network_name,
+                ..it.spec
+            },
+        });
+        let policies = policies
+            .into_iter()
+            .filter(|it| is_in_stack(&it.spec.labels));
+        let policies = policies.map(|it| Deployed {
+            version: it.meta.version.index,
+            spec: it.spec,
+        });
+        Ok(Self {
+            selectors: selectors.collect(),
+            policies: policies.collect(),
+        })
+    }
+}
+
+/// Lists the objects of a kind. A daemon that does not know the kind has none.
+pub(super) async fn list<T: DeserializeOwned>(
+    client: &Client,
+    kind: ObjectKind,
+) -> Result<Vec<T>, ClientError> {
+    match client
+        .get(&target(&["swarmr", "v1", kind.path()], &[]))
+        .await
+    {
+        Err(ClientError::Refused { status, .. }) if matches!(status.as_u16(), 404 | 501) => {
+            Ok(Vec::new())
+        }
+        listed => listed,
+    }
+}
+
+/// Creates the objects in `desired` that are missing, and updates those that differ.
+pub(super) async fn ensure<S: NamedSpec>(
+    client: &Client,
+    desired: &[S],
+    deployed: &[Deployed<S>],
+    journal: &mut ChangeLog<'_>,
+) -> Result<(), DeployError> {
+    for spec in desired {
+        let (kind, name) = (S::KIND.path(), spec.name());
+        let (verb, detail, target) = match deployed.iter().find(|it| it.spec.name() == name) {
+            None => (
+                Verb::Create,
+                String::new(),
+                target(&["swarmr", "v1", kind, "create"], &[]),
+            ),
+            Some(old) if old.spec == *spec => continue,
+            Some(old) => {
+                let version = old.version.to_string();
+                let target = target(
+                    &["swarmr", "v1", kind, name, "update"],
+                    &[("version", &version)],
+                );
+                (Verb::Update, changed_fields(&old.spec, spec), target)
+            }
+        };
+        if journal.begin(verb, &format!("{} {name}", S::KIND.noun()), &detail)? {
+            client.post_bytes(&target, spec).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Removes the deployed objects that are not in `desired`.
+pub(super) async fn prune<S: NamedSpec>(
+    client: &Client,
+    desired: &[S],
+    deployed: &[Deployed<S>],
+    journal: &mut ChangeLog<'_>,
+) -> Result<(), DeployError> {
+    for old in deployed {
+        let name = old.spec.name();
+        if desired.iter().all(|spec| spec.name() != name)
+            && journal.begin(Verb::Remove, &format!("{} {name}", S::KIND.noun()), "")?
+        {
+            let target = target(&["swarmr", "v1", S::KIND.path(), name], &[]);
+            ignore_not_found(client.delete(&target).await)?;
+        }
+    }
+    Ok(())
+}
+
+/// Lists the fields in which two specs differ.
+fn changed_fields<S: Serialize>(old: &S, new: &S) -> String {
+    let [old, new] = [old, new].map(|spec| serde_json::to_value(spec).unwrap_or_default());
+    let keys = [&old, &new]
+        .into_iter()
+        .filter_map(Value::as_object)
+        .flat_map(|it| it.keys());
+    let changed = keys
+        .filter(|key| old[key] != new[key])
+        .map(|key| key.to_lowercase());
+    Vec::from_iter(BTreeSet::from_iter(changed)).join(", ")
+}
+
+/// Removes a stack's selector services and network policies.
+pub async fn remove_stack_objects(
+    client: &Client,
+    stack: &str,
+    journal: &mut ChangeLog<'_>,
+) -> Result<(), DeployError> {
+    restore_stack_objects(client, stack, &StackObjects::default(), journal).await
+}
+
+/// Returns a stack's selector services and network policies to the state in `previous`.
+pub async fn restore_stack_objects(
+    client: &Client,
+    stack: &str,
+    previous: &StackObjects,
+    journal: &mut ChangeLog<'_>,
+) -> Result<(), DeployError> {
+    let now = StackObjects::of(client, stack).await?;
+    restore(client, &previous.selectors, &now.selectors, journal).await?;
+    restore(client, &previous.policies, &now.policies, journal).await
+}
+
+async fn restore<S: NamedSpec>(
+    client: &Client,
+    previous: &[Deployed<S>],
+    now: &[Deployed<S>],
+    journal: &mut ChangeLog<'_>,
+) -> Result<(), DeployError> {
+    let desired: Vec<S> = previous.iter().map(|it| it.spec.clone()).collect();
+    ensure(client, &desired, now, journal).await?;
+    prune(client, &desired, now, journal).await
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::sync::Mutex;
+
+    use super::*;
+    use crate::deploy::{DeployMode, Reporter};
+
+    #[derive(Debug, Default)]
+    struct Lines(Mutex<String>);
+
+    impl Reporter for Lines {
+        fn report_change(&self, line: &str) -> std::io::Result<()> {
+            self.0.lock().unwrap().push_str(line);
+            Ok(())
+        }
+
+        fn say(&self, _: &str) {}
+    }
+
+    #[test]
+    fn only_objects_that_differ_are_changed() {
+        let policy = |name: &str, egress| Deployed {
+            version: 1,
+            spec: NetworkPolicySpec {
+                name: name.to_owned(),
+                egress,
+                ..NetworkPolicySpec::default()
+            },
+        };
+        let now = [
+            policy("same", None),
+            policy("changed", None),
+            policy("gone", None),
+        ];
+        let desired = [
+            policy("same", None),
+            policy("changed", Some(Vec::new())),
+            policy("new", None),
+        ];
+        let (client, lines) = (Client::new(Path::new("/nonexistent"), ""), Lines::default());
+        let mut journal = ChangeLog::new(&lines, DeployMode::DryRun, false);
+        let restored =
+            futures::FutureExt::now_or_never(restore(&client, &desired, &now, &mut journal));
+        restored.unwrap().unwrap();
+        assert_eq!(
+            *lines.0.lock().unwrap(),
+            "~ network policy changed: egress\n+ network policy new\n- network policy gone\n"
+        );
+    }
+}
