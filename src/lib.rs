@@ -171,7 +171,9 @@ pub mod daemon {
 /// they are invalid. Otherwise it encodes the value again, and panics if that does not round-trip.
 #[doc(hidden)]
 pub mod fuzzing {
-    pub use swarmr_agent::fuzzing::{image_archive, image_description, kept_tasks, tunnel_keys};
+    pub use swarmr_agent::fuzzing::{
+        grpc_health, image_archive, image_description, kept_tasks, tunnel_keys,
+    };
     pub use swarmr_cli::fuzzing::{output_template, run_option, streams};
     pub use swarmr_daemon::fuzzing::{node_keys, settings};
     pub use swarmr_docker_api::fuzzing::{body, filters, log, request_line};

@@ -26,7 +26,11 @@ def objects(model: Json, variables: Mapping[str, str]) -> Json:
     if any(keys.get("network_mode", "host") not in ("host", "none") for keys in services.values()):
         defined["networks"].setdefault("default", {"name": f"{STACK}_default"})
         used.add("default")
-    created: Json = {"services": [service(name, keys, defined, set(services)) for name, keys in services.items()]}
+    owners = {name: owner for name, keys in services.items() if (owner := take_task_owner(keys))}
+    specs = {name: service(name, keys, defined, set(services)) for name, keys in services.items()}
+    for name, owner in owners.items():
+        add_peer(specs[owner], name, specs.pop(name))
+    created: Json = {"services": list(specs.values())}
     model.pop("volumes", None)
     for kind in ("networks", "secrets", "configs"):
         created[kind] = []
@@ -36,6 +40,32 @@ def objects(model: Json, variables: Mapping[str, str]) -> Json:
             else:
                 created[kind].append(network(keys) if kind == "networks" else payload(keys, variables))
     return {kind: {body["Name"]: body for body in bodies} for kind, bodies in created.items()}
+
+
+def take_task_owner(keys: Json) -> str | None:
+    """Returns the service whose tasks this one joins."""
+    kind, _, owner = keys.get("network_mode", "").partition(":")
+    if kind != "service":
+        return None
+    del keys["network_mode"]
+    # Compose derives this dependency from the key. Within a task it has no meaning.
+    keys.get("depends_on", {}).pop(owner, None)
+    return str(owner)
+
+
+def add_peer(owner: Json, name: str, peer: Json) -> None:
+    container = {"Name": name, "Role": "peer", "ContainerSpec": peer["TaskTemplate"]["ContainerSpec"]}
+    owner["Swarmr"].setdefault("Containers", []).append(container)
+    for attachment in owner["TaskTemplate"]["Networks"]:
+        attachment["Aliases"] += [name, peer["Name"]]
+
+
+def hooks(entries: list[Json]) -> list[Json]:
+    return [
+        take(it, Command="command", User="user", Dir="working_dir")
+        | {"Env": [f"{name}={value}" for name, value in it.pop("environment", {}).items()]}
+        for it in entries
+    ]
 
 
 def take(source: Json, **names: str) -> Json:
@@ -115,6 +145,7 @@ def service(name: str, keys: Json, defined: Json, enabled: set[str]) -> Json:
         "EndpointSpec": {"Mode": deploy.pop("endpoint_mode", None), "Ports": ports},
         "Swarmr": {
             "DependsOn": dependencies(keys, enabled),
+            "Container": {"PostStart": hooks(keys.get("post_start", [])), "PreStop": hooks(keys.get("pre_stop", []))},
             "Ports": addresses,
             "Devices": devices,
             "DeviceRequests": requests,

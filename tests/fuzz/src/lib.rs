@@ -2,13 +2,14 @@
 //! input.
 //!
 //! [`targets`] lists them: messages from nodes, clients and engines (`messages`), on-disk formats
-//! (`disk`) and user-written text (`words`). [`Cases`] derives inputs from a target's samples,
-//! deterministically for a seed. `main` runs each target in its own process with resource limits,
+//! (`disk`) and user-written text (`words`, `round_trips`). [`Cases`] derives inputs from a target's
+//! samples, deterministically for a seed. `main` runs each target in its own process with resource limits,
 //! and `cover` lets libFuzzer search for inputs that reach more code.
 
 mod cases;
 mod disk;
 mod messages;
+mod round_trips;
 mod words;
 
 pub use cases::{Cases, LONGEST_BYTES};
@@ -37,7 +38,13 @@ const fn target(
 
 #[must_use]
 pub fn targets() -> Vec<Target> {
-    [messages::TARGETS, disk::TARGETS, words::TARGETS].concat()
+    [
+        messages::TARGETS,
+        disk::TARGETS,
+        words::TARGETS,
+        round_trips::TARGETS,
+    ]
+    .concat()
 }
 
 /// Finds a target by name.

@@ -34,6 +34,9 @@ pub(crate) const TARGETS: &[Target] = &[
     target("session-to-agent", again::<ToAgent>, || {
         known("sessions", "ToAgent-")
     }),
+    target("grpc-health", fuzzing::grpc_health, || {
+        vec![vec![0, 0, 0, 0, 2, 8, 1]]
+    }),
     target("join-request", join_request, || {
         ["join", "admit", "return"]
             .map(|name| known("joining", name))

@@ -53,6 +53,9 @@ pub(crate) const TARGETS: &[Target] = &[
             "node.labels.zone != a",
             "node.ip==10.0.0.0/8",
             "node.platform.arch==x86_64",
+            "node.labels.zone notin (a, b)",
+            "engine.labels.a/b exists",
+            "node.labels.cores>8",
         ])
     }),
     target("schedule", schedule, || {
@@ -119,6 +122,10 @@ fn stacks() -> Vec<Vec<u8>> {
          volumes: {data: }\n",
         "services:\n  web:\n    image: a\n    x-swarmr:\n      update: {max_error_rate: 5%}\n      \
          routes: [a.test=80, {host: b.test, port: 80, basic_auth: k}]\nsecrets: {k: {content: k}}\n",
+        "services:\n  a: {image: a, depends_on: [b], pre_stop: [{command: x}], x-swarmr: {ordered: true}}\n  \
+         b: {image: b, network_mode: \"service:a\", ports: [80], x-swarmr: {scratch: [\"s:/s\"]}}\n  \
+         c: {image: c, network_mode: \"service:b\", depends_on: [a], x-swarmr: {role: peer}}\n\
+         x-swarmr: {selector_services: {d: {selector: a=b}}, network_policies: {e: {ingress: [nodes]}}}\n",
         "include: [other.yml]\nservices:\n  web:\n    extends: {file: other.yml, service: base}\n    \
          command: echo $$HOME ${TAG}\n\0services:\n  base: {image: b, labels: {a: b}}\n\0TAG=\"2\\n\"\nB='$TAG'\n",
     ])

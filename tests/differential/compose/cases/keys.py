@@ -244,6 +244,8 @@ OTHER = lines(r"""
     mem_limit: 1g ;; memswap_limit: 0
     network_mode: host
     network_mode: none
+    network_mode: service:db
+    post_start: [{command: a "b c", user: root, working_dir: /a, environment: [A=1]}] ;; pre_stop: [{command: [b]}]
     networks: []
     pids_limit: 100
     pids_limit: "-1"
@@ -293,7 +295,7 @@ IGNORED = lines("""
     networks: {front: {ipv4_address: 192.0.2.5, ipv6_address: "2001:db8::5", link_local_ips: [169.254.0.5]}}
     networks: {front: {mac_address: "02:00:00:00:00:01", interface_name: eth5, priority: 10, gw_priority: 1}}
     ports: [{target: 80, app_protocol: http}]
-    post_start: [{command: a}] ;; pre_stop: [{command: [b]}] ;; pre_start: [{command: c}]
+    pre_start: [{command: c}]
     provider: {type: cloud}
     pull_policy: always
     use_api_socket: true
@@ -391,7 +393,6 @@ WARNED = lines("""
 
 # Compose also starts the other service first.
 REFER_TO_SERVICES = lines("""
-    network_mode: service:db
     ipc: service:db
     volumes_from: [db]
     links: [db, "cache:alias"]
