@@ -106,6 +106,7 @@ fn some_write(state: &State, (kind, [a, b, c]): (u8, [usize; 3])) -> Op {
             id: ClientId::from_bits(id),
             name,
             role: ClientRole::Viewer,
+            namespaces: Default::default(),
             expires_at: Timestamp(i64::MAX),
         },
         _ => Op::SetRegistry {

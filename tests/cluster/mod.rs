@@ -24,6 +24,7 @@ mod loads;
 mod locking;
 mod look;
 mod machines;
+mod namespaces;
 mod operations;
 mod quorum;
 mod random;

@@ -113,6 +113,7 @@ pub(super) fn report(node: NodeId, task: TaskId, state: TaskState, at: Timestamp
             exit_code: 0,
             takes_ipv6: false,
             open_ports: Vec::new(),
+            detail: None,
         }),
     }
 }

@@ -21,7 +21,9 @@ mod isolation;
 mod matrix;
 mod names;
 mod node_local;
+mod policies;
 mod ports;
+mod selectors;
 mod subnet;
 mod subnets;
 mod upstream;
@@ -67,6 +69,11 @@ fn names_and_attachments_work_as_in_docker_swarm() {
         attachable::CHECKS,
     ];
     run(Cluster::new, &checks);
+}
+
+#[test]
+fn selector_services_and_policies_work_as_in_kubernetes() {
+    run(Cluster::new, &[selectors::CHECKS, policies::CHECKS]);
 }
 
 #[test]

@@ -15,7 +15,13 @@ fn the_example_stacks_do_what_the_manual_says() {
 fn examples(hosts: &Hosts) -> Result<()> {
     let host = &hosts[0];
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/examples");
-    let stacks = ["basic-auth", "canary", "path-routes", "static-site"];
+    let stacks = [
+        "basic-auth",
+        "canary",
+        "path-routes",
+        "sidecar",
+        "static-site",
+    ];
     ensure!(std::fs::read_dir(folder)?.count() == stacks.len());
     for stack in stacks {
         let deploy = format!("swarmr stack deploy --resolve-image never -c {folder}/{stack}.yml");
@@ -24,6 +30,7 @@ fn examples(hosts: &Hosts) -> Result<()> {
     }
     for (request, text) in [
         ("http://site.localhost/", "Hello from swarmr"),
+        ("http://sidecar.localhost/", "Written by the sidecar"),
         ("http://app.localhost/", "<title>Application</title>"),
         ("http://app.localhost/api/status.json", r#""status": "ok""#),
         ("-u admin:change-me private.localhost", "Members only"),

@@ -5,14 +5,21 @@
 //! failures are reported, not only the first.
 
 mod canary;
+mod etcd;
 mod jobs;
+mod journal;
 mod moves;
+mod ordering;
+mod pods;
+mod probes;
 mod resources;
 mod rollouts;
 mod schedules;
 mod scheduling;
+mod sharing;
 mod stage;
 mod starting;
+mod task_files;
 mod web;
 
 use std::collections::BTreeSet;

@@ -23,6 +23,8 @@ pub(super) struct Container {
     pub(super) image: String,
     /// Docker's state: `created`, `running`, `exited`, …
     pub(super) state: String,
+    /// Its name within a task of several containers, or empty.
+    pub(super) member: String,
 }
 
 impl Container {
@@ -141,6 +143,39 @@ impl Stage {
         let mut found = self.containers(service)?;
         found.retain(|container| container.runs() && !container.is_init());
         Ok(found)
+    }
+
+    /// Waits for a service's only running container and returns it.
+    pub(super) fn only(&self, service: &str) -> Result<Container> {
+        self.until(&format!("one container of {service} runs"), || {
+            let running = self.running(service)?;
+            ensure!(running.len() == 1, "{running:?} do");
+            running.into_iter().next().context("none does")
+        })
+    }
+
+    /// Waits for a running container with this name within a task of the service.
+    pub(super) fn member(&self, service: &str, member: &str) -> Result<Container> {
+        self.until(&format!("container {member} of {service} runs"), || {
+            let mut running = self.running(service)?.into_iter();
+            running
+                .find(|it| it.member == member)
+                .context("it does not")
+        })
+    }
+
+    /// Waits for the running container of a slot.
+    pub(super) fn slot(&self, service: &str, slot: u64) -> Result<Container> {
+        self.only(&format!("{service}.{slot}"))
+    }
+
+    /// Waits until a shell script in a container prints `expected`.
+    pub(super) fn prints(&self, container: &Container, script: &str, expected: &str) -> Result<()> {
+        self.until(&format!("`{script}` prints {expected:?}"), || {
+            let printed = self.exec(container, script)?;
+            ensure!(printed.trim() == expected, "it prints {printed:?}");
+            Ok(())
+        })
     }
 
     /// Returns the number of a service's running containers on each host.
@@ -313,12 +348,14 @@ impl Stage {
             for container in listed.as_array().context("no list of containers")? {
                 let text = |key: &str| container[key].as_str().unwrap_or_default().to_owned();
                 let name = container["Names"][0].as_str().unwrap_or_default();
+                let member = container["Labels"]["io.swarmr.container"].as_str();
                 all.push(Container {
                     host,
                     id: text("Id"),
                     name: name.trim_start_matches('/').to_owned(),
                     image: text("Image"),
                     state: text("State"),
+                    member: member.unwrap_or_default().to_owned(),
                 });
             }
         }

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use testhosts::IMAGE_WEB_1;
 
-use super::stage::{Container, Stage};
+use super::stage::Stage;
 use super::web::{app_network, serve};
 use super::{Rule, show};
 use crate::real::all_answered;
@@ -55,22 +55,13 @@ fn has_not_begun(stage: &Stage, service: &str) -> Result<()> {
     Ok(())
 }
 
-/// Waits for a service's only running container and returns it.
-fn only(stage: &Stage, service: &str) -> Result<Container> {
-    stage.until(&format!("one container of {service} runs"), || {
-        let running = stage.running(service)?;
-        ensure!(running.len() == 1, "{running:?} do");
-        running.into_iter().next().context("none does")
-    })
-}
-
 fn started(stage: &Stage) -> Result<String> {
     stage.create("app", "--replicas 2 --depends-on db tools:latest")?;
     let reason = stage.says("app", "waiting for service db, which does not exist yet")?;
     has_not_begun(stage, "app")?;
     stage.create("db", "tools:latest")?;
     stage.counted("app", "2", |counts| counts.iter().sum::<usize>() == 2)?;
-    let (db, _) = stage.lifetime(&only(stage, "db")?)?;
+    let (db, _) = stage.lifetime(&stage.only("db")?)?;
     for container in stage.running("app")? {
         let (app, _) = stage.lifetime(&container)?;
         ensure!(app > db, "{} began at {app}, db at {db}", container.name);
@@ -86,7 +77,7 @@ fn quoted(line: &str) -> &str {
 fn healthy(stage: &Stage) -> Result<String> {
     stage.create("db", &format!("{CHECK} tools:latest"))?;
     stage.create("app", "--replicas 2 --depends-on db:healthy tools:latest")?;
-    let db = only(stage, "db")?;
+    let db = stage.only("db")?;
     let reason = stage.says(
         "app",
         "waiting for service db to be healthy: 0 of 1 tasks so far",
@@ -112,7 +103,7 @@ fn completed(stage: &Stage) -> Result<String> {
     )?;
     has_not_begun(stage, "app")?;
     stage.exec(&running[1], ": >/tmp/go")?;
-    let (app, _) = stage.lifetime(&only(stage, "app")?)?;
+    let (app, _) = stage.lifetime(&stage.only("app")?)?;
     for container in stage.containers("migrate")? {
         let (_, end) = stage.lifetime(&container)?;
         ensure!(
@@ -129,15 +120,15 @@ fn completed(stage: &Stage) -> Result<String> {
 
 fn on_update(stage: &Stage) -> Result<String> {
     stage.create("db", "--update-monitor 500ms tools:latest")?;
-    only(stage, "db")?;
+    stage.only("db")?;
     stage.create(
         "app",
         "--network app --update-monitor 500ms --depends-on db:healthy,update web:1",
     )?;
-    let before = only(stage, "app")?;
+    let before = stage.only("app")?;
     stage.swarmr(&format!("service update --detach --quiet {CHECK} db"))?;
     stage.until("db is being updated", || {
-        let db = only(stage, "db")?;
+        let db = stage.only("db")?;
         let check = &stage.inspect(&db)?["Config"]["Healthcheck"];
         ensure!(check.is_object(), "it is the old one");
         Ok(())
@@ -149,11 +140,11 @@ fn on_update(stage: &Stage) -> Result<String> {
         Ok(told)
     })?;
     stage.stays(Duration::from_secs(1), || {
-        let now = only(stage, "app")?;
+        let now = stage.only("app")?;
         ensure!(now.id == before.id, "the old one was stopped");
         Ok(())
     })?;
-    stage.exec(&only(stage, "db")?, ": >/tmp/well")?;
+    stage.exec(&stage.only("db")?, ": >/tmp/well")?;
     stage.all_of_image("app", "web:2", 1)?;
     Ok(format!(
         "{:?}; the old container stays until db is healthy",
@@ -190,7 +181,7 @@ fn inits(stage: &Stage) -> Result<String> {
         Ok(())
     })?;
     stage.exec(&init, ": >/tmp/go")?;
-    let own = only(stage, "app")?;
+    let own = stage.only("app")?;
     // A container is running before its command has written anything.
     let log = stage.until("all three have written", || {
         let log = stage.exec(&own, "cat /data/log")?;

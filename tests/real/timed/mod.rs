@@ -2,6 +2,7 @@
 //! disturb them, so they run one at a time.
 
 mod autoscale;
+mod blue_green;
 mod clients;
 mod dataplane;
 mod draining;

@@ -1,0 +1,137 @@
+//! Ordered services, update strategies, taints and set-based constraints.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+
+use super::journal::Journal;
+use super::stage::Stage;
+use super::web::app_network;
+use super::{Rule, sharing, show};
+
+const RULES: [Rule; 4] = [
+    ("slots start upwards, and stop downwards", ordered),
+    ("recreate stops all tasks first", recreate),
+    ("surge and unavailability as percentages", percentages),
+    ("taints and set-based constraints", taints),
+];
+
+#[test]
+fn tasks_are_ordered_and_namespaces_share_the_cluster() {
+    let stage = Stage::new().unwrap();
+    app_network(&stage).unwrap();
+    show(stage, &[&RULES[..], &sharing::RULES].concat());
+}
+
+/// Creates a service whose tasks note when they start, become ready and stop, by host name.
+fn create_noting(stage: &Stage, name: &str, flags: &str) -> Result<Journal> {
+    let journal = Journal::new()?;
+    journal.script(
+        "serve",
+        "name=$(hostname); trap 'sleep 0.5; note $name stops; exit' TERM; note $name starts\n\
+         sleep 1; note $name ready; : >/tmp/ready; idle",
+    )?;
+    stage.swarmr(&format!(
+        "service create --name {name} --network app --mount {} --update-monitor 500ms \
+         --readiness-probe 'period=1s,cmd=[ -e /tmp/ready ]' {flags} tools:latest /shared/serve",
+        journal.mount()
+    ))?;
+    Ok(journal)
+}
+
+fn ordered(stage: &Stage) -> Result<String> {
+    let journal = create_noting(
+        stage,
+        "db",
+        "--ordered --replicas 3 --slot-volume data:/data",
+    )?;
+    let expect = |slots: &[u64], events: &[&str]| {
+        let of_slot = |slot: &u64| {
+            events
+                .iter()
+                .map(move |event| format!("db-{slot} {event}"))
+                .collect::<Vec<_>>()
+        };
+        let lines: Vec<String> = slots.iter().flat_map(of_slot).collect();
+        journal.shows(stage, &lines.iter().map(String::as_str).collect::<Vec<_>>())
+    };
+    expect(&[1, 2, 3], &["starts", "ready"])?;
+    for slot in 1..=3 {
+        stage.exec(&stage.slot("db", slot)?, "hostname >>/data/owner")?;
+    }
+    stage.swarmr("service update --env-add VERSION=2 db")?;
+    expect(&[3, 2, 1], &["stops", "starts", "ready"])?;
+    stage.swarmr("service scale db=1")?;
+    expect(&[3, 2], &["stops"])?;
+    stage.swarmr("service scale db=3")?;
+    expect(&[2, 3], &["starts", "ready"])?;
+    for slot in 1..=3 {
+        let task = stage.slot("db", slot)?;
+        stage.prints(&task, "cat /data/owner", &format!("db-{slot}"))?;
+        stage.prints(&task, "getent hosts db-1 db-2 db-3 | sort -u | wc -l", "3")?;
+    }
+    Ok("each slot kept its name and its volume".to_owned())
+}
+
+fn recreate(stage: &Stage) -> Result<String> {
+    let journal = create_noting(stage, "app", "--replicas 3 --update-recreate")?;
+    journal.take(stage, 6)?;
+    stage.swarmr("service update --env-add VERSION=2 app")?;
+    let lines = journal.take(stage, 9)?;
+    ensure!(
+        lines[..3].iter().all(|line| line.ends_with("stops")),
+        "{lines:?}"
+    );
+    Ok("three stopped before the first started".to_owned())
+}
+
+fn percentages(stage: &Stage) -> Result<String> {
+    let flags = "--replicas 4 --update-max-surge 25% --update-max-unavailable 25%";
+    let journal = create_noting(stage, "app", flags)?;
+    journal.take(stage, 8)?;
+    stage.swarmr("service update --env-add VERSION=2 app")?;
+    let lines = journal.take(stage, 12)?;
+    let (mut ready, mut fewest) = (4, 4);
+    // As in Kubernetes, tasks that are stopping do not count towards the surge.
+    let (mut starting, mut most) = (0, 0);
+    for line in &lines {
+        match line.rsplit(' ').next() {
+            Some("starts") => starting += 1,
+            Some("ready") => (starting, ready) = (starting - 1, ready + 1),
+            _ => ready -= 1,
+        }
+        (fewest, most) = (fewest.min(ready), most.max(starting));
+    }
+    ensure!(fewest >= 3 && most <= 2, "{lines:?}");
+    Ok(format!(
+        "at least {fewest} were ready, and at most {most} starting"
+    ))
+}
+
+fn taints(stage: &Stage) -> Result<String> {
+    let run = || -> Result<String> {
+        stage.swarmr("node update --taint-add gpu=yes:NoSchedule --label-add zone=c h3")?;
+        stage.swarmr("node update --label-add zone=b h2")?;
+        stage.create("plain", "--mode global tools:latest")?;
+        stage.create(
+            "tolerant",
+            "--mode global --toleration gpu --constraint 'node.labels.zone in (b,c)' tools:latest",
+        )?;
+        stage.spread("plain", [1, 1, 0])?;
+        stage.spread("tolerant", [0, 1, 1])?;
+        stage.create("stuck", "--constraint node.labels.zone==c tools:latest")?;
+        let reason = stage.says("stuck", "taint")?;
+        stage.swarmr("node update --taint-add gpu:NoExecute h2")?;
+        stage.spread("plain", [1, 0, 0])?;
+        stage.stays(Duration::from_secs(1), || {
+            ensure!(stage.counts("tolerant")? == [0, 1, 1], "it was evicted");
+            Ok(())
+        })?;
+        Ok(reason)
+    };
+    let result = run();
+    for node in ["h2", "h3"] {
+        stage.tried(&format!("node update --taint-rm gpu {node}"))?;
+    }
+    result
+}

@@ -1,0 +1,145 @@
+//! Startup, readiness and liveness probes.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use testhosts::Host;
+
+use super::journal::Journal;
+use super::stage::{Container, Stage};
+use super::web::app_network;
+use super::{Rule, show, task_files};
+
+const RULES: [Rule; 3] = [
+    ("a task that is not ready gets no traffic", readiness),
+    ("liveness is probed only after startup", liveness),
+    ("an update stops at a task that is not ready", update),
+];
+
+#[test]
+fn probes_and_files_act_inside_containers() {
+    let stage = Stage::new().unwrap();
+    app_network(&stage).unwrap();
+    show(stage, &[&RULES[..], &task_files::RULES].concat());
+}
+
+/// A server that answers with its host name, and on `/ready` with 503 while `/tmp/unready` exists.
+const NGINX: &str = r#"daemon off; user root; pid /run/nginx.pid; error_log stderr warn; events {}
+http {
+    access_log off; client_body_temp_path /tmp/b; proxy_temp_path /tmp/p; fastcgi_temp_path /tmp/f;
+    uwsgi_temp_path /tmp/u; scgi_temp_path /tmp/s;
+    server {
+        listen 80;
+        location / { return 200 "$hostname\n"; }
+        location /ready { if (-f /tmp/unready) { return 503; } return 200; }
+    }
+}"#;
+
+/// Returns the host names that 30 requests get, or `failed`.
+fn answers(run: impl Fn(&str) -> Result<String>, request: &str) -> Result<BTreeSet<String>> {
+    let script = format!("for i in $(busybox seq 30); do {request} || echo failed; done");
+    Ok(run(&script)?.lines().map(str::to_owned).collect())
+}
+
+/// Waits until the VIP, the published port, the route and DNS lead to exactly these slots.
+fn served_by(stage: &Stage, client: &Container, slots: &[&str]) -> Result<()> {
+    let outside: &Host = &stage.hosts[1];
+    let node = stage.hosts[2].address();
+    let in_task = |script: &str| stage.exec(client, script);
+    let on_host = |script: &str| outside.sh(script)?.ok();
+    stage.until(&format!("{slots:?} serve"), || {
+        for (path, servers) in [
+            ("the VIP", answers(in_task, "wget -qO- web")?),
+            (
+                "the port",
+                answers(on_host, &format!("curl -sfm 2 {node}:8080"))?,
+            ),
+            (
+                "the route",
+                answers(on_host, &format!("curl -sfm 2 -H 'Host: web.test' {node}"))?,
+            ),
+        ] {
+            ensure!(servers.iter().eq(slots), "{path} leads to {servers:?}");
+        }
+        let listed = in_task("getent hosts tasks.web | wc -l")?;
+        ensure!(
+            listed.trim() == slots.len().to_string(),
+            "DNS lists {listed}"
+        );
+        Ok(())
+    })
+}
+
+fn readiness(stage: &Stage) -> Result<String> {
+    let journal = Journal::new()?;
+    fs::write(journal.directory().join("nginx.conf"), NGINX)?;
+    stage.create("client", "--network app tools:latest")?;
+    stage.create(
+        "web",
+        &format!(
+            "--network app --replicas 2 --hostname 'slot{{{{.Task.Slot}}}}' --publish 8080:80 \
+             --route web.test=80 --mount {} --named-port http=80 \
+             --readiness-probe http=http/ready,period=1s,failures=1 \
+             web:1 nginx -c /shared/nginx.conf",
+            journal.mount()
+        ),
+    )?;
+    let (client, first) = (stage.only("client")?, stage.slot("web", 1)?);
+    served_by(stage, &client, &["slot1", "slot2"])?;
+    let before = stage.ids("web")?;
+    stage.exec(&first, ": >/tmp/unready")?;
+    served_by(stage, &client, &["slot2"])?;
+    let tasks = stage.swarmr("service ps --no-trunc web")?;
+    ensure!(tasks.contains("503"), "the reason is not shown:\n{tasks}");
+    stage.exec(&first, "busybox rm /tmp/unready")?;
+    served_by(stage, &client, &["slot1", "slot2"])?;
+    ensure!(stage.ids("web")? == before, "a container was replaced");
+    Ok("it left the VIP, the published port, the route and DNS, and returned".to_owned())
+}
+
+fn liveness(stage: &Stage) -> Result<String> {
+    let journal = Journal::new()?;
+    // The port is closed during the slow start, which liveness alone would not tolerate.
+    journal.script(
+        "slow",
+        "note starts; sleep 4; nginx -c /etc/nginx/nginx.conf & sleep 1; : >/tmp/started; idle",
+    )?;
+    stage.create(
+        "slow",
+        &format!(
+            "--restart-delay 200ms --mount {} --startup-probe 'period=1s,failures=60,cmd=[ -e /tmp/started ]' \
+             --liveness-probe tcp=80,period=1s,failures=1 web:1 /shared/slow",
+            journal.mount()
+        ),
+    )?;
+    stage.says("slow", "Running Running")?;
+    journal.shows(stage, &["starts"])?;
+    let first = stage.only("slow")?;
+    stage.exec(&first, "kill $(cat /run/nginx.pid)")?;
+    let reason = stage.says("slow", "liveness probe")?;
+    journal.shows(stage, &["starts"])?;
+    Ok(format!("it survived its slow start; then {reason}"))
+}
+
+fn update(stage: &Stage) -> Result<String> {
+    let flags = "--replicas 2 --update-max-surge 1 --update-max-unavailable 0";
+    stage.create(
+        "web",
+        &format!("{flags} --readiness-probe tcp=80,period=1s --update-monitor 500ms web:1"),
+    )?;
+    stage.all_of_image("web", "web:1", 2)?;
+    let before = stage.ids("web")?;
+    stage.swarmr("service update -d --image tools:latest web")?;
+    stage.counted("web", "3", |counts| counts.iter().sum::<usize>() == 3)?;
+    let reason = stage.says("web", "readiness probe")?;
+    stage.stays(Duration::from_secs(3), || {
+        let now = stage.ids("web")?;
+        ensure!(now.len() == 3 && now.is_superset(&before), "{now:?} run");
+        Ok(())
+    })?;
+    stage.swarmr("service update --image web:2 web")?;
+    stage.all_of_image("web", "web:2", 2).context("the fix")?;
+    Ok(format!("both old tasks stayed: {reason}"))
+}

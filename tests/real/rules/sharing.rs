@@ -1,0 +1,172 @@
+//! Namespaces on real engines: isolation of containers, quotas, fair shares and preemption.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use testhosts::Output;
+
+use super::Rule;
+use super::stage::Stage;
+
+pub(super) const RULES: [Rule; 4] = [
+    ("a client reaches only its own containers", isolation),
+    ("quotas and default limits", quota),
+    ("namespaces get shares by weight", shares),
+    ("a higher priority preempts a lower one", preemption),
+];
+
+fn total(stage: &Stage, service: &str, count: usize) -> Result<()> {
+    let is_right = |counts: [usize; 3]| counts.iter().sum::<usize>() == count;
+    stage
+        .counted(service, &count.to_string(), is_right)
+        .map(drop)
+}
+
+/// Returns the flags of a task that takes a `parts`-th of the CPUs of h1, and runs only there.
+fn part_of_h1(stage: &Stage, parts: u64) -> Result<String> {
+    let format = "{{.Description.Resources.NanoCPUs}}";
+    let nano_cpus: u64 = stage
+        .swarmr(&format!("node inspect -f '{format}' h1"))?
+        .trim()
+        .parse()?;
+    let cpus = (nano_cpus / parts / 1_000_000) as f64 / 1000.0;
+    Ok(format!(
+        "--constraint node.hostname==h1 --reserve-cpu {cpus}"
+    ))
+}
+
+fn isolation(stage: &Stage) -> Result<String> {
+    stage.swarmr("update --api-port 2376")?;
+    for namespace in ["red", "blue"] {
+        stage.swarmr(&format!("namespace create {namespace}"))?;
+    }
+    stage.swarmr("client create rita --role operator --grant red --output /run/rita")?;
+    let manager = &stage.hosts[0];
+    let as_rita = |command: &str| -> Result<Output> {
+        manager.sh(&format!(
+            "DOCKER_HOST=tcp://{}:2376 DOCKER_TLS_VERIFY=1 DOCKER_CERT_PATH=/run/rita timeout 60 {command}",
+            manager.address()
+        ))
+    };
+    let file = manager.folder().join("red.yml");
+    fs::write(
+        &file,
+        "version: '3.8'\nservices:\n  app:\n    image: tools:latest\n    volumes: ['data:/data']\n    \
+         deploy: {placement: {constraints: [node.hostname==h2]}}\nvolumes: {data: {}}\n",
+    )?;
+    as_rita(&format!("docker stack deploy -d -c {} red", file.display()))?.ok()?;
+    as_rita("swarmr service create -d --name peer --network default tools:latest")?.ok()?;
+    for (name, node) in [("blue_near", "h1"), ("blue_far", "h2")] {
+        let flags = format!("--constraint node.hostname=={node} --mount src={name},dst=/data");
+        stage.create(name, &format!("{flags} tools:latest"))?;
+    }
+    let own = stage.only("red_app")?;
+    stage.prints(
+        &stage.only("red_peer")?,
+        "getent hosts app red_app | wc -l",
+        "2",
+    )?;
+    // NET_RAW is bit 13, and would let the task forge another's address.
+    let raw = "echo $((0x$(grep CapBnd /proc/1/status | cut -f2) >> 13 & 1))";
+    stage.prints(&own, raw, "0")?;
+    stage.says("red_app", "Running Running")?;
+
+    let on_container = |id: &str| {
+        [
+            format!("docker inspect --type container {id}"),
+            format!("docker exec {id} hostname"),
+            format!("docker logs {id}"),
+            format!("docker top {id}"),
+            format!("docker stats --no-stream {id}"),
+            format!("docker cp {id}:/etc/hostname /run/rita/copy"),
+        ]
+    };
+    for command in on_container(&own.id) {
+        as_rita(&command)?.ok()?;
+    }
+    let mut denied = vec![
+        "docker run --rm -v blue_near:/data tools:latest ls /data".to_owned(),
+        "docker service create -d --name red_thief --mount src=blue_near,dst=/data tools:latest"
+            .to_owned(),
+        "docker service logs blue_far".to_owned(),
+        "docker volume inspect blue_near".to_owned(),
+        "swarmr -n blue service exec far hostname".to_owned(),
+    ];
+    for service in ["blue_near", "blue_far"] {
+        let other = stage.only(service)?;
+        for reference in [&other.id, &other.id[..12], &other.name] {
+            denied.extend(on_container(reference));
+        }
+        denied.push(format!("docker kill {}", other.id));
+    }
+    for command in &denied {
+        let output = as_rita(command)?;
+        ensure!(!output.succeeded() && output.code != Some(124), "{output}");
+    }
+    for command in [
+        "docker ps -a --no-trunc",
+        "docker service ls",
+        "docker node ps h1 h2",
+        "docker events --since 0 --until $(date +%s)",
+    ] {
+        let listed = as_rita(command)?.ok()?;
+        ensure!(
+            listed.contains("red_") && !listed.contains("blue"),
+            "{command}: {listed}"
+        );
+    }
+    Ok(format!(
+        "{} commands on another namespace failed",
+        denied.len()
+    ))
+}
+
+fn quota(stage: &Stage) -> Result<String> {
+    stage.swarmr("namespace create small --quota limit-memory=64m --default-limit-memory 32m")?;
+    stage.create("small_app", "--replicas 3 tools:latest")?;
+    let reason = stage.says("small_app", "quota")?;
+    total(stage, "small_app", 2)?;
+    for container in stage.running("small_app")? {
+        let limit = &stage.inspect(&container)?["HostConfig"]["Memory"];
+        ensure!(*limit == 32 << 20, "the limit is {limit}");
+    }
+    stage.swarmr("service update -d --update-order start-first --update-monitor 500ms --image web:1 small_app")?;
+    stage.swarmr("namespace update small --quota limit-memory=96m")?;
+    stage.all_of_image("small_app", "web:1", 3)?;
+    Ok(reason)
+}
+
+fn shares(stage: &Stage) -> Result<String> {
+    let flags = format!("{} --replicas 6 tools:latest", part_of_h1(stage, 6)?);
+    stage.swarmr("node pause h1")?;
+    for (namespace, weight) in [("light", 1), ("heavy", 2)] {
+        stage.swarmr(&format!("namespace create {namespace} --weight {weight}"))?;
+        stage.create(&format!("{namespace}_app"), &flags)?;
+        stage.says(&format!("{namespace}_app"), "no suitable node")?;
+    }
+    stage.swarmr("node activate h1")?;
+    total(stage, "light_app", 2)?;
+    total(stage, "heavy_app", 4)?;
+    Ok("weights 1 and 2 got 2 and 4 of 6 places".to_owned())
+}
+
+fn preemption(stage: &Stage) -> Result<String> {
+    let third = part_of_h1(stage, 3)?;
+    stage.create(
+        "store",
+        &format!("{third} --priority=-5 --mount src=store,dst=/data tools:latest"),
+    )?;
+    let store = stage.only("store")?;
+    stage.create("batch", &format!("{third} --replicas 2 tools:latest"))?;
+    total(stage, "batch", 2)?;
+    stage.create("urgent", &format!("{third} --priority 10 tools:latest"))?;
+    total(stage, "urgent", 1)?;
+    total(stage, "batch", 1)?;
+    ensure!(
+        stage.only("store")?.id == store.id,
+        "the task with a volume was stopped"
+    );
+    stage.swarmr("service rm urgent")?;
+    total(stage, "batch", 2)?;
+    Ok("one task gave way and returned; the one with a volume stayed".to_owned())
+}
