@@ -1,5 +1,5 @@
-//! Small I/O facilities that nodes and clients share: the clock, outbound HTTP, credential helpers,
-//! rate limits and byte streams.
+//! Small I/O facilities that nodes and clients share: the clock, outbound HTTP, health checks,
+//! credential helpers, rate limits and byte streams.
 
 pub mod clock;
 pub mod credential;
@@ -9,6 +9,8 @@ pub mod framing;
 pub mod http;
 pub mod own_thread;
 pub mod pipe;
+pub mod probe;
 pub mod rate_limit;
 pub mod retry_after;
 pub mod task_socket;
+pub mod unverified_tls;

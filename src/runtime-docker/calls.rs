@@ -15,12 +15,12 @@ use bollard::query_parameters::{
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
 use swarmr_io::fetch::fetch;
-use swarmr_net::inside::Inside;
 use swarmr_runtime::confinement::Confinement;
 use swarmr_runtime::container::DesiredContainer;
 use swarmr_runtime::counters::Counters;
 use swarmr_runtime::counters::kernel::Kernel;
 use swarmr_runtime::listening::listened_ports;
+use swarmr_runtime::probe::{Exec, ExecOutcome, NetworkProbe};
 use swarmr_runtime::{
     ContainerView, DesiredEngineNetwork, EngineNetwork, EngineVolume, ExitRecord, LABEL_CLUSTER,
     ListedContainer, ListenedPorts, PullPolicy, Runtime, RuntimeError, RuntimeEvent,
@@ -35,7 +35,7 @@ use swarmr_state::objects::task::ContainerStatus;
 
 use crate::create_body::create_request;
 use crate::error::{Call, runtime_error};
-use crate::{Client, Docker, exit, observe, standalone, volumes};
+use crate::{Client, Docker, exit, observe, probe, sandbox, standalone, volumes};
 
 /// Deadline for connecting to a container's metrics port.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(1);
@@ -92,6 +92,11 @@ impl Runtime for Docker {
             .try_for_each(|_progress| async { Ok(()) })
             .await
             .map_err(|error| runtime_error(Call::Pull, error))
+    }
+
+    async fn ensure_sandbox_image(&self) -> Result<(), RuntimeError> {
+        let _one_at_a_time = self.importing.lock().await;
+        sandbox::ensure_image(&*self.client().await?).await
     }
 
     async fn create(&self, want: &DesiredContainer) -> Result<String, RuntimeError> {
@@ -191,16 +196,24 @@ impl Runtime for Docker {
         from: &MetricsEndpoint,
     ) -> Result<String, String> {
         let broken = |error: std::io::Error| error.to_string();
-        let network = Inside::of_process(container.pid).map_err(broken)?;
-        // Check that the PID still belongs to the container only after opening its network
-        // namespace, because the PID may have been reused.
-        if !Kernel::default().runs(container) {
-            return Err("the container is not running".to_owned());
-        }
+        let network = probe::enter(container)?;
         let stream = network.connect(from.port, CONNECT_DEADLINE).await;
         let stream = Box::new(stream.map_err(broken)?);
         let told = fetch(stream, from.path(), SCRAPE_BYTES_MAX).await?;
         Ok(String::from_utf8_lossy(&told).into_owned())
+    }
+
+    async fn exec(&self, container: &str, exec: &Exec) -> Result<ExecOutcome, RuntimeError> {
+        probe::exec(&*self.client().await?, container, exec).await
+    }
+
+    async fn probe(
+        &self,
+        container: &ContainerStatus,
+        probe: &NetworkProbe,
+        timeout: Duration,
+    ) -> Result<(), String> {
+        probe::request(container, probe, timeout).await
     }
 
     async fn folder(&self) -> Option<PathBuf> {
@@ -292,6 +305,14 @@ impl Runtime for Docker {
             false => client.bollard.unpause_container(container).await,
         };
         changed.map(|()| true).map_err(failed)
+    }
+
+    async fn is_paused(&self, container: &str) -> Result<bool, RuntimeError> {
+        let client = self.client().await?;
+        let options = None::<InspectContainerOptions>;
+        let found = client.bollard.inspect_container(container, options).await;
+        let found = found.map_err(|error| runtime_error(Call::Container, error))?;
+        Ok(found.state.and_then(|state| state.paused) == Some(true))
     }
 
     async fn list_volumes(&self) -> Result<Vec<EngineVolume>, RuntimeError> {

@@ -14,6 +14,8 @@ mod mounts;
 mod network;
 mod network_body;
 mod observe;
+mod probe;
+mod sandbox;
 mod standalone;
 mod volumes;
 
@@ -38,6 +40,8 @@ pub struct Docker {
     /// The socket path, without `unix://`.
     socket: String,
     client: Arc<ArcSwapOption<Client>>,
+    /// Held while the sandbox image is imported. Each concurrent import would leave an unnamed image.
+    importing: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// A connection and its negotiated API version.
@@ -59,6 +63,7 @@ impl Docker {
         Self {
             socket: socket.strip_prefix("unix://").unwrap_or(socket).to_owned(),
             client: Arc::default(),
+            importing: Arc::default(),
         }
     }
 

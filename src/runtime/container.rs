@@ -63,6 +63,9 @@ pub enum Networking {
     Host,
     /// Loopback only.
     None,
+    /// The network namespace of the running container with this ID. The host name, the resolver
+    /// settings and the ports are that container's too, and must not be set.
+    Container(String),
 }
 
 /// A container's attachment to one engine network.

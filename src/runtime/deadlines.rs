@@ -20,6 +20,7 @@ use tokio::time::timeout;
 
 use crate::container::DesiredContainer;
 use crate::counters::Counters;
+use crate::probe::{Exec, ExecOutcome, NetworkProbe};
 use crate::{
     ContainerView, DesiredEngineNetwork, EngineNetwork, EngineVolume, ExitRecord, ListedContainer,
     ListenedPorts, PullPolicy, Runtime, RuntimeError, RuntimeEvent, StandaloneContainer,
@@ -113,6 +114,11 @@ impl Runtime for Bounded {
         within("pull", self.deadlines.pull, pulling).await
     }
 
+    async fn ensure_sandbox_image(&self) -> Result<(), RuntimeError> {
+        let call = self.inner.ensure_sandbox_image();
+        within("import the sandbox image", self.deadlines.change, call).await
+    }
+
     async fn create(&self, want: &DesiredContainer) -> Result<String, RuntimeError> {
         within(
             "create container",
@@ -183,6 +189,21 @@ impl Runtime for Bounded {
         told.unwrap_or_else(|_| Err(format!("no response within {SCRAPE_TIMEOUT:?}")))
     }
 
+    async fn exec(&self, container: &str, exec: &Exec) -> Result<ExecOutcome, RuntimeError> {
+        let deadline = exec.timeout.saturating_add(self.deadlines.look);
+        within("exec", deadline, self.inner.exec(container, exec)).await
+    }
+
+    async fn probe(
+        &self,
+        container: &ContainerStatus,
+        probe: &NetworkProbe,
+        limit: Duration,
+    ) -> Result<(), String> {
+        let probed = timeout(limit, self.inner.probe(container, probe, limit)).await;
+        probed.unwrap_or_else(|_| Err(format!("no response within {limit:?}")))
+    }
+
     async fn folder(&self) -> Option<PathBuf> {
         let looking = self.inner.folder();
         timeout(self.deadlines.look, looking).await.ok().flatten()
@@ -251,6 +272,11 @@ impl Runtime for Bounded {
     async fn set_paused(&self, container: &str, paused: bool) -> Result<bool, RuntimeError> {
         let call = self.inner.set_paused(container, paused);
         within("pause container", self.deadlines.change, call).await
+    }
+
+    async fn is_paused(&self, container: &str) -> Result<bool, RuntimeError> {
+        let call = self.inner.is_paused(container);
+        within("inspect container", self.deadlines.look, call).await
     }
 
     async fn list_volumes(&self) -> Result<Vec<EngineVolume>, RuntimeError> {

@@ -13,6 +13,8 @@ pub mod deadlines;
 pub mod fake;
 pub mod images;
 pub mod listening;
+pub mod probe;
+mod volume;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -23,7 +25,6 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::stream::BoxStream;
 use serde::{Deserialize, Serialize};
-use swarmr_protocol::volume::VolumeUser;
 use swarmr_spec::extension::MetricsEndpoint;
 use swarmr_spec::network::Subnet;
 use swarmr_spec::secret::SecretPayload;
@@ -35,6 +36,8 @@ use swarmr_state::objects::task::ContainerStatus;
 
 use self::container::DesiredContainer;
 use self::counters::Counters;
+use self::probe::{Exec, ExecOutcome, NetworkProbe};
+pub use self::volume::{EngineVolume, VolumeUsers};
 
 /// Label that identifies the cluster that owns a container or an engine network. swarmr never
 /// touches objects without it.
@@ -43,9 +46,10 @@ pub const LABEL_CLUSTER: &str = "io.swarmr.cluster";
 pub const LABEL_NETWORK: &str = "io.swarmr.network";
 /// Docker's label that holds the ID of the container's task.
 pub const LABEL_TASK: &str = "com.docker.swarm.task.id";
-/// Label that marks an anonymous volume, whose name the engine generated. Engines before Docker 23
-/// do not set it.
-const LABEL_ANONYMOUS: &str = "com.docker.volume.anonymous";
+/// The image of sandbox containers. No registry can have this name.
+pub const SANDBOX_IMAGE: &str = "swarmr.invalid/sandbox:1";
+/// The only file in the sandbox image, a program that sleeps until it is killed.
+pub const SANDBOX_PROGRAM: &str = "/sandbox";
 
 /// A container engine on this host.
 #[async_trait]
@@ -69,6 +73,12 @@ pub trait Runtime: Send + Sync + fmt::Debug {
         policy: PullPolicy,
         login: Option<&SecretPayload>,
     ) -> Result<(), RuntimeError>;
+
+    /// Provides [`SANDBOX_IMAGE`] without a registry, unless the engine has it.
+    async fn ensure_sandbox_image(&self) -> Result<(), RuntimeError> {
+        let why = "this engine cannot run sandbox containers";
+        Err(RuntimeError::Refused(why.to_owned()))
+    }
 
     /// Creates the container and connects it to its networks, without starting it. Fails with
     /// [`RuntimeError::NameInUse`] if a container of that name exists.
@@ -107,6 +117,25 @@ pub trait Runtime: Send + Sync + fmt::Debug {
         container: &ContainerStatus,
         from: &MetricsEndpoint,
     ) -> Result<String, String>;
+
+    /// Runs a command in a running container, which is identified by its full ID, and waits for it.
+    /// Unlike the other calls, it must not be retried blindly.
+    async fn exec(&self, container: &str, _exec: &Exec) -> Result<ExecOutcome, RuntimeError> {
+        Err(RuntimeError::Refused(format!(
+            "this engine cannot run commands in {container}"
+        )))
+    }
+
+    /// Probes a running container over the network. The error says why the probe failed. Works
+    /// while the engine is down.
+    async fn probe(
+        &self,
+        _container: &ContainerStatus,
+        _probe: &NetworkProbe,
+        _timeout: Duration,
+    ) -> Result<(), String> {
+        Err("this engine cannot probe containers".to_owned())
+    }
 
     /// Returns the engine's data directory on this host, if it is known.
     async fn folder(&self) -> Option<PathBuf>;
@@ -165,6 +194,10 @@ pub trait Runtime: Send + Sync + fmt::Debug {
         )))
     }
 
+    async fn is_paused(&self, _container: &str) -> Result<bool, RuntimeError> {
+        Ok(false)
+    }
+
     /// Lists all volumes, including anonymous ones. The default implementations of the volume
     /// methods are for engines without volumes.
     async fn list_volumes(&self) -> Result<Vec<EngineVolume>, RuntimeError> {
@@ -197,46 +230,6 @@ pub trait Runtime: Send + Sync + fmt::Debug {
     /// Yields whenever a volume may have been created or removed. Ends when the engine goes away.
     async fn watch_volumes(&self) -> Result<BoxStream<'static, ()>, RuntimeError> {
         Ok(Box::pin(futures::stream::pending()))
-    }
-}
-
-/// The containers that mount each volume, by volume name.
-pub type VolumeUsers = BTreeMap<String, Vec<VolumeUser>>;
-
-/// A volume of an engine.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct EngineVolume {
-    pub name: String,
-    pub driver: String,
-    /// The mount point, which the engine chooses.
-    pub mountpoint: PathBuf,
-    pub labels: BTreeMap<String, String>,
-    /// The driver's options.
-    pub options: BTreeMap<String, String>,
-}
-
-impl EngineVolume {
-    /// Creates the description of a volume with the `local` driver and no labels or options.
-    pub fn local(name: &str) -> Self {
-        Self {
-            name: name.to_owned(),
-            driver: "local".to_owned(),
-            mountpoint: PathBuf::new(),
-            labels: BTreeMap::new(),
-            options: BTreeMap::new(),
-        }
-    }
-
-    pub fn is_anonymous(&self) -> bool {
-        let is_hex = self.name.bytes().all(|byte| byte.is_ascii_hexdigit());
-        self.labels.contains_key(LABEL_ANONYMOUS) || (self.name.len() == 64 && is_hex)
-    }
-
-    /// Returns whether the volume's data is stored directly in the directory at its mount point. If
-    /// the volume has any option other than a size quota, the engine instead mounts a file system
-    /// there, and only while a container that uses the volume runs.
-    pub fn is_plain(&self) -> bool {
-        self.driver == "local" && self.options.keys().all(|key| key == "size")
     }
 }
 

@@ -142,6 +142,7 @@ fn network_mode(want: &DesiredContainer) -> Option<String> {
         }
         Networking::Host => Some("host".to_owned()),
         Networking::None => Some("none".to_owned()),
+        Networking::Container(owner) => Some(format!("container:{owner}")),
     }
 }
 
@@ -331,11 +332,11 @@ fn whole_seconds(nanos: i64) -> i64 {
     nanos.max(0).saturating_add(999_999_999) / 1_000_000_000
 }
 
-fn text(value: &str) -> Option<String> {
+pub(crate) fn text(value: &str) -> Option<String> {
     (!value.is_empty()).then(|| value.to_owned())
 }
 
-fn list<T: Clone>(values: &[T]) -> Option<Vec<T>> {
+pub(crate) fn list<T: Clone>(values: &[T]) -> Option<Vec<T>> {
     (!values.is_empty()).then(|| values.to_vec())
 }
 

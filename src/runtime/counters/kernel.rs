@@ -226,6 +226,7 @@ mod tests {
 
     fn container(id: &str) -> ContainerStatus {
         ContainerStatus {
+            detail: None,
             id: id.into(),
             pid: PID,
             exit_code: 0,

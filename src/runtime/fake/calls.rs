@@ -19,14 +19,15 @@ use swarmr_state::objects::task::ContainerStatus;
 use tokio::sync::broadcast;
 
 use super::state::FakeContainer;
-use super::{FakeRuntime, Listened, exited, lock, no_such, volumes};
+use super::{FakeRuntime, Listened, exited, lock, no_such};
 use crate::container::DesiredContainer;
 use crate::counters::Counters;
 use crate::counters::kernel::Kernel;
+use crate::probe::{Exec, ExecOutcome, NetworkProbe};
 use crate::{
     ContainerView, DesiredEngineNetwork, EngineNetwork, EngineVolume, EventKind, ExitRecord,
     LABEL_CLUSTER, ListedContainer, ListenedPorts, PullPolicy, Runtime, RuntimeError, RuntimeEvent,
-    VolumeUsers,
+    SANDBOX_IMAGE, VolumeUsers,
 };
 
 /// Interval at which the volumes directory is polled for created or removed volumes.
@@ -94,6 +95,10 @@ impl Runtime for FakeRuntime {
         Ok(())
     }
 
+    async fn ensure_sandbox_image(&self) -> Result<(), RuntimeError> {
+        self.pull(SANDBOX_IMAGE, PullPolicy::Missing, None).await
+    }
+
     async fn create(&self, want: &DesiredContainer) -> Result<String, RuntimeError> {
         self.check_up()?;
         if want.spec.image.contains("hang-create") {
@@ -102,23 +107,23 @@ impl Runtime for FakeRuntime {
         tokio::time::sleep(self.inner.delays.create).await;
         self.check_up()?;
         for mount in want.spec.mounts.iter().filter(|it| it.is_named_volume()) {
-            self.inner.volumes.create(&volumes::of_mount(mount))?;
+            self.inner.volumes.create(&EngineVolume::of_mount(mount))?;
         }
         self.change(|state| state.create(want))
     }
 
     async fn start(&self, container: &str) -> Result<(), RuntimeError> {
         self.check_up()?;
-        let image = lock(&self.inner.state)
-            .find(container)
-            .map(|found| found.image.clone())
-            .ok_or_else(|| no_such(container))?;
+        let found = lock(&self.inner.state).find(container).cloned();
+        let found = found.ok_or_else(|| no_such(container))?;
+        let image = &found.image;
         if image.contains("hang-start") {
             std::future::pending::<()>().await;
         }
         tokio::time::sleep(self.inner.delays.start).await;
         self.check_up()?;
         let (id, task, runs) = self.change(|state| state.start(container))?;
+        self.note("start", &found, &[]);
         self.emit(&id, task, EventKind::Started);
         if !runs {
             self.emit(&id, task, EventKind::Exited);
@@ -140,6 +145,7 @@ impl Runtime for FakeRuntime {
         if found.image.contains("hang-stop") {
             std::future::pending::<()>().await;
         }
+        self.note("stop", &found, &[]);
         self.emit(&found.id, found.task(), EventKind::Signalled);
         let stubborn = found.image.contains("stubborn");
         if stubborn {
@@ -240,6 +246,27 @@ impl Runtime for FakeRuntime {
         Ok(format!("queue {length}\n"))
     }
 
+    async fn exec(&self, container: &str, exec: &Exec) -> Result<ExecOutcome, RuntimeError> {
+        self.run_command(container, exec).await
+    }
+
+    async fn probe(
+        &self,
+        container: &ContainerStatus,
+        probe: &NetworkProbe,
+        _timeout: Duration,
+    ) -> Result<(), String> {
+        let state = lock(&self.inner.state);
+        let found = state.find(&container.id.to_string());
+        match found.is_some_and(FakeContainer::responds) {
+            true => Ok(()),
+            false => Err(format!(
+                "cannot connect to port {}: connection refused",
+                probe.port
+            )),
+        }
+    }
+
     async fn folder(&self) -> Option<PathBuf> {
         None
     }
@@ -300,6 +327,12 @@ impl Runtime for FakeRuntime {
                 .filter(|it| it.is_running());
             running.is_some_and(|it| std::mem::replace(&mut it.paused, paused) != paused)
         }))
+    }
+
+    async fn is_paused(&self, container: &str) -> Result<bool, RuntimeError> {
+        self.check_up()?;
+        let paused = lock(&self.inner.state).find(container).map(|it| it.paused);
+        paused.ok_or_else(|| no_such(container))
     }
 
     async fn list_volumes(&self) -> Result<Vec<EngineVolume>, RuntimeError> {

@@ -12,6 +12,8 @@
 //! | `unstartable` | cannot be started |
 //! | `unhealthy`, `starting` | has that health, if its spec has a health check |
 //! | `stubborn` | ignores its stop signal |
+//! | `unready` | fails every probe and every command, including those of hooks |
+//! | `unready-from-A`, `unready-until-B`, `unready-from-A-until-B` | does so only from A or until B seconds after its start |
 //! | `missing` | uses an image that no registry has |
 //! | `private` | uses an image whose registry requires credentials |
 //! | `private-WORD` | uses an image whose registry requires that password |
@@ -20,15 +22,18 @@
 //! | `queue-LENGTH` | exposes a `queue` metric with that value |
 //! | `process-PID` | has the real resource usage of that process; 0 is not measured |
 //!
-//! Any other container is healthy and runs until it is stopped.
+//! Any other container is healthy and runs until it is stopped. Each container of a task has its
+//! own image, so a `fleeting` sidecar keeps crashing beside a healthy main container. Commands
+//! succeed at once, except for `false` and `sleep SECONDS`.
 //!
 //! Volumes are real directories: `fake-volumes/NAME/_data`, next to the engine's file.
 
 mod calls;
+mod probes;
 mod state;
 mod volumes;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
@@ -63,6 +68,7 @@ struct Inner {
     volumes: FakeVolumes,
     delays: Delays,
     listened: Mutex<Listened>,
+    history: Mutex<VecDeque<String>>,
     /// The time from which containers' resource counters accumulate.
     since: Instant,
 }
@@ -116,6 +122,7 @@ impl FakeRuntime {
                 file,
                 delays,
                 listened: Mutex::default(),
+                history: Mutex::default(),
                 since: Instant::now(),
             }),
         }
@@ -163,7 +170,7 @@ impl FakeRuntime {
         lock(&self.inner.events).get_or_insert_with(|| broadcast::Sender::new(EVENTS));
     }
 
-    /// Makes a task's container exit with `code`.
+    /// Makes all containers of a task exit with `code`.
     pub fn exit(&self, task: TaskId, code: i64) {
         self.set_phase(task, exited(code), EventKind::Exited);
     }

@@ -3,17 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
+use swarmr_io::clock::{Clock as _, SystemClock};
 use swarmr_spec::network::Subnet;
-use swarmr_spec::{ClusterId, NetworkId, TaskId};
+use swarmr_spec::{ClusterId, ContainerSpec, NetworkId, TaskId, Timestamp};
 
 use super::exited;
 use crate::container::{DesiredContainer, Networking};
 use crate::counters::Counters;
-use crate::{ContainerView, DesiredEngineNetwork, ExitRecord, Health, Phase, RuntimeError};
+use crate::{
+    ContainerView, DesiredEngineNetwork, ExitRecord, Health, Phase, RuntimeError, SANDBOX_IMAGE,
+};
 
 /// The memory usage reported for every running container.
 const MEMORY_BYTES: u64 = 16 << 20;
@@ -47,6 +51,17 @@ pub(super) struct FakeContainer {
     pub(super) paused: bool,
     #[serde(default)]
     pub(super) exit: ExitRecord,
+    #[serde(default)]
+    pub(super) started_at: Timestamp,
+    /// The container whose network namespace it joins.
+    #[serde(default)]
+    joins: Option<String>,
+    /// Overrides what its image name says about probes.
+    #[serde(default)]
+    pub(super) responds: Option<bool>,
+    /// Not stored, because its environment may contain secrets.
+    #[serde(skip)]
+    pub(super) spec: Option<Arc<ContainerSpec>>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -148,7 +163,8 @@ impl FakeState {
 
     pub(super) fn create(&mut self, want: &DesiredContainer) -> Result<String, RuntimeError> {
         let image = &want.spec.image;
-        let must_be_pulled = image.contains("missing") || image.contains("private");
+        let must_be_pulled =
+            image.contains("missing") || image.contains("private") || image == SANDBOX_IMAGE;
         if must_be_pulled && !self.pulled.contains(image) {
             return Err(RuntimeError::NoSuchImage(format!("No such image: {image}")));
         }
@@ -159,6 +175,7 @@ impl FakeState {
             )));
         }
         let addresses = self.addresses(want)?;
+        let joins = joined_container(want)?;
         self.created += 1;
         let id = format!("{:064x}", self.created);
         let has_healthcheck = want
@@ -181,6 +198,10 @@ impl FakeState {
                 paused: false,
                 volumes: named.map(|mount| mount.source.clone()).collect(),
                 exit: ExitRecord::default(),
+                started_at: Timestamp::default(),
+                joins,
+                responds: None,
+                spec: Some(Arc::new(want.spec.clone())),
             },
         );
         Ok(id)
@@ -230,6 +251,13 @@ impl FakeState {
                     .to_owned(),
             ));
         }
+        if let Some(owner) = &found.joins
+            && !self.find(owner).is_some_and(FakeContainer::is_running)
+        {
+            return Err(RuntimeError::Refused(format!(
+                "cannot join network of a non running container: {owner}"
+            )));
+        }
         let taken = self
             .containers
             .values()
@@ -247,6 +275,7 @@ impl FakeState {
             return Err(super::no_such(container));
         };
         started.pid = pid;
+        started.started_at = SystemClock.now();
         started.phase = started.first_phase();
         Ok((found.id.clone(), found.task(), started.is_running()))
     }
@@ -295,5 +324,23 @@ impl FakeState {
         }
         self.networks.remove(name);
         Ok(())
+    }
+}
+
+/// Returns the container whose network namespace `want` joins, and refuses the settings that
+/// conflict with that.
+fn joined_container(want: &DesiredContainer) -> Result<Option<String>, RuntimeError> {
+    let Networking::Container(owner) = &want.networking else {
+        return Ok(None);
+    };
+    let has_own_settings = !want.spec.hostname.is_empty()
+        || !want.spec.hosts.is_empty()
+        || !want.name_servers.is_empty()
+        || !want.host_ports.is_empty();
+    match has_own_settings {
+        true => Err(RuntimeError::Refused(
+            "conflicting options: network settings and the container network mode".to_owned(),
+        )),
+        false => Ok(Some(owner.clone())),
     }
 }

@@ -7,8 +7,6 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::{fs, io};
 
-use serde_json::Value;
-use swarmr_spec::container::Mount;
 use tempfile::TempDir;
 
 use crate::{EngineVolume, RuntimeError};
@@ -88,20 +86,6 @@ impl FakeVolumes {
         let directory = volume.as_ref().and_then(|it| it.mountpoint.parent());
         let removed = directory.map_or(Ok(()), fs::remove_dir_all);
         removed.map_err(|error| failed(name, &error))
-    }
-}
-
-/// Returns the volume that the engine creates when `mount` names a volume that does not exist.
-pub(super) fn of_mount(mount: &Mount) -> EngineVolume {
-    let options = mount.options.get("VolumeOptions").unwrap_or(&Value::Null);
-    let config = &options["DriverConfig"];
-    let map = |value: &Value| serde_json::from_value(value.clone()).unwrap_or_default();
-    let driver = config["Name"].as_str().filter(|name| !name.is_empty());
-    EngineVolume {
-        driver: driver.unwrap_or("local").to_owned(),
-        labels: map(&options["Labels"]),
-        options: map(&config["Options"]),
-        ..EngineVolume::local(&mount.source)
     }
 }
 

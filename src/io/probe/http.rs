@@ -1,0 +1,117 @@
+//! An HTTP health check, which passes with a status from 200 to 399.
+
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::net::SocketAddr;
+use std::pin::pin;
+
+use hyper::client::conn::http1;
+use hyper::header::{ACCEPT, CONNECTION, HOST, HeaderValue, LOCATION, USER_AGENT};
+use hyper::http::response::Parts;
+use hyper::{Request, Uri};
+use hyper_util::rt::TokioIo;
+
+use crate::pipe::Pipe;
+use crate::unverified_tls;
+
+const REDIRECTS_MAX: usize = 10;
+/// Maximum size of a response's head. The body is not read.
+const HEAD_BYTES_MAX: usize = 64 << 10;
+
+/// The resource that a check requests.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Location {
+    pub address: SocketAddr,
+    pub tls: bool,
+    /// The path and the query.
+    pub path: String,
+}
+
+/// Requests `location` over a connection that `connect` opens to the given port. Follows redirects
+/// to the same host. A redirect to another host passes the check.
+pub async fn check<Connecting: Future<Output = Result<Pipe, String>>>(
+    mut location: Location,
+    headers: &BTreeMap<String, String>,
+    connect: impl Fn(u16) -> Connecting,
+) -> Result<(), String> {
+    if !location.path.starts_with('/') {
+        location.path.insert(0, '/');
+    }
+    for _ in 0..=REDIRECTS_MAX {
+        let stream = connect(location.address.port()).await?;
+        let response = get(stream, &location, headers).await;
+        let response = response.map_err(|error| error.to_string())?;
+        if !(200..400).contains(&response.status.as_u16()) {
+            return Err(format!("HTTP status {}", response.status));
+        }
+        let target = response.headers.get(LOCATION);
+        let target = target.filter(|_| response.status.is_redirection());
+        match target.and_then(|target| location.redirected(target.to_str().ok()?)) {
+            Some(next) => location = next,
+            None => return Ok(()),
+        }
+    }
+    Err(format!("more than {REDIRECTS_MAX} redirects"))
+}
+
+impl Location {
+    /// Resolves a redirect's target. Returns `None` if it is on another host.
+    pub(super) fn redirected(&self, target: &str) -> Option<Self> {
+        let target = target.split('#').next()?;
+        let scheme = if self.tls { "https" } else { "http" };
+        let origin = format!("{scheme}://{}", self.address);
+        let path = self.path.split('?').next()?;
+        let absolute = match target.as_bytes() {
+            _ if target.split(['/', '?']).next()?.ends_with(':') => target.to_owned(),
+            [b'/', b'/', ..] => format!("{scheme}:{target}"),
+            [b'/', ..] => format!("{origin}{target}"),
+            [] | [b'?', ..] => format!("{origin}{path}{target}"),
+            _ => format!("{origin}{}/{target}", path.rsplit_once('/')?.0),
+        };
+        let url: Uri = absolute.parse().ok()?;
+        let (tls, port) = match url.scheme_str()? {
+            "http" => (false, 80),
+            "https" => (true, 443),
+            _ => return None,
+        };
+        let host = url.host()?.trim_matches(['[', ']']).parse().ok()?;
+        let address = SocketAddr::new(host, url.port_u16().unwrap_or(port));
+        let path = url.path_and_query()?.to_string();
+        (host == self.address.ip()).then_some(Self { address, tls, path })
+    }
+}
+
+async fn get(
+    mut stream: Pipe,
+    location: &Location,
+    headers: &BTreeMap<String, String>,
+) -> Result<Parts, Box<dyn Error + Send + Sync>> {
+    let mut request = Request::get(&location.path);
+    for (name, value) in headers {
+        request = request.header(name, value);
+    }
+    let mut request = request.body(String::new())?;
+    for (name, value) in [
+        (HOST, location.address.to_string().as_str()),
+        (USER_AGENT, super::USER_AGENT),
+        (ACCEPT, "*/*"),
+        (CONNECTION, "close"),
+    ] {
+        let value = HeaderValue::from_str(value)?;
+        request.headers_mut().entry(name).or_insert(value);
+    }
+    if location.tls {
+        let host = location.address.ip().to_string();
+        stream = Box::new(unverified_tls::connect(stream, &host).await?);
+    }
+    let (mut sender, connection) = http1::Builder::new()
+        .max_buf_size(HEAD_BYTES_MAX)
+        .handshake(TokioIo::new(stream))
+        .await?;
+    let mut response = pin!(sender.send_request(request));
+    let response = tokio::select! {
+        response = &mut response => response,
+        _ = connection => response.await,
+    };
+    Ok(response?.into_parts().0)
+}

@@ -1,0 +1,10 @@
+//! The client side of HTTP and gRPC health checks. The caller opens the connections and sets the
+//! deadline.
+
+pub mod grpc;
+pub mod http;
+
+const USER_AGENT: &str = concat!("swarmr-probe/", env!("CARGO_PKG_VERSION"));
+
+#[cfg(test)]
+mod tests;

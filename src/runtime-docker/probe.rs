@@ -1,0 +1,130 @@
+//! Probes and commands in running containers.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use bollard::exec::StartExecResults;
+use bollard::models::ExecConfig;
+use futures::StreamExt as _;
+use rustix::process::{Pid, Signal, kill_process_group};
+use swarmr_io::pipe::Pipe;
+use swarmr_io::probe::{grpc, http};
+use swarmr_net::inside::Inside;
+use swarmr_runtime::RuntimeError;
+use swarmr_runtime::counters::kernel::Kernel;
+use swarmr_runtime::probe::{Exec, ExecOutcome, NetworkProbe, OUTPUT_BYTES_MAX, ProbeProtocol};
+use swarmr_state::objects::task::ContainerStatus;
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+use crate::Client;
+use crate::create_body::{list, text};
+use crate::error::{Call, runtime_error};
+
+/// Poll interval for the exit code of a command that has closed its output.
+const EXIT_POLL: Duration = Duration::from_millis(50);
+
+/// Opens the network namespace of a running container.
+pub(crate) fn enter(container: &ContainerStatus) -> Result<Inside, String> {
+    // Check that the PID still belongs to the container only after opening its network namespace,
+    // because the PID may have been reused.
+    match Inside::of_process(container.pid) {
+        Ok(network) if Kernel::default().runs(container) => Ok(network),
+        Ok(_) => Err("the container is not running".to_owned()),
+        Err(error) => Err(format!("cannot enter the container's network: {error}")),
+    }
+}
+
+pub(crate) async fn request(
+    container: &ContainerStatus,
+    probe: &NetworkProbe,
+    limit: Duration,
+) -> Result<(), String> {
+    let connect = |port: u16| async move {
+        let network = enter(container)?;
+        let stream = match probe.address {
+            Some(address) => network.connect_to((address, port).into(), limit).await,
+            None => network.connect(port, limit).await,
+        };
+        stream.map_err(|error| format!("cannot connect to port {port}: {}", error.kind()))
+    };
+    let boxed = |stream: TcpStream| Box::new(stream) as Pipe;
+    let host = probe.address.unwrap_or([127, 0, 0, 1].into());
+    let address = SocketAddr::new(host, probe.port);
+    match &probe.protocol {
+        ProbeProtocol::Tcp => connect(probe.port).await.map(drop),
+        ProbeProtocol::Grpc { service } => {
+            grpc::check(boxed(connect(probe.port).await?), address, service).await
+        }
+        ProbeProtocol::Http { path, tls, headers } => {
+            let (tls, path) = (*tls, path.clone());
+            let connect = |port| async move { connect(port).await.map(boxed) };
+            http::check(http::Location { address, tls, path }, headers, connect).await
+        }
+    }
+}
+
+pub(crate) async fn exec(
+    client: &Client,
+    container: &str,
+    exec: &Exec,
+) -> Result<ExecOutcome, RuntimeError> {
+    let failed = |error| runtime_error(Call::Container, error);
+    let config = ExecConfig {
+        attach_stdout: Some(true),
+        attach_stderr: Some(true),
+        cmd: Some(exec.command.clone()),
+        env: list(&exec.env),
+        user: text(&exec.user),
+        working_dir: text(&exec.dir),
+        ..ExecConfig::default()
+    };
+    let created = client.bollard.create_exec(container, config).await;
+    let id = created.map_err(failed)?.id;
+    let mut started = client.bollard.start_exec(&id, None).await.map_err(failed)?;
+    let exited = async {
+        let mut kept = Vec::new();
+        if let StartExecResults::Attached { output, .. } = &mut started {
+            while let Some(Ok(chunk)) = output.next().await {
+                let room = OUTPUT_BYTES_MAX - kept.len();
+                kept.extend(chunk.into_bytes().iter().take(room));
+            }
+        }
+        loop {
+            let found = client.bollard.inspect_exec(&id).await.map_err(failed)?;
+            if let Some(code) = found.exit_code.filter(|_| found.running != Some(true)) {
+                let output = String::from_utf8_lossy(&kept).into_owned();
+                return Ok(ExecOutcome::Exited { code, output });
+            }
+            sleep(EXIT_POLL).await;
+        }
+    };
+    if let Ok(outcome) = timeout(exec.timeout, exited).await {
+        return outcome;
+    }
+    let found = client.bollard.inspect_exec(&id).await.map_err(failed)?;
+    if let Some(code) = found.exit_code.filter(|_| found.running != Some(true)) {
+        // The command left a process behind that holds its output open.
+        let output = String::new();
+        return Ok(ExecOutcome::Exited { code, output });
+    }
+    kill(container, found.pid.unwrap_or_default());
+    Ok(ExecOutcome::TimedOut)
+}
+
+/// Kills a command and its children, for which the engine has no call. Otherwise a probe that hangs
+/// would add a process in every period. The runtime makes each command a session leader.
+fn kill(container: &str, pid: i64) {
+    let process = ContainerStatus {
+        id: container.into(),
+        pid,
+        ..ContainerStatus::default()
+    };
+    let group = i32::try_from(pid).ok().filter(|pid| *pid > 1);
+    if let Some(group) = group.and_then(Pid::from_raw)
+        && Kernel::default().runs(&process)
+        && let Err(error) = kill_process_group(group, Signal::KILL)
+    {
+        tracing::debug!(container, %error, "cannot kill a command that timed out");
+    }
+}

@@ -1,0 +1,56 @@
+//! The requests and results of probes and of commands that run inside a container.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use swarmr_spec::service::Labels;
+
+/// Maximum size of the output that is kept of a command.
+pub const OUTPUT_BYTES_MAX: usize = 1 << 10;
+
+/// A command to run in a running container.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Exec {
+    pub command: Vec<String>,
+    /// The user and the working directory default to the container's.
+    pub user: String,
+    pub dir: String,
+    /// Variables in addition to the container's.
+    pub env: Vec<String>,
+    /// The command is killed once it has run for this long.
+    pub timeout: Duration,
+}
+
+/// How a command ended.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ExecOutcome {
+    /// `output` is the start of its standard output and standard error.
+    Exited {
+        code: i64,
+        output: String,
+    },
+    TimedOut,
+}
+
+/// A request to a container from inside its own network namespace.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NetworkProbe {
+    /// The task's address. With `None`, loopback and then the namespace's other addresses are
+    /// tried.
+    pub address: Option<IpAddr>,
+    pub port: u16,
+    pub protocol: ProbeProtocol,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ProbeProtocol {
+    Tcp,
+    Http {
+        path: String,
+        tls: bool,
+        headers: Labels,
+    },
+    Grpc {
+        service: String,
+    },
+}
