@@ -84,7 +84,7 @@ impl Inode {
         &self.handle
     }
 
-    fn proc_path(&self) -> String {
+    pub(crate) fn proc_path(&self) -> String {
         format!("/proc/self/fd/{}", self.handle.as_raw_fd())
     }
 

@@ -3,4 +3,5 @@
 
 mod archives;
 mod copies;
+mod mounting;
 mod tree;

@@ -1,0 +1,44 @@
+//! Makes a volume writable for a group, as Kubernetes' `fsGroup` does.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
+use std::path::Path;
+
+use crate::error::{Context as _, Result};
+use crate::inode::Inode;
+use crate::path::TreePath;
+use crate::walk::walk;
+
+/// Read and write access for the owner and the group.
+const FILE_BITS: u32 = 0o660;
+/// Also search access, and set-group-ID, so that new files get the group too.
+const DIRECTORY_BITS: u32 = 0o2770;
+
+/// Gives everything in the volume to `group`. Does nothing if the root is already set up, so that a
+/// large volume is walked only once.
+pub fn set_group(root: &Path, group: u32) -> Result<()> {
+    let root = Inode::root(root)?;
+    if root.stat.gid() == group && root.stat.mode() & DIRECTORY_BITS == DIRECTORY_BITS {
+        return Ok(());
+    }
+    walk(&root, &mut |visit| match visit.path.is_root() {
+        true => Ok(()),
+        false => change(visit.inode, visit.path, group),
+    })?;
+    // The root is last, so that an interrupted walk is repeated.
+    change(&root, &TreePath::default(), group)
+}
+
+fn change(inode: &Inode, path: &TreePath, group: u32) -> Result<()> {
+    if inode.stat.is_symlink() {
+        return Ok(());
+    }
+    chown(inode.proc_path(), None, Some(group)).context("set the group of", path)?;
+    let mode = match inode.stat.is_dir() {
+        true => inode.stat.mode() & 0o7777 | DIRECTORY_BITS,
+        // A set-group-ID program must not gain the new group.
+        false => inode.stat.mode() & 0o5777 | FILE_BITS,
+    };
+    let changed = fs::set_permissions(inode.proc_path(), Permissions::from_mode(mode));
+    changed.context("set the mode of", path)
+}
