@@ -2,8 +2,9 @@
 //! The agent makes no scheduling decisions. It receives complete, versioned [`Assignment`]s through
 //! its `session` with the leader, and responds with [`TaskReport`]s. Without a manager it continues
 //! with its last assignment, even after a restart.
-//! Each task has a `worker`, which gets its next action from `task::step` and performs it through
-//! the container runtime. `network` reconciles overlays, load balancing and DNS through the
+//! Each task has a `worker`, which gets its next action from `task::step`, or from `task::pod`
+//! if it has several containers or probes, and performs it through the container runtime.
+//! `network` reconciles overlays, load balancing and DNS through the
 //! [`NetworkDriver`], and HTTP routes through the [`ProxyDriver`]. `node` monitors the engine and the
 //! host, `images` transfers images between nodes, `volumes` reports and transfers volumes, `usage`
 //! samples resource usage, and `store` persists the agent's state.
@@ -44,3 +45,4 @@ pub use network::desired::{Paths, Underlay};
 pub use store::{SEALED, StoreError, Vault};
 pub use volumes::described_volumes;
 pub use worker::sockets::{SocketError, TaskSockets};
+pub use worker::storage::TaskStorage;

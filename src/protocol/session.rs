@@ -71,13 +71,103 @@ pub enum ToAgent {
 pub const REPORT_TEXT_BYTES_MAX: usize = 4 << 10;
 /// Maximum length of a container ID, which normally has 64 characters.
 const CONTAINER_BYTES_MAX: usize = 128;
+/// Maximum length in bytes of each name and reason in a task's detail.
+const DETAIL_TEXT_BYTES_MAX: usize = 512;
+/// Maximum number of containers in a task's detail, or in its usage. A valid spec has fewer.
+pub(crate) const CONTAINERS_MAX: usize = 64;
 
 /// Cuts a report down to the size that the leader records.
 pub fn shortened(mut report: TaskReport) -> TaskReport {
     for text in [&mut report.message, &mut report.err] {
         text.truncate(text.floor_char_boundary(REPORT_TEXT_BYTES_MAX));
     }
+    // A task without a detail counts as ready, so a detail is cut down but never dropped.
+    if let Some(container) = &mut report.container
+        && let Some(detail) = &mut container.detail
+    {
+        let (mut ids, mut texts) = (vec![&mut container.id], vec![&mut detail.reason]);
+        detail.containers.truncate(CONTAINERS_MAX);
+        for member in &mut detail.containers {
+            ids.push(&mut member.id);
+            texts.extend([&mut member.name, &mut member.reason]);
+            if let Some(previous) = &mut member.previous {
+                ids.push(&mut previous.id);
+                texts.push(&mut previous.reason);
+            }
+        }
+        for text in texts {
+            text.truncate(text.floor_char_boundary(DETAIL_TEXT_BYTES_MAX));
+        }
+        for id in ids
+            .into_iter()
+            .filter(|id| id.to_string().len() > CONTAINER_BYTES_MAX)
+        {
+            *id = "".into();
+        }
+    }
     let container = report.container.take();
     report.container = container.filter(|it| it.id.to_string().len() <= CONTAINER_BYTES_MAX);
     report
+}
+
+/// Returns the greatest size of a [`shortened`] report, as a multiple of that of one without a
+/// detail.
+pub fn report_weight(report: &TaskReport) -> usize {
+    let detail = report.container.as_ref().and_then(|it| it.detail.as_ref());
+    1 + detail.map_or(0, |it| 1 + it.containers.len().min(CONTAINERS_MAX) / 4)
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmr_spec::extension::ContainerRole;
+    use swarmr_spec::{NodeId, TaskId};
+    use swarmr_state::encoding::codec;
+    use swarmr_state::objects::task::{
+        ContainerPhase, ContainerReport, ContainerStatus, PreviousContainer, TaskDetail, TaskState,
+    };
+
+    use super::*;
+
+    #[test]
+    fn an_oversized_detail_is_kept_and_cut_down_to_its_weight() {
+        let long = "x".repeat(10_000);
+        let member = ContainerReport {
+            name: long.clone(),
+            role: ContainerRole::Sidecar,
+            id: long.as_str().into(),
+            phase: ContainerPhase::Waiting,
+            ready: false,
+            reason: long.clone(),
+            restarts: 1,
+            started_at: None,
+            exit_code: None,
+            previous: Some(PreviousContainer {
+                id: long.as_str().into(),
+                exit_code: 1,
+                reason: long.clone(),
+                finished_at: Timestamp(0),
+            }),
+        };
+        let report = shortened(TaskReport {
+            node: NodeId::from_bits(1),
+            task: TaskId::from_bits(1),
+            state: TaskState::Running,
+            at: Timestamp(0),
+            message: long.clone(),
+            err: long.clone(),
+            container: Some(ContainerStatus {
+                id: long.as_str().into(),
+                detail: Some(Box::new(TaskDetail {
+                    sequence: 7,
+                    ready: false,
+                    reason: long.clone(),
+                    containers: vec![member; 100],
+                })),
+                ..ContainerStatus::default()
+            }),
+        });
+        let bytes = codec::encode(&report).unwrap().len();
+        assert!(bytes <= report_weight(&report) * 2 * REPORT_TEXT_BYTES_MAX);
+        assert_eq!(report.container.unwrap().detail.unwrap().sequence, 7);
+    }
 }

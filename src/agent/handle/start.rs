@@ -40,10 +40,13 @@ use crate::worker::Shared;
 use crate::worker::limit::Limit;
 use crate::worker::memory::Memory;
 use crate::worker::sockets::TaskSockets;
+use crate::worker::storage::TaskStorage;
 use crate::worker::supervisor::Supervisor;
 
 /// Capacity of the engine event queue. The watcher blocks while it is full.
 const ENGINE_QUEUE: usize = 256;
+/// Maximum number of probes in progress. Each needs a thread or a process.
+const CONCURRENT_PROBES: usize = 64;
 
 /// The configuration of an agent.
 #[derive(Debug, Clone)]
@@ -67,6 +70,8 @@ pub struct AgentConfig {
     /// The directory for the tasks' secrets and configs. A `ramfs` is mounted on it unless it is
     /// already on a memory file system. `None` with the fake engine.
     pub memory_dir: Option<PathBuf>,
+    /// The tasks' scratch volumes and subpaths. `None` with the fake engine.
+    pub storage: Option<Arc<TaskStorage>>,
     /// The API sockets that replace the engine's socket in tasks that mount it. With `None`, those
     /// mounts are left unchanged.
     pub sockets: Option<Arc<TaskSockets>>,
@@ -99,6 +104,7 @@ impl AgentConfig {
             inventory: Inventory::default(),
             concurrent_starts: 16,
             memory_dir: None,
+            storage: None,
             sockets: None,
             vault: None,
             images: None,
@@ -278,6 +284,7 @@ impl Parts {
                 statuses: statuses.clone(),
                 clock: config.clock.clone(),
                 limit: Arc::new(Limit::new(config.concurrent_starts.max(1))),
+                probes: Arc::new(Limit::new(CONCURRENT_PROBES)),
                 assignment: assignment.subscribe(),
                 progress: progress.subscribe(),
                 drained: routes.drained.subscribe(),
@@ -285,6 +292,7 @@ impl Parts {
                 signals: signals.clone(),
                 engine: watcher.state.subscribe(),
                 memory: Arc::new(Memory::new(config.memory_dir.clone())),
+                storage: config.storage.clone(),
                 sockets: config.sockets.clone(),
                 listen_within: config.deadlines.listen,
                 fence,

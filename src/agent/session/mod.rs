@@ -15,7 +15,7 @@ use swarmr_io::clock::Clock;
 use swarmr_net::fence::Moment;
 use swarmr_net::in_words;
 use swarmr_net::quic::{Connection, DialError, FramedReceiver, FramedSender, Pool, RefusalCode};
-use swarmr_protocol::session::{ToAgent, ToManager, shortened};
+use swarmr_protocol::session::{ToAgent, ToManager, report_weight, shortened};
 use swarmr_protocol::{FRAME_BYTES_MAX, SESSION};
 use swarmr_spec::NodeId;
 use swarmr_state::ClusterVersion;
@@ -62,7 +62,7 @@ const CLOCK_INTERVAL: Duration = Duration::from_secs(10);
 const REMIND_EVERY: Duration = Duration::from_secs(1);
 /// Minimum interval between warnings about untrusted managers.
 const WARN_EVERY: Duration = Duration::from_secs(60);
-/// Maximum number of task reports in one message. With the longest texts, they fill half a frame.
+/// Maximum total weight of the task reports in one message. With the longest texts, they fill half a frame.
 const BATCH: usize = 250;
 /// Minimum interval between report messages. Reports that arrive in between are batched, because
 /// managers throttle a node that sends too many messages.
@@ -360,7 +360,12 @@ async fn send_loop(
                 continue;
             }
             () = std::future::ready(()), if !unsent.is_empty() => {
-                let batch = unsent.drain(..unsent.len().min(BATCH));
+                let mut weight = 0;
+                let fitting = unsent.iter().take_while(|report| {
+                    weight += report_weight(report);
+                    weight <= BATCH
+                });
+                let batch = unsent.drain(..fitting.count());
                 ToManager::Reports(batch.map(shortened).collect())
             }
             changed = applied.changed() => {

@@ -11,13 +11,15 @@ use swarmr_spec::service::{PortConfig, Protocol, PublishMode};
 use swarmr_spec::{ClusterId, ContainerSpec, NetworkId, NodeId, ServiceSpec, TaskId, image};
 use swarmr_state::assignment::{
     AssignedDevice, AssignedFile, AssignedLogin, AssignedNetwork, AssignedSpec, Assignment,
-    DesiredPhase, Stamp,
+    DesiredPhase, NamedFile, Stamp,
 };
 use swarmr_state::objects::task::{PreparationDelay, Slot};
 use swarmr_state::{ClusterVersion, LocalNetwork};
 
 /// Separates the task name from the number in an init container's name.
 const INIT: &str = ".init-";
+/// Follows the task name in the name of its sandbox container.
+pub(crate) const SANDBOX: &str = ".sandbox";
 
 /// Returns how many init containers precede the container with this name, or `u32::MAX` for the
 /// task's main container.
@@ -65,6 +67,8 @@ pub(crate) struct TaskConfig {
     pub(crate) task: TaskId,
     pub(crate) service: swarmr_spec::ServiceId,
     pub(crate) slot: Slot,
+    /// Its namespace, or empty for `default`.
+    pub(crate) namespace: String,
     pub(crate) want: DesiredPhase,
     /// Set while a restart delay prevents the task from being prepared.
     pub(crate) delay: Option<PreparationDelay>,
@@ -77,8 +81,11 @@ pub(crate) struct TaskConfig {
     pub(crate) level: ClusterVersion,
     pub(crate) resources: Vec<GenericResource>,
     pub(crate) devices: Vec<AssignedDevice>,
-    /// The secrets and configs to mount, if the container has yet to be created.
+    /// Its secrets and configs, for as long as a container may have to be created or a directory
+    /// updated.
     pub(crate) files: Vec<AssignedFile>,
+    /// The newest versions of the secrets and configs that it refers to by name.
+    pub(crate) named_files: Vec<NamedFile>,
     /// Credentials for the registries of its images.
     pub(crate) logins: Vec<AssignedLogin>,
     /// The stamp of the assignment that introduced the task. The task does not start until the
@@ -196,6 +203,7 @@ pub(crate) fn task_configs(
                     }
                 })
                 .collect();
+            let named_files = named_files_of(assignment, &spec.spec);
             let config = TaskConfig {
                 cluster: assignment.cluster,
                 node: assignment.node,
@@ -203,6 +211,7 @@ pub(crate) fn task_configs(
                 task: task.id,
                 service: task.service,
                 slot: task.slot,
+                namespace: spec.namespace.clone(),
                 want: task.want,
                 delay: task.delay,
                 spec: spec.spec.clone(),
@@ -212,7 +221,8 @@ pub(crate) fn task_configs(
                 level: assignment.level,
                 resources: task.resources.clone(),
                 devices: task.devices.clone(),
-                files: files_of(assignment, &spec.spec),
+                files: files_of(assignment, &spec.spec, &named_files),
+                named_files,
                 logins: assignment
                     .logins
                     .iter()
@@ -238,12 +248,25 @@ pub(crate) fn local_networks_of(
     named.cloned().collect()
 }
 
-fn files_of(assignment: &Assignment, spec: &ServiceSpec) -> Vec<AssignedFile> {
+fn named_files_of(assignment: &Assignment, spec: &ServiceSpec) -> Vec<NamedFile> {
+    let is_used = |file: &&NamedFile| {
+        let mut references = spec.value_refs();
+        references.any(|it| it.kind == file.kind && it.name == file.name)
+    };
+    assignment
+        .named_files
+        .iter()
+        .filter(is_used)
+        .cloned()
+        .collect()
+}
+
+fn files_of(assignment: &Assignment, spec: &ServiceSpec, named: &[NamedFile]) -> Vec<AssignedFile> {
     if assignment.files.is_empty() {
         return Vec::new();
     }
-    let references = spec.task_template.container_spec.files();
-    let ids: BTreeSet<_> = references.map(|file| file.id).collect();
+    let mounted = spec.files().map(|file| file.id);
+    let ids: BTreeSet<_> = mounted.chain(named.iter().map(|file| file.id)).collect();
     let files = assignment.files.iter();
     files
         .filter(|file| ids.contains(&file.id))

@@ -5,7 +5,7 @@
 //! granted. On expiry the task workers stop the containers. The data plane process, which outlives
 //! the daemon, kills any that remain.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -42,7 +42,7 @@ pub(crate) struct Fence {
     /// When the most recently granted request was sent.
     answered: watch::Sender<Option<Moment>>,
     permit: watch::Sender<Permit>,
-    guarded: Mutex<BTreeMap<TaskId, String>>,
+    guarded: Mutex<BTreeMap<TaskId, BTreeSet<String>>>,
     /// Signalled when a container is removed from `guarded`, the containers to kill when the lease
     /// expires.
     released: Notify,
@@ -61,7 +61,11 @@ impl Fence {
         let strict = assignment.into_iter().flat_map(Assignment::strict_tasks);
         let guarded = strict.filter_map(|task| {
             let record = records.get(&task).filter(|record| !record.has_ended())?;
-            Some((task, record.container.as_ref()?.id.to_string()))
+            let containers = match &record.pod {
+                Some(pod) => pod.instances().map(|it| it.id.clone()).collect(),
+                None => BTreeSet::from([record.container.as_ref()?.id.to_string()]),
+            };
+            Some((task, containers))
         });
         Arc::new(Self {
             driver,
@@ -93,13 +97,29 @@ impl Fence {
     /// Registers a container to be killed when the lease expires. The caller may start the
     /// container once this returns `Ok`.
     pub(crate) async fn guard(&self, task: TaskId, container: &str) -> Result<(), NetworkError> {
-        let known = self.guarded().insert(task, container.to_owned());
-        match known.is_some_and(|known| known == container) {
-            true => Ok(()),
-            false => self.sync().await.inspect_err(|_| {
-                self.guarded().remove(&task);
-            }),
+        self.guard_all(task, [container.to_owned()].into()).await
+    }
+
+    /// Like [`Self::guard`], for all containers of a task. They replace those registered before.
+    pub(crate) async fn guard_all(
+        &self,
+        task: TaskId,
+        containers: BTreeSet<String>,
+    ) -> Result<(), NetworkError> {
+        if containers.is_empty() {
+            self.release(task);
+            return Ok(());
         }
+        let known = self.guarded().insert(task, containers.clone());
+        if known.as_ref() == Some(&containers) {
+            return Ok(());
+        }
+        // After a failure, the next call must try again, and the earlier containers stay guarded.
+        self.sync().await.inspect_err(|_| {
+            let mut guarded = self.guarded();
+            guarded.remove(&task);
+            guarded.extend(known.map(|known| (task, known)));
+        })
     }
 
     /// Unregisters a task's container from fencing, after the container has exited.
@@ -151,14 +171,35 @@ impl Fence {
             return Ok(());
         };
         let want = DesiredFence {
-            containers: self.guarded().values().cloned().collect(),
+            containers: self.guarded().values().flatten().cloned().collect(),
             until: answered.after(ENDED_AFTER.to_std()),
         };
         self.driver.fence(want).await
     }
 
-    fn guarded(&self) -> MutexGuard<'_, BTreeMap<TaskId, String>> {
+    fn guarded(&self) -> MutexGuard<'_, BTreeMap<TaskId, BTreeSet<String>>> {
         // Every critical section leaves the table consistent, so poisoning can be ignored.
         self.guarded.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::network_driver::FakeNetworkDriver;
+
+    #[tokio::test]
+    async fn all_containers_of_a_task_are_guarded_until_none_runs() {
+        let fence = Fence::new(
+            Arc::new(FakeNetworkDriver::default()),
+            None,
+            &BTreeMap::new(),
+        );
+        let task = TaskId::from_bits(1);
+        for containers in [&["sandbox", "main"][..], &["sandbox", "restarted"], &[]] {
+            let containers: BTreeSet<String> = containers.iter().map(|it| (*it).into()).collect();
+            fence.guard_all(task, containers.clone()).await.unwrap();
+            assert!(fence.guarded().values().flatten().eq(&containers));
+        }
     }
 }

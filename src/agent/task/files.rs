@@ -26,6 +26,19 @@ pub(crate) enum FileError {
     /// The content will arrive with the next assignment from a manager.
     #[error("waiting for a manager to send {kind} {name}, which workers do not store on disk")]
     Awaited { kind: &'static str, name: String },
+    /// A secret or config that is referred to by name, or its key, may be created later.
+    #[error("waiting for {kind} {name}: {why}")]
+    Missing {
+        kind: &'static str,
+        name: String,
+        why: String,
+    },
+    #[error("{kind} {name} cannot be the value of {variable}: it must be UTF-8 without NUL bytes")]
+    NoVariable {
+        kind: &'static str,
+        name: String,
+        variable: String,
+    },
     #[error("{kind} {name} was removed")]
     Gone { kind: &'static str, name: String },
     #[error("{kind} {name}: {problem}")]
@@ -62,7 +75,13 @@ pub(crate) fn container_files(
         let file = find(config, &reference)?;
         let mut data = given(file, &reference)?.clone();
         if file.is_template {
-            data = filled_in(config, spec, fields, &reference, &data)?;
+            data = filled_in(
+                config,
+                spec,
+                fields,
+                (reference.kind, &reference.name),
+                &data,
+            )?;
             filled_in_bytes += data.expose().len();
         }
         if filled_in_bytes > EXPANDED_BYTES_MAX {
@@ -101,14 +120,15 @@ fn given<'a>(
     })
 }
 
-fn filled_in(
+/// Expands the template of a secret or config for the container with this `spec`.
+pub(super) fn filled_in(
     config: &TaskConfig,
     spec: &ContainerSpec,
     fields: &TemplateFields,
-    template: &FileReference,
+    (kind, name): (FileKind, &str),
     data: &SecretPayload,
 ) -> Result<SecretPayload, FileError> {
-    let (kind, name) = (template.kind.word(), template.name.clone());
+    let (kind, name) = (kind.word(), name.to_owned());
     let Ok(text) = std::str::from_utf8(data.expose()) else {
         return Err(FileError::NoText { kind, name });
     };

@@ -4,5 +4,7 @@ pub(crate) mod config;
 pub mod devices;
 pub(crate) mod fence;
 pub(crate) mod files;
+pub(crate) mod pod;
 pub(crate) mod status_table;
 pub(crate) mod step;
+pub(crate) mod values;

@@ -12,8 +12,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use swarmr_spec::{NodeId, TaskId, Timestamp};
 use swarmr_state::command::TaskReport;
-use swarmr_state::objects::task::ContainerStatus;
+use swarmr_state::objects::task::{ContainerStatus, TaskDetail, TaskState};
 use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, timeout_at};
 
 use super::step::TaskRecord;
 
@@ -31,6 +32,8 @@ pub(crate) struct TaskStatusTable {
 struct Inner {
     records: BTreeMap<TaskId, TaskRecord>,
     unsent: BTreeSet<TaskId>,
+    /// Tasks with a change that is reported later, and when.
+    deferred: BTreeMap<TaskId, Instant>,
     /// Tasks whose container ran and was later observed not to be running.
     dead: BTreeSet<TaskId>,
 }
@@ -44,6 +47,7 @@ impl TaskStatusTable {
                 dead: ended.map(|(task, _)| *task).collect(),
                 records,
                 unsent: BTreeSet::new(),
+                deferred: BTreeMap::new(),
             }),
             unsent: Notify::new(),
             changed: watch::Sender::new(0),
@@ -60,30 +64,48 @@ impl TaskStatusTable {
 
     /// Records a task's status, and queues a report if a reported field changed.
     pub(crate) fn put(&self, task: TaskId, record: &TaskRecord) {
+        self.put_deferred(task, record, None);
+    }
+
+    /// Like [`Self::put`], but the report waits until `at`, unless another one is queued meanwhile.
+    /// Returns whether there is anything to report.
+    pub(crate) fn put_deferred(
+        &self,
+        task: TaskId,
+        record: &TaskRecord,
+        at: Option<Instant>,
+    ) -> bool {
         let mut inner = self.inner();
-        let record = &TaskRecord {
-            signalled_at: inner
-                .records
-                .get(&task)
-                .and_then(|known| known.signalled_at),
+        let before = inner.records.get(&task);
+        let mut record = TaskRecord {
+            signalled_at: before.and_then(|known| known.signalled_at),
             ..record.clone()
         };
-        let before = inner.records.insert(task, record.clone());
-        if before.as_ref() == Some(record) {
-            return;
+        if let Some(before) = before {
+            keep_sequence_rising(before, &mut record);
         }
+        if before == Some(&record) {
+            return false;
+        }
+        let is_news = !before.is_some_and(|before| same_status(before, &record));
         if record.has_ended() {
             inner.dead.insert(task);
         }
-        let is_reported = before.is_some_and(|before| same_status(&before, record));
-        if !is_reported {
-            inner.unsent.insert(task);
+        inner.records.insert(task, record);
+        match at.filter(|at| *at > Instant::now()) {
+            _ if !is_news => {}
+            Some(at) => drop(inner.deferred.insert(task, at)),
+            None => {
+                inner.deferred.remove(&task);
+                inner.unsent.insert(task);
+            }
         }
         drop(inner);
-        if !is_reported {
+        if is_news {
             self.unsent.notify_one();
         }
         self.count();
+        is_news
     }
 
     /// Records that the engine has sent a task's container a signal, or is about to.
@@ -119,6 +141,7 @@ impl TaskStatusTable {
     pub(crate) fn remove(&self, task: TaskId) {
         let mut inner = self.inner();
         inner.unsent.remove(&task);
+        inner.deferred.remove(&task);
         inner.dead.remove(&task);
         let known = inner.records.remove(&task).is_some();
         drop(inner);
@@ -127,15 +150,40 @@ impl TaskStatusTable {
         }
     }
 
-    /// Returns the containers that are believed to be running.
+    /// Returns the tasks that are running but not ready.
+    pub(crate) fn unready(&self) -> BTreeSet<TaskId> {
+        let inner = self.inner();
+        let unready = inner.records.iter().filter(|(_, record)| {
+            record.state == TaskState::Running && detail(record).is_some_and(|it| !it.ready)
+        });
+        unready.map(|(task, _)| *task).collect()
+    }
+
+    /// Returns the tasks that are believed to be running, each with the container that owns its
+    /// network namespace.
     pub(crate) fn running(&self) -> Vec<(TaskId, ContainerStatus)> {
         let inner = self.inner();
         let running = inner.records.iter().filter_map(|(task, record)| {
-            let container = record.container.as_ref().filter(|it| it.pid > 0)?;
-            let runs = !record.has_ended() && !inner.dead.contains(task);
-            runs.then(|| (*task, container.clone()))
+            let container = match &record.pod {
+                Some(pod) => pod.network_owner()?.status(),
+                None => record.container.clone()?,
+            };
+            let runs = container.pid > 0 && !record.has_ended() && !inner.dead.contains(task);
+            runs.then_some((*task, container))
         });
         running.collect()
+    }
+
+    /// Returns the running containers that have joined a task's sandbox, with their names.
+    pub(crate) fn joined(&self, task: TaskId) -> Option<Vec<(String, ContainerStatus)>> {
+        let inner = self.inner();
+        let pod = inner.records.get(&task)?.pod.as_ref();
+        let members = pod.filter(|pod| pod.shares_namespaces)?.members.iter();
+        let running = members.filter_map(|member| {
+            let current = member.current.as_ref().filter(|it| it.runs())?;
+            Some((member.name.clone(), current.status()))
+        });
+        Some(running.collect())
     }
 
     /// Subscribes to a counter that increments on every change.
@@ -161,13 +209,19 @@ impl TaskStatusTable {
             if !reports.is_empty() {
                 return reports;
             }
-            ready.await;
+            let due = self.inner().deferred.values().min().copied();
+            match due {
+                Some(due) => drop(timeout_at(due, ready).await),
+                None => ready.await,
+            }
         }
     }
 
     fn take_unsent(&self) -> Vec<TaskReport> {
         let mut inner = self.inner();
-        let unsent = std::mem::take(&mut inner.unsent);
+        let (mut unsent, now) = (std::mem::take(&mut inner.unsent), Instant::now());
+        let due = inner.deferred.extract_if(.., |_, at| *at <= now);
+        unsent.extend(due.map(|(task, _)| task));
         unsent
             .into_iter()
             .filter_map(|task| Some(self.report(task, inner.records.get(&task)?)))
@@ -196,6 +250,26 @@ impl TaskStatusTable {
     }
 }
 
+fn detail(record: &TaskRecord) -> Option<&TaskDetail> {
+    record.container.as_ref()?.detail.as_deref()
+}
+
+/// Gives every changed status a higher sequence number than the one before, because the managers
+/// ignore it otherwise.
+fn keep_sequence_rising(before: &TaskRecord, now: &mut TaskRecord) {
+    let (Some(last), Some(given)) = (detail(before), detail(now).map(|it| it.sequence)) else {
+        return;
+    };
+    let set = |record: &mut TaskRecord, sequence| {
+        if let Some(detail) = record.container.as_mut().and_then(|it| it.detail.as_mut()) {
+            detail.sequence = sequence;
+        }
+    };
+    set(now, last.sequence);
+    let changes = u64::from(!same_status(before, now));
+    set(now, given.max(last.sequence.saturating_add(changes)));
+}
+
 /// Returns whether the two records agree in state, message, error and container.
 fn same_status(before: &TaskRecord, now: &TaskRecord) -> bool {
     before.state == now.state
@@ -206,7 +280,7 @@ fn same_status(before: &TaskRecord, now: &TaskRecord) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use swarmr_state::objects::task::TaskState;
+    use std::time::Duration;
 
     use super::*;
 
@@ -215,6 +289,38 @@ mod tests {
             state,
             ..TaskRecord::new(Timestamp(1))
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn deferred_changes_count_at_once_and_are_reported_together() {
+        let statuses = TaskStatusTable::new(NodeId::from_bits(1), BTreeMap::new());
+        let task = TaskId::from_bits(1);
+        let with = |sequence, ready| TaskRecord {
+            container: Some(ContainerStatus {
+                detail: Some(Box::new(TaskDetail {
+                    sequence,
+                    ready,
+                    reason: String::new(),
+                    containers: Vec::new(),
+                })),
+                ..ContainerStatus::default()
+            }),
+            ..record(TaskState::Running)
+        };
+        statuses.put(task, &with(100, true));
+        statuses.next_reports().await;
+        let due = Instant::now() + Duration::from_secs(1);
+        // The clock has been set back.
+        for (ready, is_news) in [(false, true), (false, false), (true, true), (false, true)] {
+            assert_eq!(
+                statuses.put_deferred(task, &with(7, ready), Some(due)),
+                is_news
+            );
+            assert_eq!(statuses.unready().contains(&task), !ready);
+        }
+        let reports = statuses.next_reports().await;
+        assert_eq!((Instant::now(), reports.len()), (due, 1));
+        assert_eq!(reports[0].container, with(103, false).container);
     }
 
     #[tokio::test]

@@ -5,19 +5,23 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use serde_json::Value;
 use swarmr_agent::{Agent, AgentConfig, FakeNetworkDriver};
 use swarmr_runtime::Runtime;
 use swarmr_spec::container::Healthcheck;
 use swarmr_spec::extension::init::InitContainer;
+use swarmr_spec::file::{FileId, FileKind};
 use swarmr_spec::network::Subnet;
+use swarmr_spec::policy::RestartPolicy;
+use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::service::{EndpointSpec, PortConfig};
 use swarmr_spec::{
-    ClusterId, ContainerSpec, Mode, Nanos, NetworkId, NodeId, Role, ServiceId, ServiceSpec, TaskId,
-    TaskSpec,
+    ClusterId, ConfigId, ContainerSpec, Mode, Nanos, NetworkId, NodeId, Role, SecretId, ServiceId,
+    ServiceSpec, TaskId, TaskSpec,
 };
 use swarmr_state::assignment::{
     AssignedFile, AssignedLogin, AssignedNetwork, AssignedRouting, AssignedSpec, AssignedTask,
-    Assignment, DesiredPhase, NetworkEndpoint, NetworkService, Stamp,
+    Assignment, DesiredPhase, NamedFile, NetworkEndpoint, NetworkService, Stamp,
 };
 use swarmr_state::command::TaskReport;
 use swarmr_state::objects::certificate::AssignedTrust;
@@ -53,7 +57,9 @@ pub(crate) struct Fixture {
     pub(crate) tasks: Vec<AssignedTask>,
     pub(crate) networks: Vec<AssignedNetwork>,
     pub(crate) files: Vec<AssignedFile>,
+    pub(crate) named_files: Vec<NamedFile>,
     pub(crate) logins: Vec<AssignedLogin>,
+    pub(crate) level: ClusterVersion,
 }
 
 impl Fixture {
@@ -67,7 +73,9 @@ impl Fixture {
             tasks: Vec::new(),
             networks: Vec::new(),
             files: Vec::new(),
+            named_files: Vec::new(),
             logins: Vec::new(),
+            level: ClusterVersion::default(),
         }
     }
 
@@ -93,6 +101,37 @@ impl Fixture {
             ..ServiceSpec::default()
         };
         self.services.push((id, spec));
+        id
+    }
+
+    /// Adds a service with a main container, the `Swarmr` part of a spec, and a short restart
+    /// delay.
+    pub(crate) fn pod(&mut self, main: Value, extension: Value) -> ServiceId {
+        self.level = ClusterVersion::NEWEST;
+        let id = self.service_of(serde_json::from_value(main).unwrap());
+        let (_, spec) = self.services.last_mut().unwrap();
+        spec.swarmr = serde_json::from_value(extension).unwrap();
+        spec.task_template.restart_policy = Some(RestartPolicy {
+            delay: Some(Nanos(10_000_000)),
+            ..RestartPolicy::default()
+        });
+        id
+    }
+
+    /// Makes `data` the newest version of a secret or config that tasks refer to by name.
+    pub(crate) fn set_named(&mut self, kind: FileKind, name: &str, data: &str) -> FileId {
+        let id = match kind {
+            FileKind::Secret => FileId::from(SecretId::from_bits(rand::random())),
+            FileKind::Config => ConfigId::from_bits(rand::random()).into(),
+        };
+        self.files.push(AssignedFile {
+            id,
+            is_template: false,
+            data: Some(SecretPayload::new(data.to_owned())),
+        });
+        self.named_files.retain(|it| it.name != name);
+        let name = name.to_owned();
+        self.named_files.push(NamedFile { kind, name, id });
         id
     }
 
@@ -170,6 +209,7 @@ impl Fixture {
             containers: Vec::new(),
             peer_sources: Vec::new(),
             definition: None,
+            namespace: String::new(),
         });
         id
     }
@@ -267,9 +307,15 @@ impl Fixture {
                     spec_version: 1,
                     spec: Arc::new(spec.clone()),
                     host_ports: Vec::new(),
+                    namespace: String::new(),
                 })
                 .collect(),
             files: self.files.clone(),
+            named_files: self.named_files.clone(),
+            selectors: Vec::new(),
+            policies: Vec::new(),
+            has_policies: false,
+            node_addresses6: Vec::new(),
             logins: self.logins.clone(),
             tasks: self.tasks.clone(),
             networks: self.networks.clone(),
@@ -280,7 +326,7 @@ impl Fixture {
             hostname: "h1".to_owned(),
             members: ClusterMembers::default(),
             trust: AssignedTrust::default(),
-            level: ClusterVersion::default(),
+            level: self.level,
             host_access: false,
             volume_transfers: Vec::new(),
             node_addresses: Vec::new(),
@@ -335,6 +381,7 @@ fn add_endpoint(network: &mut AssignedNetwork, service: ServiceId, endpoint: Net
                 prefer_local: false,
                 wakes: false,
                 stack: None,
+                namespace: String::new(),
             });
         }
     }

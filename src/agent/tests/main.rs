@@ -11,3 +11,4 @@ mod files;
 mod fixture;
 mod on_fake;
 mod real;
+mod real_pods;

@@ -73,6 +73,7 @@ mod tests {
         };
         spec.swarmr.get_or_insert_default().autoscale = Some(autoscale);
         assignment.specs = vec![AssignedSpec {
+            namespace: String::new(),
             service: ServiceId::from_bits(1),
             spec_version: 1,
             spec: Arc::new(spec),

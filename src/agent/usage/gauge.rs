@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use swarmr_protocol::load::Usage;
+use swarmr_protocol::load::{ContainerUsage, Usage};
 use swarmr_runtime::counters::Counters;
+use swarmr_state::objects::container::ContainerId;
 use tokio::time::Instant;
 
 use super::history::History;
@@ -11,8 +12,18 @@ use super::history::History;
 /// Number of 5 s sampling windows after which a sample is stale.
 pub(super) const FRESH: u64 = 3;
 
+/// The counters of one task.
+pub(super) struct Sample {
+    /// Those of its only container, or of its sandbox.
+    pub(super) counters: Counters,
+    /// Those of the containers that have joined its sandbox, with their names.
+    pub(super) members: Option<Vec<(String, ContainerId, Counters)>>,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Gauge {
+    /// The counters of a task's containers at the last sample.
+    members: Vec<(String, ContainerId, Counters)>,
     last: Option<(Instant, Counters)>,
     usage: Usage,
     window: u64,
@@ -34,6 +45,50 @@ impl Gauge {
         self.history.note(window, &self.usage);
     }
 
+    /// Like [`Self::read`], for a task. Its containers share one network namespace, so the network
+    /// counters are the sandbox's, and all others are the sum of the containers'.
+    pub(super) fn read_task(
+        &mut self,
+        window: u64,
+        at: Instant,
+        sample: Sample,
+        mut beside: Usage,
+    ) {
+        let Some(members) = sample.members else {
+            return self.read(window, at, sample.counters, &beside);
+        };
+        let elapsed = self
+            .last
+            .map(|(then, _)| at.saturating_duration_since(then));
+        let mut containers = Vec::new();
+        for (name, id, counters) in &members {
+            let before = self.members.iter().find(|(_, known, _)| known == id);
+            let before = before.map(|(_, _, before)| *before).unwrap_or_default();
+            let usage = Usage {
+                received_bytes_per_s: None,
+                sent_bytes_per_s: None,
+                connections_per_s: None,
+                connections: None,
+                ..counters.usage(&before, elapsed.unwrap_or_default())
+            };
+            beside.add(&usage);
+            containers.push(ContainerUsage {
+                name: name.clone(),
+                cores: usage.cores,
+                memory_bytes: usage.memory_bytes,
+            });
+        }
+        let network = Counters {
+            received_bytes: sample.counters.received_bytes,
+            sent_bytes: sample.counters.sent_bytes,
+            accepted: sample.counters.accepted,
+            connections: sample.counters.connections,
+            ..Counters::default()
+        };
+        self.read(window, at, network, &beside);
+        (self.usage.containers, self.members) = (containers, members);
+    }
+
     /// Returns the current usage, unless the last sample is stale.
     pub(super) fn usage(&self, now: u64) -> Option<&Usage> {
         (now < self.window + FRESH).then_some(&self.usage)
@@ -52,6 +107,41 @@ impl Gauge {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_task_is_the_sum_of_its_containers_with_its_network_counted_once() {
+        let counters = |second: u64| Counters {
+            cpu_ns: Some(second * 250_000_000),
+            memory_bytes: Some(10),
+            sent_bytes: Some(second * 100),
+            ..Counters::default()
+        };
+        let (mut gauge, start) = (Gauge::default(), Instant::now());
+        // The sidecar restarts before the last sample, so it has no rate yet.
+        for (second, sidecar, cores) in [(0, "b", None), (1, "b", Some(0.5)), (2, "c", Some(0.25))]
+        {
+            let members = [("main", "a"), ("side", sidecar)];
+            let members = members.map(|(name, id)| (name.to_owned(), id.into(), counters(second)));
+            let sample = Sample {
+                counters: counters(second),
+                members: Some(members.into()),
+            };
+            gauge.read_task(
+                0,
+                start + Duration::from_secs(second),
+                sample,
+                Usage::default(),
+            );
+            assert_eq!(gauge.usage(0).unwrap().cores, cores);
+        }
+        let usage = gauge.usage(0).unwrap();
+        assert_eq!(
+            (usage.memory_bytes, usage.sent_bytes_per_s),
+            (Some(20), Some(100))
+        );
+        let shares = usage.containers.iter().map(|it| (&*it.name, it.cores));
+        assert!(shares.eq([("main", Some(0.25)), ("side", None)]));
+    }
 
     #[test]
     fn stale_readings_expire() {

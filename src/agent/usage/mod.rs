@@ -22,7 +22,6 @@ use swarmr_protocol::load::{
     DiskLoad, HistoryQuery, LoadHistory, NodeLoad, Subject, TaskLoad, Usage, WINDOW_S,
 };
 use swarmr_runtime::Runtime;
-use swarmr_runtime::counters::Counters;
 use swarmr_runtime::counters::kernel::Kernel;
 use swarmr_spec::{TaskId, Timestamp};
 use swarmr_state::assignment::Assignment;
@@ -32,7 +31,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use self::gauge::Gauge;
+use self::gauge::{Gauge, Sample};
 use self::history::{History, steps};
 use self::scraped::ScrapedMetrics;
 use self::traffic::TrafficGauge;
@@ -222,11 +221,24 @@ impl Meter {
     }
 
     async fn sample_batch(&self, window: u64, running: &[(TaskId, ContainerStatus)]) {
-        let containers = running.iter().map(|(_, container)| container.clone());
-        let containers: Vec<ContainerStatus> = containers.collect();
-        let counted = self.runtime.counters(&containers).await;
+        let joined = running.iter().map(|(task, _)| self.statuses.joined(*task));
+        let joined: Vec<_> = joined.collect();
+        let members = joined.iter().flatten().flatten().map(|(_, it)| it);
+        let containers = running.iter().map(|(_, it)| it).chain(members);
+        let containers: Vec<ContainerStatus> = containers.cloned().collect();
+        let mut counted = self.runtime.counters(&containers).await.into_iter();
+        let owners: Vec<_> = counted.by_ref().take(running.len()).collect();
+        let samples = owners.into_iter().zip(joined).map(|(counters, joined)| {
+            let members = joined.map(|joined| {
+                let both = joined.into_iter().zip(counted.by_ref());
+                let seen = both.filter_map(|((name, it), counters)| Some((name, it.id, counters?)));
+                seen.collect()
+            });
+            let counters = counters?;
+            Some(Sample { counters, members })
+        });
         let tasks = running.iter().map(|(task, _)| *task);
-        self.take(window, Instant::now(), tasks.zip(counted));
+        self.take(window, Instant::now(), tasks.zip(samples));
     }
 
     /// Records the counters of tasks. A task without counters keeps its last sample until that is
@@ -235,7 +247,7 @@ impl Meter {
         &self,
         window: u64,
         at: Instant,
-        counted: impl Iterator<Item = (TaskId, Option<Counters>)>,
+        counted: impl Iterator<Item = (TaskId, Option<Sample>)>,
     ) {
         let mut readings = self.readings();
         let Readings {
@@ -244,8 +256,8 @@ impl Meter {
             callers,
             ..
         } = &mut *readings;
-        for (task, counters) in counted {
-            let Some(counters) = counters else { continue };
+        for (task, sample) in counted {
+            let Some(sample) = sample else { continue };
             let metrics = told.get(&task).map(|told| told.metrics.clone());
             let beside = Usage {
                 callers: callers.get(&task).copied(),
@@ -253,7 +265,7 @@ impl Meter {
                 ..Usage::default()
             };
             let gauge = tasks.entry(task).or_default();
-            gauge.read(window, at, counters, &beside);
+            gauge.read_task(window, at, sample, beside);
         }
     }
 
@@ -346,6 +358,7 @@ fn disk(folder: &Path) -> Option<DiskLoad> {
 #[cfg(test)]
 mod tests {
     use swarmr_io::clock::SystemClock;
+    use swarmr_runtime::counters::Counters;
     use swarmr_runtime::fake::FakeRuntime;
     use swarmr_spec::{Nanos, NodeId, ServiceId};
 
@@ -378,7 +391,13 @@ mod tests {
                 memory_bytes: Some(memory_bytes),
                 ..Counters::default()
             };
-            (TaskId::of(service, bits), Some(counters))
+            (
+                TaskId::of(service, bits),
+                Some(Sample {
+                    counters,
+                    members: None,
+                }),
+            )
         });
         let unseen = (TaskId::of(DB, 2), None);
         let counted = counted.into_iter().chain([unseen]);

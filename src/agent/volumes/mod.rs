@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use swarmr_net::quic::Pool;
 use swarmr_protocol::volume::VolumeUser;
-use swarmr_runtime::{EngineVolume, Runtime};
+use swarmr_runtime::{EngineVolume, Phase, Runtime};
 use swarmr_spec::NodeId;
 use swarmr_state::objects::volume::{AssignedTransfer, TransferReport};
 use tokio::sync::{Semaphore, watch};
@@ -156,10 +156,29 @@ impl Volumes {
         }
     }
 
-    /// The running containers that mount a volume.
+    /// The running containers that mount a volume, and the other containers of their tasks. Those
+    /// can reach it through a subpath, which the engine does not count as a mount of the volume.
     async fn running_users(&self, name: &str) -> Result<Vec<VolumeUser>, String> {
         let mut users = self.users(name).await.map_err(|error| error.to_string())?;
         users.retain(|user| user.running);
+        let tasks: BTreeSet<_> = users.iter().filter_map(|user| user.task).collect();
+        for task in tasks {
+            let pod = self.statuses.record_of(task).and_then(|record| record.pod);
+            for id in pod.iter().flat_map(|pod| pod.instances()).map(|it| &it.id) {
+                if users.iter().any(|user| user.id == *id) {
+                    continue;
+                }
+                let found = self.runtime.inspect(id).await;
+                let found = found.map_err(|error| error.to_string())?;
+                let running = found.filter(|it| matches!(it.phase, Phase::Running(_)));
+                users.extend(running.map(|view| VolumeUser {
+                    id: view.id,
+                    name: view.name,
+                    task: Some(task),
+                    running: true,
+                }));
+            }
+        }
         Ok(users)
     }
 

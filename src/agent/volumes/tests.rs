@@ -7,13 +7,16 @@ use std::time::SystemTime;
 use swarmr_net::identity::{Ca, NodeIdentity, NodeKey, Role};
 use swarmr_net::quic::{Access, Credentials, Endpoint, PoolOptions, Router};
 use swarmr_protocol::VOLUME;
+use swarmr_runtime::LABEL_TASK;
 use swarmr_runtime::container::{DesiredContainer, Networking};
 use swarmr_runtime::fake::FakeRuntime;
-use swarmr_spec::{ClusterId, ContainerSpec, parse};
+use swarmr_spec::{ClusterId, ContainerSpec, TaskId, Timestamp, parse};
 use swarmr_state::objects::volume::{Pass, TransferStatus};
 use tokio::time::timeout;
 
 use super::*;
+use crate::task::pod::record::{Instance, MemberRecord, PodRecord};
+use crate::task::step::TaskRecord;
 
 struct Node {
     volumes: Arc<Volumes>,
@@ -75,25 +78,7 @@ impl Node {
 
     /// Starts a standalone container that mounts the volume.
     async fn run_container(&self) -> String {
-        let want = DesiredContainer {
-            name: "intruder".to_owned(),
-            labels: BTreeMap::new(),
-            spec: ContainerSpec {
-                mounts: vec![parse::mount("src=data,dst=/data").unwrap()],
-                ..ContainerSpec::default()
-            },
-            limits: Default::default(),
-            reservations: Default::default(),
-            swap: Default::default(),
-            host_config: Default::default(),
-            log_driver: None,
-            networking: Networking::None,
-            name_servers: Vec::new(),
-            host_ports: Vec::new(),
-            devices: Vec::new(),
-            device_requests: Vec::new(),
-            local_networks: Vec::new(),
-        };
+        let want = container("intruder");
         let id = self.engine.create(&want).await.unwrap();
         self.engine.start(&id).await.unwrap();
         id
@@ -113,6 +98,29 @@ impl Node {
         };
         let found = timeout(Duration::from_secs(60), waiting).await;
         found.unwrap_or_else(|_| panic!("no {expected} among {seen:?}"))
+    }
+}
+
+/// Returns a container that mounts the volume.
+fn container(name: &str) -> DesiredContainer {
+    DesiredContainer {
+        name: name.to_owned(),
+        labels: BTreeMap::new(),
+        spec: ContainerSpec {
+            mounts: vec![parse::mount("src=data,dst=/data").unwrap()],
+            ..ContainerSpec::default()
+        },
+        limits: Default::default(),
+        reservations: Default::default(),
+        swap: Default::default(),
+        host_config: Default::default(),
+        log_driver: None,
+        networking: Networking::None,
+        name_servers: Vec::new(),
+        host_ports: Vec::new(),
+        devices: Vec::new(),
+        device_requests: Vec::new(),
+        local_networks: Vec::new(),
     }
 }
 
@@ -271,4 +279,35 @@ async fn volumes_that_bind_a_host_path_are_reported_even_if_anonymous() {
             .map(|it| (&*it.name, it.host_path.as_deref())),
     );
     assert_eq!(reported, [(&*anonymous, Some("/etc")), ("data", None)]);
+}
+
+#[tokio::test]
+async fn all_containers_of_a_task_use_the_volumes_that_its_sandbox_holds() {
+    let [node] = nodes();
+    let task = TaskId::from_bits(1);
+    let (mut sandbox, mut main) = (container("sandbox"), container("main"));
+    sandbox
+        .labels
+        .insert(LABEL_TASK.to_owned(), task.to_string());
+    main.spec.mounts.clear();
+    let mut instances = Vec::new();
+    for want in [sandbox, main] {
+        let id = node.engine.create(&want).await.unwrap();
+        node.engine.start(&id).await.unwrap();
+        instances.push(Instance::created(id));
+    }
+    let main = MemberRecord {
+        current: instances.pop(),
+        ..MemberRecord::default()
+    };
+    let mut record = TaskRecord::new(Timestamp(0));
+    record.pod = Some(Box::new(PodRecord {
+        sandbox: instances.pop(),
+        members: vec![main],
+        ..PodRecord::default()
+    }));
+    node.volumes.statuses.put(task, &record);
+    let users = node.volumes.running_users("data").await.unwrap();
+    let users = users.iter().map(|user| (&*user.name, user.task));
+    assert!(users.eq([("sandbox", Some(task)), ("main", Some(task))]));
 }

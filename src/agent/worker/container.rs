@@ -1,19 +1,17 @@
 //! Builds a task's container configuration, with templates expanded and labels set. It is
 //! independent of the engine: `swarmr_runtime_docker` converts it to Docker's API.
 
-use swarmr_runtime::container::{
-    ContainerNetwork, DesiredContainer, HostPort, LocalEndpoint, Networking, Swap,
-};
+use swarmr_runtime::container::{DesiredContainer, Networking, Swap};
 use swarmr_runtime::{LABEL_CLUSTER, LABEL_TASK};
 use swarmr_spec::ContainerSpec;
 use swarmr_spec::container::Mount;
+use swarmr_spec::extension::HostConfig;
 use swarmr_spec::generic::environment;
-use swarmr_spec::network::DEFAULT_BRIDGE;
-use swarmr_spec::service::{Labels, Resources};
+use swarmr_spec::service::{Labels, ResourceRequirements, Resources};
 use swarmr_spec::template::{TemplateError, TemplateFields, expand};
 use swarmr_state::objects::node::NodeDescription;
 
-use crate::network::resolver::split_name_servers;
+use super::attachments::{host_ports, local_endpoints, name_servers, networking};
 use crate::task::config::TaskConfig;
 use crate::task::devices;
 
@@ -33,15 +31,42 @@ pub(crate) fn desired_container(
     stage: u32,
 ) -> Result<DesiredContainer, ContainerError> {
     let template = &config.spec.task_template;
-    let name = config.container_name(stage);
-    let mut spec = expanded(&config.container_at(stage), &fields(config, machine))?;
-    spec.env.extend(environment(&config.resources));
-    let (devices, device_requests) = devices::given(config);
+    let mut spec = config.container_at(stage);
+    let host_config = config.spec.extension().host_config.unwrap_or_default();
+    // The engine refuses a host name in the host's UTS namespace, so do not add a default one.
+    if host_config.uts_mode != "host" {
+        spec.hostname = config.spec.hostname_template().into_owned();
+    }
+    let own = (template.resources.clone().unwrap_or_default(), host_config);
+    let mut want = unconnected(config, machine, &spec, config.container_name(stage), own)?;
+    want.spec.env.extend(environment(&config.resources));
+    (want.devices, want.device_requests) = devices::given(config);
+    want.networking = networking(config);
+    want.local_networks = local_endpoints(config);
+    want.name_servers = name_servers(config, &want.spec);
+    // Init containers receive no traffic.
+    if config.init_at(stage).is_none() {
+        want.host_ports = host_ports(config);
+    }
+    Ok(want)
+}
+
+/// Returns the configuration of any container of a task, without the task's networks and devices.
+pub(super) fn unconnected(
+    config: &TaskConfig,
+    machine: &NodeDescription,
+    spec: &ContainerSpec,
+    name: String,
+    (resources, host_config): (ResourceRequirements, HostConfig),
+) -> Result<DesiredContainer, ContainerError> {
+    let template = &config.spec.task_template;
+    let mut spec = expanded(spec, &fields(config, machine))?;
     refuse_unsupported(template.runtime.as_deref())?;
-    let resources = template.resources.clone().unwrap_or_default();
     let limits = resources.limits.unwrap_or_default();
     spec.mounts.iter_mut().for_each(drop_misplaced_options);
-    let host_config = config.spec.extension().host_config;
+    if !config.namespace.is_empty() {
+        drop_raw_sockets(&mut spec);
+    }
     Ok(DesiredContainer {
         labels: labels(config, &spec, &name),
         name,
@@ -51,20 +76,26 @@ pub(crate) fn desired_container(
         },
         reservations: soft_limits(resources.reservations.unwrap_or_default(), &limits),
         limits,
-        host_config: host_config.unwrap_or_default(),
+        host_config,
         log_driver: template.log_driver.clone(),
-        networking: networking(config),
-        local_networks: local_endpoints(config),
-        name_servers: name_servers(config, &spec),
-        // Init containers receive no traffic.
-        host_ports: match config.init_at(stage) {
-            Some(_) => Vec::new(),
-            None => host_ports(config),
-        },
-        devices,
-        device_requests,
+        networking: Networking::None,
+        local_networks: Vec::new(),
+        name_servers: Vec::new(),
+        host_ports: Vec::new(),
+        devices: Vec::new(),
+        device_requests: Vec::new(),
         spec,
     })
+}
+
+/// Drops `NET_RAW`, with which a container could forge its source address, unless the spec already
+/// decides about it.
+fn drop_raw_sockets(spec: &mut ContainerSpec) {
+    let mut named = spec.capability_add.iter().chain(&spec.capability_drop);
+    let names = ["ALL", "NET_RAW", "CAP_NET_RAW"];
+    if !named.any(|it| names.iter().any(|name| it.eq_ignore_ascii_case(name))) {
+        spec.capability_drop.push("CAP_NET_RAW".to_owned());
+    }
 }
 
 /// Removes options that do not apply to this mount. Docker Swarm runs a container despite them, but
@@ -95,14 +126,6 @@ fn soft_limits(mut reservations: Resources, limits: &Resources) -> Resources {
         reservations.memory_bytes = 0;
     }
     reservations
-}
-
-fn host_ports(config: &TaskConfig) -> Vec<HostPort> {
-    let ports = config.host_ports.iter().map(|port| HostPort {
-        port: port.clone(),
-        host_ips: config.spec.host_ips(port).to_vec(),
-    });
-    ports.collect()
 }
 
 fn refuse_unsupported(runtime: Option<&str>) -> Result<(), ContainerError> {
@@ -163,7 +186,7 @@ fn expanded(spec: &ContainerSpec, fields: &TemplateFields) -> Result<ContainerSp
     Ok(spec)
 }
 
-fn labels(config: &TaskConfig, spec: &ContainerSpec, name: &str) -> Labels {
+pub(super) fn labels(config: &TaskConfig, spec: &ContainerSpec, name: &str) -> Labels {
     let mut labels = spec.labels.clone();
     // Users must not forge swarmr's labels, which identify the containers that the agent manages.
     labels.retain(|name, _| {
@@ -182,65 +205,6 @@ fn labels(config: &TaskConfig, spec: &ContainerSpec, name: &str) -> Labels {
         .map(|(name, value)| (name.to_owned(), value)),
     );
     labels
-}
-
-fn networking(config: &TaskConfig) -> Networking {
-    if !config.networks.is_empty() {
-        return Networking::Overlays(
-            config
-                .networks
-                .iter()
-                .map(|network| ContainerNetwork {
-                    engine_name: network.engine_name.clone(),
-                    address: network.address,
-                    address6: network.address6,
-                    internal: network.internal,
-                })
-                .collect(),
-        );
-    }
-    match config.spec.networks().first().map(|n| n.target.as_str()) {
-        Some("host") => Networking::Host,
-        Some("none") => Networking::None,
-        _ => Networking::EngineDefault,
-    }
-}
-
-fn local_endpoints(config: &TaskConfig) -> Vec<LocalEndpoint> {
-    let has_other = config.network_ids().next().is_some();
-    let endpoints = config.spec.networks().iter().filter_map(|named| {
-        let mut networks = config.local_networks.iter();
-        let (engine_name, aliases) = match networks.find(|it| it.id.to_string() == named.target) {
-            Some(network) => (network.engine_name(), named.aliases.clone()),
-            // The engine refuses aliases on its default bridge.
-            None if named.target == DEFAULT_BRIDGE && has_other => {
-                (named.target.clone(), Vec::new())
-            }
-            None => return None,
-        };
-        Some(LocalEndpoint {
-            engine_name,
-            aliases,
-            driver_opts: named.driver_opts.clone(),
-        })
-    });
-    endpoints.collect()
-}
-
-/// Returns the container's name servers: the node's resolver if the task is on an overlay, followed
-/// by the user's servers.
-fn name_servers(config: &TaskConfig, spec: &ContainerSpec) -> Vec<String> {
-    let requested = spec.dns_config.as_ref();
-    let requested = requested.map_or(&[][..], |dns| &dns.nameservers);
-    match config.networks.first() {
-        Some(network) => {
-            let rest = split_name_servers(requested).1.iter().cloned();
-            std::iter::once(network.gateway.to_string())
-                .chain(rest)
-                .collect()
-        }
-        None => requested.to_vec(),
-    }
 }
 
 #[cfg(test)]
@@ -277,6 +241,8 @@ mod tests {
             resources: Vec::new(),
             devices: Vec::new(),
             files: Vec::new(),
+            named_files: Vec::new(),
+            namespace: String::new(),
             logins: Vec::new(),
             since: Stamp::default(),
             level: swarmr_state::ClusterVersion::NEWEST,
@@ -362,6 +328,31 @@ mod tests {
             ..config(ContainerSpec::default())
         };
         assert_eq!(serde_json::json!(made(&config).device_requests), requests);
+    }
+
+    #[test]
+    fn raw_sockets_are_dropped_outside_the_default_namespace_unless_added() {
+        for (namespace, added, dropped) in [
+            ("", "", false),
+            ("team", "CAP_CHOWN", true),
+            ("team", "net_raw", false),
+        ] {
+            let mut config = config(ContainerSpec {
+                capability_add: vec![added.to_owned()],
+                ..ContainerSpec::default()
+            });
+            config.namespace = namespace.to_owned();
+            let drops = made(&config).spec.capability_drop == ["CAP_NET_RAW"];
+            assert_eq!(drops, dropped, "{namespace} {added}");
+        }
+    }
+
+    #[test]
+    fn a_task_of_an_ordered_service_is_named_after_its_slot() {
+        let mut config = config(ContainerSpec::default());
+        let spec = serde_json::json!({"Name": "team_db", "Swarmr": {"Ordered": {}}});
+        config.spec = Arc::new(serde_json::from_value(spec).unwrap());
+        assert_eq!(made(&config).spec.hostname, "team-db-5");
     }
 
     #[test]

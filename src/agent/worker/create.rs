@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use swarmr_runtime::confinement::Confinement;
 use swarmr_runtime::container::DesiredContainer;
-use swarmr_runtime::{Phase, RuntimeError};
+use swarmr_runtime::{ContainerView, Phase, RuntimeError};
 use swarmr_state::objects::node::NodeDescription;
 use swarmr_state::objects::task::ContainerStatus;
 
@@ -15,6 +15,16 @@ use super::sockets::SocketError;
 use crate::task::config::TaskConfig;
 use crate::task::files::{FileError, container_files};
 use crate::task::step::ObservedState;
+
+/// The result of a request to create a container.
+pub(super) enum Creation {
+    Created(String),
+    /// An earlier request has created it.
+    Existing(ContainerView),
+    NoImage(RuntimeError),
+    /// The task has been failed, or the delay before the next attempt has passed.
+    Failed,
+}
 
 impl Worker {
     pub(super) async fn create(&mut self, config: &Arc<TaskConfig>) {
@@ -39,23 +49,11 @@ impl Worker {
             }
             Err(error) => return self.fail(error.to_string()),
         }
-        if let Some(sockets) = self.shared.sockets.clone() {
-            match sockets.redirect(self.task, &config.task_name(), &mut want.spec.mounts) {
-                Ok(()) => {}
-                Err(error @ SocketError::NoEngine { .. }) => {
-                    let error = RuntimeError::Unavailable(error.to_string());
-                    return self.retry_later(&error).await;
-                }
-                Err(error) => return self.fail(error.to_string()),
-            }
-        }
         if let Image::Obtained(Some(name)) = &self.image {
             want.spec.image.clone_from(name);
         }
-        let runtime = self.shared.runtime.clone();
-        let result = self.shared.limit.run(runtime.create(&want)).await;
-        match result {
-            Ok(id) => {
+        match self.submit(config, want).await {
+            Creation::Created(id) => {
                 self.record.container = Some(ContainerStatus {
                     id: id.as_str().into(),
                     ..ContainerStatus::default()
@@ -64,11 +62,40 @@ impl Worker {
                 self.observed = ObservedState::Present(Phase::Created);
                 self.sweep_completed_inits().await;
             }
-            Err(RuntimeError::NoSuchImage(_)) if self.image == Image::Unknown => {
-                self.image = Image::Missing;
+            Creation::Existing(view) => self.see(Some(view)),
+            Creation::NoImage(_) if self.image == Image::Unknown => self.image = Image::Missing,
+            Creation::NoImage(error) => self.fail(error.to_string()),
+            Creation::Failed => {}
+        }
+    }
+
+    /// Gives a container its API socket, if it mounts one, and has the engine create it.
+    pub(super) async fn submit(
+        &mut self,
+        config: &TaskConfig,
+        mut want: DesiredContainer,
+    ) -> Creation {
+        if let Some(sockets) = self.shared.sockets.clone()
+            && let Err(error) =
+                sockets.redirect(self.task, &config.task_name(), &mut want.spec.mounts)
+        {
+            let error = match error {
+                SocketError::NoEngine { .. } => RuntimeError::Unavailable(error.to_string()),
+                SocketError::Listen { .. } => RuntimeError::Refused(error.to_string()),
+            };
+            self.create_failed(error).await;
+            return Creation::Failed;
+        }
+        let runtime = self.shared.runtime.clone();
+        let result = self.shared.limit.run(runtime.create(&want)).await;
+        match result {
+            Ok(id) => Creation::Created(id),
+            Err(error @ RuntimeError::NoSuchImage(_)) => Creation::NoImage(error),
+            Err(RuntimeError::NameInUse(message)) => self.name_in_use(&want.name, message).await,
+            Err(error) => {
+                self.create_failed(error).await;
+                Creation::Failed
             }
-            Err(RuntimeError::NameInUse(message)) => self.adopt(&want.name, message).await,
-            Err(error) => self.create_failed(error).await,
         }
     }
 
@@ -88,17 +115,18 @@ impl Worker {
 
     /// Handles a name conflict: adopts the existing container if it is this task's, and fails
     /// otherwise.
-    async fn adopt(&mut self, name: &str, message: String) {
+    async fn name_in_use(&mut self, name: &str, message: String) -> Creation {
         match self.shared.runtime.inspect(name).await {
-            Ok(Some(view)) if self.is_ours(&view) => self.see(Some(view)),
+            Ok(Some(view)) if self.is_ours(&view) => return Creation::Existing(view),
             Ok(Some(_)) => self.fail(message),
             // The container is being removed.
             Ok(None) => self.retry_later(&RuntimeError::NameInUse(message)).await,
             Err(error) => self.retry_later(&error).await,
         }
+        Creation::Failed
     }
 
-    async fn create_failed(&mut self, error: RuntimeError) {
+    pub(super) async fn create_failed(&mut self, error: RuntimeError) {
         match error {
             RuntimeError::Unavailable(_) => self.retry_later(&error).await,
             RuntimeError::NoSuchNetwork(_) | RuntimeError::Deadline { .. } if self.may_retry() => {

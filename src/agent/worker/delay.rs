@@ -43,7 +43,7 @@ async fn image_arrives(images: Option<&Images>, config: &TaskConfig) {
         return pending().await;
     };
     let inits = config.inits().iter().map(|init| init.image.as_str());
-    let own = config.spec.task_template.container_spec.image.as_str();
-    let references: Vec<&str> = inits.chain([own]).collect();
+    let others = config.spec.containers().map(|it| it.spec.image.as_str());
+    let references: Vec<&str> = inits.chain(others).collect();
     images.arrival(&references).await;
 }

@@ -1,6 +1,6 @@
 //! Distinguishes a container that completed from one that exited with 0 because the engine stopped it.
 
-use swarmr_runtime::{ExitRecord, Phase};
+use swarmr_runtime::{ExitRecord, Phase, RuntimeError};
 use swarmr_spec::{Nanos, Timestamp};
 use swarmr_state::assignment::DesiredPhase;
 
@@ -41,12 +41,26 @@ impl Worker {
         let Some(container) = self.container.clone().filter(|_| is_undecided) else {
             return;
         };
-        let exit = match self.shared.runtime.exit_record(&container).await {
+        match self.was_interrupted(config, &container).await {
+            Ok(true) => self.give_up(INTERRUPTED),
+            Ok(false) => {}
+            Err(error) => self.retry_later(&error).await,
+        }
+    }
+
+    /// Returns whether the engine's shutdown stopped a container that has exited with 0. Fails only
+    /// with a transient error.
+    pub(super) async fn was_interrupted(
+        &self,
+        config: &TaskConfig,
+        container: &str,
+    ) -> Result<bool, RuntimeError> {
+        let exit = match self.shared.runtime.exit_record(container).await {
             Ok(record) => record,
-            Err(error) if error.is_passing() => return self.retry_later(&error).await,
+            Err(error) if error.is_passing() => return Err(error),
             Err(error) => {
                 tracing::warn!(task = %self.task, %error, "cannot read why the container exited");
-                return;
+                return Ok(false);
             }
         };
         let context = Context {
@@ -55,9 +69,7 @@ impl Worker {
             grace_period: config.spec.task_template.container_spec.stop_grace_period(),
             is_job: config.spec.mode.is_job(),
         };
-        if was_interrupted(exit, context) {
-            self.give_up(INTERRUPTED);
-        }
+        Ok(was_interrupted(exit, context))
     }
 }
 

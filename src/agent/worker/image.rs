@@ -1,7 +1,5 @@
 //! Obtains a task's image from this node's engine, from other nodes or from a registry.
 
-use std::sync::Arc;
-
 use swarmr_runtime::{PullPolicy, RuntimeError};
 use swarmr_spec::image::familiar;
 use swarmr_state::assignment::{AssignedLogin, DesiredPhase};
@@ -45,8 +43,7 @@ impl Worker {
         }
     }
 
-    pub(super) async fn pull(&mut self, config: &Arc<TaskConfig>) {
-        let reference = config.container_at(self.record.stage).image;
+    pub(super) async fn pull(&mut self, config: &TaskConfig, reference: String) {
         // Check for a usable local image first. That needs no registry credentials, so the task
         // need not wait for a manager to send them.
         if let Some(images) = self.shared.images.clone()
@@ -99,7 +96,7 @@ impl Worker {
                     self.explain(reason);
                 }
                 // A pull can be slow, so abandon it if the task should no longer run.
-                () = unwanted(&mut self.wanted) => return,
+                () = unwanted(&mut self.wanted, self.record.was_started()) => return,
             }
         };
         self.finish_pull(&wanted.reference, result).await;
@@ -133,10 +130,11 @@ fn pull_error(reference: &str, cause: &RuntimeError) -> String {
     }
 }
 
-/// Returns once the task should no longer run.
-async fn unwanted(wanted: &mut watch::Receiver<DesiredTask>) {
-    let runs = |want: Option<DesiredPhase>| {
-        matches!(want, Some(DesiredPhase::Ready | DesiredPhase::Running))
+/// Returns once the task should no longer run. One that has started still runs while it is drained.
+pub(super) async fn unwanted(wanted: &mut watch::Receiver<DesiredTask>, was_started: bool) {
+    let runs = |want: Option<DesiredPhase>| match want {
+        Some(DesiredPhase::Draining) => was_started,
+        _ => matches!(want, Some(DesiredPhase::Ready | DesiredPhase::Running)),
     };
     // An error means that the agent is stopping, which also ends this worker.
     let _ = wanted.wait_for(|wanted| !runs(wanted.want())).await;

@@ -1,4 +1,4 @@
-//! Limits the number of concurrent requests to create or start containers.
+//! Limits the number of concurrent calls of one kind: creating and starting containers, or probes.
 //!
 //! If more than a few run at once, they slow each other down. A very slow call releases its permit,
 //! so that hung containers never block the others.

@@ -17,11 +17,16 @@ use rustix::fs::{XattrFlags, fsetxattr};
 use swarmr_runtime::confinement::{Confinement, SELINUX_LABEL};
 use swarmr_spec::TaskId;
 use swarmr_spec::container::Mount;
+use swarmr_spec::file::FileId;
+use swarmr_spec::secret::SecretPayload;
+use swarmr_state::assignment::AssignedFile;
 
 use crate::task::files::ContainerFile;
 
 /// From the kernel's `magic.h`.
 const RAMFS_MAGIC: FsType = FsType(0x8584_58f6);
+/// The subfolder with the unexpanded content of a task's secrets and configs.
+const PAYLOADS: &str = "payloads";
 
 /// The files of this node's tasks.
 #[derive(Debug)]
@@ -47,26 +52,106 @@ impl Memory {
         files: &[ContainerFile],
         confinement: Confinement,
     ) -> io::Result<Vec<Mount>> {
-        let Some(root) = self.root.as_ref().filter(|_| !files.is_empty()) else {
+        self.put_in(task, "", files, confinement)
+    }
+
+    /// Like [`Self::put`], for the container at `position` in a pod.
+    pub(crate) fn put_member(
+        &self,
+        task: TaskId,
+        position: usize,
+        files: &[ContainerFile],
+        confinement: Confinement,
+    ) -> io::Result<Vec<Mount>> {
+        self.put_in(task, &format!("container-{position}"), files, confinement)
+    }
+
+    fn put_in(
+        &self,
+        task: TaskId,
+        subfolder: &str,
+        files: &[ContainerFile],
+        confinement: Confinement,
+    ) -> io::Result<Vec<Mount>> {
+        if files.is_empty() {
             return Ok(Vec::new());
+        }
+        let mounts = self.change(task, confinement, |folder| {
+            let folder = folder.join(subfolder);
+            remove(&folder)?;
+            DirBuilder::new().mode(0o700).create(&folder)?;
+            let mounts = files.iter().enumerate().map(|(place, file)| {
+                let source = folder.join(place.to_string());
+                write(&source, file, confinement)?;
+                Ok(bind_mount(&source, &file.path, true))
+            });
+            mounts.collect()
+        });
+        mounts.map(Option::unwrap_or_default)
+    }
+
+    /// Keeps the payloads of exactly these files, for [`Self::payload`].
+    pub(crate) fn keep_payloads(
+        &self,
+        task: TaskId,
+        files: &[AssignedFile],
+        confinement: Confinement,
+    ) -> io::Result<()> {
+        let kept = self.change(task, confinement, |folder| {
+            let folder = folder.join(PAYLOADS);
+            DirBuilder::new()
+                .recursive(true)
+                .mode(0o700)
+                .create(&folder)?;
+            let path = |file: &AssignedFile| folder.join(file.id.to_string());
+            for entry in fs::read_dir(&folder)? {
+                let found = entry?.path();
+                if !files.iter().any(|file| path(file) == found) {
+                    remove(&found)?;
+                }
+            }
+            // The payload of an ID never changes.
+            for file in files.iter().filter(|file| !path(file).exists()) {
+                if let Some(data) = &file.data {
+                    fs::write(folder.join("new"), data.expose())?;
+                    fs::rename(folder.join("new"), path(file))?;
+                }
+            }
+            Ok(())
+        });
+        kept.map(drop)
+    }
+
+    pub(crate) fn payload(&self, task: TaskId, file: FileId) -> Option<SecretPayload> {
+        let path = self.find(task, PAYLOADS)?.join(file.to_string());
+        fs::read(path).ok().map(SecretPayload::new)
+    }
+
+    /// Returns the path of an entry in a task's folder, if it exists.
+    pub(crate) fn find(&self, task: TaskId, name: &str) -> Option<PathBuf> {
+        let path = self.root.as_ref()?.join(task.to_string()).join(name);
+        path.exists().then_some(path)
+    }
+
+    /// Calls `change` with a task's folder, which is created if needed. Returns `None` with the fake
+    /// engine.
+    pub(crate) fn change<T>(
+        &self,
+        task: TaskId,
+        confinement: Confinement,
+        change: impl FnOnce(&Path) -> io::Result<T>,
+    ) -> io::Result<Option<T>> {
+        let Some(root) = &self.root else {
+            return Ok(None);
         };
         let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
         ensure(root, confinement)?;
         let folder = root.join(task.to_string());
-        remove(&folder)?;
-        DirBuilder::new().mode(0o700).create(&folder)?;
-        let mounts = files.iter().enumerate().map(|(place, file)| {
-            let source = folder.join(place.to_string());
-            write(&source, file, confinement)?;
-            Ok(Mount {
-                kind: Some("bind".to_owned()),
-                source: source.to_string_lossy().into_owned(),
-                target: file.path.clone(),
-                read_only: true,
-                ..Mount::default()
-            })
-        });
-        mounts.collect()
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&folder)?;
+        change(&folder).map(Some)
     }
 
     /// Removes a task's files. A process that still runs keeps the files that it has open.
@@ -88,11 +173,25 @@ impl Memory {
 
     /// Returns the tasks that have files here.
     pub(crate) fn tasks(&self) -> Vec<TaskId> {
-        let entries = self.root.as_ref().and_then(|root| fs::read_dir(root).ok());
-        let names = entries.into_iter().flatten().flatten();
-        names
-            .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
-            .collect()
+        self.root.as_deref().map(tasks_in).unwrap_or_default()
+    }
+}
+
+/// Returns the tasks after which the entries of a directory are named.
+pub(super) fn tasks_in(directory: &Path) -> Vec<TaskId> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    entries
+        .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
+        .collect()
+}
+
+pub(super) fn bind_mount(source: &Path, target: &str, read_only: bool) -> Mount {
+    Mount {
+        kind: Some("bind".to_owned()),
+        source: source.to_string_lossy().into_owned(),
+        target: target.to_owned(),
+        read_only,
+        ..Mount::default()
     }
 }
 
@@ -136,29 +235,43 @@ fn take_away(root: &Path) -> io::Result<()> {
     }
 }
 
-fn remove(folder: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(folder) {
+/// Removes a directory, a file or a link, if it exists.
+pub(super) fn remove(path: &Path) -> io::Result<()> {
+    match fs::remove_dir_all(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotADirectory => fs::remove_file(path),
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     }
 }
 
-fn write(path: &Path, file: &ContainerFile, confinement: Confinement) -> io::Result<()> {
+pub(super) fn write(path: &Path, file: &ContainerFile, confinement: Confinement) -> io::Result<()> {
     let mut written = File::options()
         .write(true)
         .create_new(true)
         .mode(0o600)
         .open(path)?;
     written.write_all(file.data.expose())?;
-    let owner = confinement.owner(file.uid, file.gid);
+    set_owner(&written, file.uid, file.gid, confinement)?;
+    // Set the mode after the owner, because `chown` clears the setuid and setgid bits.
+    written.set_permissions(Permissions::from_mode(file.mode))
+}
+
+/// Gives a file to a user and a group of a container, and lets containers access it under SELinux.
+pub(super) fn set_owner(
+    file: &File,
+    uid: u32,
+    gid: u32,
+    confinement: Confinement,
+) -> io::Result<()> {
+    let owner = confinement.owner(uid, gid);
     let (uid, gid) = owner
         .ok_or_else(|| io::Error::other("the file's owner is outside the engine's range of ids"))?;
-    fchown(&written, Some(uid), Some(gid))?;
+    fchown(file, Some(uid), Some(gid))?;
     // Set the SELinux label per file, in case the state directory is on a `tmpfs`. A `ramfs`
     // rejects this call, and takes the label from its mount options.
     if confinement.selinux {
         match fsetxattr(
-            &written,
+            file,
             "security.selinux",
             SELINUX_LABEL.as_bytes(),
             XattrFlags::empty(),
@@ -167,15 +280,12 @@ fn write(path: &Path, file: &ContainerFile, confinement: Confinement) -> io::Res
             Err(error) => return Err(error.into()),
         }
     }
-    // Set the mode after the owner, because `chown` clears the setuid and setgid bits.
-    written.set_permissions(Permissions::from_mode(file.mode))
+    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::MetadataExt as _;
-
-    use swarmr_spec::secret::SecretPayload;
 
     use super::*;
 

@@ -2,8 +2,10 @@
 //! the result.
 //! Each task has its own worker, so a hung call blocks no other task. All engine calls have
 //! deadlines, and the container is inspected after any call whose outcome is unknown.
+//! A task that needs more than one plain container is handed over to `pod`.
 
 mod accept_drain;
+mod attachments;
 pub mod container;
 mod create;
 mod delay;
@@ -12,9 +14,11 @@ mod image;
 pub(crate) mod limit;
 pub(crate) mod memory;
 mod observe;
+mod pod;
 mod readiness;
 pub(crate) mod sockets;
 mod stop;
+pub(crate) mod storage;
 pub(crate) mod supervisor;
 
 use std::sync::Arc;
@@ -23,7 +27,6 @@ use std::time::Duration;
 use swarmr_io::clock::Clock;
 use swarmr_runtime::{Health, ListedContainer, Phase, Runtime, RuntimeError};
 use swarmr_spec::{ClusterId, TaskId};
-use swarmr_state::ClusterVersion;
 use swarmr_state::assignment::{Assignment, Stamp};
 use swarmr_state::objects::node::NodeDescription;
 use swarmr_state::objects::task::TaskState;
@@ -33,15 +36,18 @@ use tokio::time::Instant;
 use self::image::Image;
 use self::limit::Limit;
 use self::memory::Memory;
-use self::readiness::{Readiness, ReadinessCheck};
+use self::pod::PodWorker;
+use self::readiness::ReadinessCheck;
 use self::sockets::TaskSockets;
+use self::storage::TaskStorage;
 use crate::backoff::Backoff;
 use crate::images::Images;
 use crate::images::registry::CredentialCache;
 use crate::network::progress::{Progress, Signals};
 use crate::node::engine::EngineState;
-use crate::task::config::{DesiredTask, TaskConfig, stage_of};
+use crate::task::config::{DesiredTask, SANDBOX, TaskConfig, stage_of};
 use crate::task::fence::{Fence, Permit};
+use crate::task::pod::is_pod;
 use crate::task::status_table::TaskStatusTable;
 use crate::task::step::{
     Init, NetworksReady, ObservedState, StatusUpdate, Step, StepInput, TaskRecord, step,
@@ -60,6 +66,8 @@ pub(crate) struct Shared {
     pub(crate) clock: Arc<dyn Clock>,
     /// Limits concurrent create and start calls.
     pub(crate) limit: Arc<Limit>,
+    /// Limits concurrent probes.
+    pub(crate) probes: Arc<Limit>,
     pub(crate) assignment: watch::Receiver<Option<Arc<Assignment>>>,
     pub(crate) progress: watch::Receiver<Progress>,
     /// The newest assignment whose removed backends get no more requests from the proxy.
@@ -68,6 +76,7 @@ pub(crate) struct Shared {
     pub(crate) engine: watch::Receiver<EngineState>,
     pub(crate) signals: Arc<Signals>,
     pub(crate) memory: Arc<Memory>,
+    pub(crate) storage: Option<Arc<TaskStorage>>,
     pub(crate) sockets: Option<Arc<TaskSockets>>,
     /// How long an application may take to listen on its published and routed ports.
     pub(crate) listen_within: Duration,
@@ -115,7 +124,8 @@ impl Worker {
             .statuses
             .record_of(task)
             .unwrap_or_else(|| TaskRecord::new(shared.clock.now()));
-        listed.sort_by_key(|container| stage_of(&container.name));
+        // The containers of an orphan are stopped from the end, and its sandbox must be the last.
+        listed.sort_by_key(|it| (!it.name.ends_with(SANDBOX), stage_of(&it.name)));
         let newest = listed.pop();
         if let Some(newest) = &newest {
             record.stage = stage_of(&newest.name);
@@ -146,11 +156,13 @@ impl Worker {
     /// Runs until the task is no longer assigned and its containers are removed.
     pub(crate) async fn run(mut self) -> TaskId {
         loop {
-            if self.nudges.has_changed().unwrap_or(false) {
-                self.nudges.mark_unchanged();
-                self.observed = ObservedState::Unknown;
-            }
+            self.take_nudges();
             let wanted = self.wanted.borrow_and_update().clone();
+            if let DesiredTask::Assigned(config) = &wanted
+                && is_pod(config)
+            {
+                return Box::pin(PodWorker::new(self, config.clone()).run()).await;
+            }
             let networks = match &wanted {
                 DesiredTask::Assigned(config) => {
                     self.shared.progress.borrow_and_update().ready_for(config)
@@ -177,17 +189,30 @@ impl Worker {
                 open: self.readiness.is_done(),
             });
             tracing::trace!(task = %self.task, ?next, "step");
-            if next == Step::Forget {
-                if let Err(error) = self.sweep().await {
-                    self.retry_later(&error).await;
-                    continue;
-                }
-                self.release_mount_sources();
-                self.shared.statuses.remove(self.task);
+            if next == Step::Forget && self.forget().await {
                 return self.task;
             }
             self.take(next, &wanted).await;
         }
+    }
+
+    fn take_nudges(&mut self) {
+        if self.nudges.has_changed().unwrap_or(false) {
+            self.nudges.mark_unchanged();
+            self.observed = ObservedState::Unknown;
+        }
+    }
+
+    /// Removes what is left of the task. If that fails, waits before it returns `false`.
+    async fn forget(&mut self) -> bool {
+        let swept = self.sweep().await;
+        if let Err(error) = swept.and_then(|()| self.release_mount_sources()) {
+            self.retry_later(&error).await;
+            return false;
+        }
+        self.shared.fence.release(self.task);
+        self.shared.statuses.remove(self.task);
+        true
     }
 
     async fn take(&mut self, next: Step, wanted: &DesiredTask) {
@@ -199,11 +224,21 @@ impl Worker {
             (Step::Observe, _) => self.observe(wanted).await,
             (Step::Report(update), _) => self.report(update),
             (Step::Delay, Some(config)) => self.delay(config).await,
-            (Step::Pull, Some(config)) => self.pull(config).await,
+            (Step::Pull, Some(config)) => {
+                self.pull(config, config.container_at(self.record.stage).image)
+                    .await;
+            }
             (Step::Create, Some(config)) => self.create(config).await,
             (Step::Start, _) => self.start(wanted.is_strict()).await,
             (Step::Advance, Some(config)) => self.advance(config),
-            (Step::Listen, Some(config)) => self.listen(config).await,
+            (Step::Listen, Some(config)) => {
+                // A passing health check overrides the port check.
+                let within = match &self.observed {
+                    ObservedState::Present(Phase::Running(Health::Healthy)) => Duration::ZERO,
+                    _ => self.shared.listen_within,
+                };
+                self.listen(config, within).await;
+            }
             (Step::GiveUp(fate), _) => self.give_up(fate),
             (Step::Stop, _) => self.stop(config.map(Arc::as_ref)).await,
             (Step::Remove, _) => self.remove().await,
@@ -247,17 +282,26 @@ impl Worker {
         self.record.at = self.shared.clock.now();
         self.record.message = update.message.into_owned();
         self.record.err = self.or_image_warning(update.err);
-        if self.record.has_ended() {
-            self.release_mount_sources();
+        if self.record.has_ended()
+            && let Err(error) = self.release_mount_sources()
+        {
+            tracing::warn!(task = %self.task, "{error}");
         }
         self.shared.statuses.put(self.task, &self.record);
     }
 
-    fn release_mount_sources(&self) {
+    fn release_mount_sources(&self) -> Result<(), RuntimeError> {
         self.shared.memory.release(self.task);
         if let Some(sockets) = &self.shared.sockets {
             sockets.release(self.task);
         }
+        let storage = self.shared.storage.as_ref();
+        let released = storage.map_or(Ok(()), |storage| storage.release(self.task));
+        released.map_err(|error| {
+            RuntimeError::Refused(format!(
+                "cannot remove the task's scratch volumes and subpaths: {error}"
+            ))
+        })
     }
 
     /// Reports why the task is waiting.
@@ -271,6 +315,11 @@ impl Worker {
 
     /// Marks the task as rejected if no container was started yet, and as failed otherwise.
     fn fail(&mut self, err: String) {
+        // A pod must not be reported as ended before its other containers have stopped.
+        if self.record.pod.is_some() {
+            self.record.is_rejected = !self.record.was_started();
+            return self.give_up(&err);
+        }
         let (state, message) = match self.record.state {
             state if state < TaskState::Starting => (TaskState::Rejected, "preparing"),
             TaskState::Starting => (TaskState::Failed, "starting"),
@@ -292,8 +341,15 @@ impl Worker {
             let error = RuntimeError::Unguarded(error.to_string());
             return self.retry_later(&error).await;
         }
+        if let Err(error) = self.start_container(&container).await {
+            self.fail(error.to_string());
+        }
+    }
+
+    /// Starts a container. Returns only the errors that a retry would not fix.
+    async fn start_container(&mut self, container: &str) -> Result<(), RuntimeError> {
         let runtime = self.shared.runtime.clone();
-        let result = self.shared.limit.run(runtime.start(&container)).await;
+        let result = self.shared.limit.run(runtime.start(container)).await;
         match result {
             Ok(()) => {
                 self.backoff.reset();
@@ -308,51 +364,9 @@ impl Worker {
                 self.shared.signals.missing.notify_one();
                 self.retry_later(&error).await;
             }
-            Err(error) => self.fail(error.to_string()),
+            Err(error) => return Err(error),
         }
-    }
-
-    async fn listen(&mut self, config: &TaskConfig) {
-        let pid = self.record.container.as_ref().map_or(0, |it| it.pid);
-        let runtime = self.shared.runtime.clone();
-        // A passing health check overrides the port check.
-        let within = match &self.observed {
-            ObservedState::Present(Phase::Running(Health::Healthy)) => Duration::ZERO,
-            _ => self.shared.listen_within,
-        };
-        match self.readiness.check(&*runtime, config, pid, within).await {
-            Readiness::Open => {
-                if let Some(container) = &mut self.record.container {
-                    container.takes_ipv6 = self.readiness.takes_ipv6();
-                    container.open_ports.clear();
-                }
-            }
-            Readiness::Unseen { until } => {
-                self.changed(Some(until)).await;
-                self.observed = ObservedState::Unknown;
-            }
-            Readiness::Closed { reason, until } => {
-                self.report_open_ports(config);
-                self.explain(reason);
-                self.changed(Some(until)).await;
-            }
-        }
-    }
-
-    /// Reports the published ports that are open so far, so that each can receive traffic at once.
-    /// The task itself stays `starting` until all of them are open, so that a rolling update does
-    /// not stop its predecessor too early.
-    fn report_open_ports(&mut self, config: &TaskConfig) {
-        // Managers of older releases would drop the list of open ports, and their state would then
-        // differ from that of newer managers.
-        let container = self.record.container.as_mut();
-        if let Some(container) = container.filter(|_| config.level >= ClusterVersion::THIRD)
-            && container.open_ports != self.readiness.open_ports()
-        {
-            container.open_ports = self.readiness.open_ports().to_vec();
-            container.takes_ipv6 = self.readiness.takes_ipv6();
-            self.shared.statuses.put(self.task, &self.record);
-        }
+        Ok(())
     }
 
     const fn may_retry(&mut self) -> bool {

@@ -24,8 +24,9 @@ impl Worker {
                 if wanted.is_strict() {
                     self.fence().await;
                 }
-                self.sweep_completed_inits().await;
+                // The other containers of an orphan go last, because one may be its sandbox.
                 if let DesiredTask::Assigned(config) = wanted {
+                    self.sweep_completed_inits().await;
                     self.check_exit(config).await;
                 }
             }
@@ -68,6 +69,7 @@ impl Worker {
                         Phase::Exited { code, .. } => code,
                         Phase::Created | Phase::Running(_) => 0,
                     },
+                    detail: None,
                 });
                 self.container = Some(view.id);
                 ObservedState::Present(view.phase)

@@ -5,10 +5,13 @@ use std::time::Duration;
 
 use swarmr_runtime::{ListenedPorts, Runtime};
 use swarmr_spec::service::Protocol;
+use swarmr_state::ClusterVersion;
 use tokio::time::Instant;
 
+use super::Worker;
 use crate::backoff::Backoff;
 use crate::task::config::TaskConfig;
+use crate::task::step::ObservedState;
 
 /// Initial and maximum poll interval.
 const POLL: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(200));
@@ -119,6 +122,47 @@ impl ReadinessCheck {
                 self.done = true;
                 Readiness::Open
             }
+        }
+    }
+}
+
+impl Worker {
+    /// Checks the ports once, and pauses if the application may take longer than it has so far.
+    pub(super) async fn listen(&mut self, config: &TaskConfig, within: Duration) {
+        let pid = self.record.container.as_ref().map_or(0, |it| it.pid);
+        let runtime = self.shared.runtime.clone();
+        match self.readiness.check(&*runtime, config, pid, within).await {
+            Readiness::Open => {
+                if let Some(container) = &mut self.record.container {
+                    container.takes_ipv6 = self.readiness.takes_ipv6();
+                    container.open_ports.clear();
+                }
+            }
+            Readiness::Unseen { until } => {
+                self.changed(Some(until)).await;
+                self.observed = ObservedState::Unknown;
+            }
+            Readiness::Closed { reason, until } => {
+                self.report_open_ports(config);
+                self.explain(reason);
+                self.changed(Some(until)).await;
+            }
+        }
+    }
+
+    /// Reports the published ports that are open so far, so that each can receive traffic at once.
+    /// The task itself stays `starting` until all of them are open, so that a rolling update does
+    /// not stop its predecessor too early.
+    fn report_open_ports(&mut self, config: &TaskConfig) {
+        // Managers of older releases would drop the list of open ports, and their state would then
+        // differ from that of newer managers.
+        let container = self.record.container.as_mut();
+        if let Some(container) = container.filter(|_| config.level >= ClusterVersion::THIRD)
+            && container.open_ports != self.readiness.open_ports()
+        {
+            container.open_ports = self.readiness.open_ports().to_vec();
+            container.takes_ipv6 = self.readiness.takes_ipv6();
+            self.shared.statuses.put(self.task, &self.record);
         }
     }
 }

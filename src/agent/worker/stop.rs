@@ -12,7 +12,7 @@ use crate::task::config::TaskConfig;
 use crate::task::step::ObservedState;
 
 /// The stop grace period of a container whose task is no longer assigned.
-const ORPHAN_GRACE: Duration = Duration::from_secs(10);
+pub(super) const ORPHAN_GRACE: Duration = Duration::from_secs(10);
 
 /// Maximum time that a stop waits for the task to be removed from this node's load balancing.
 const TABLES_WITHIN: Duration = Duration::from_secs(10);
@@ -27,16 +27,30 @@ impl Worker {
             self.observed = ObservedState::Unknown;
             return;
         };
-        // Skip connection draining if the container is being stopped because it is unhealthy or
-        // fenced.
-        let orderly = self.record.fate.is_none();
-        if orderly {
-            self.leave_tables().await;
+        self.drain().await;
+        let stopped = self.shared.runtime.stop(&container, grace).await;
+        self.stopped(stopped).await;
+    }
+
+    /// Lets the connections that are on their way arrive, unless the task is being stopped because
+    /// it has failed or is fenced.
+    pub(super) async fn drain(&mut self) {
+        if self.record.fate.is_some() {
+            return;
         }
-        if let Some(running) = self.record.container.as_ref().filter(|_| orderly) {
-            let_accept(&*self.shared.runtime, running.pid).await;
+        self.leave_tables().await;
+        let pid = match &self.record.pod {
+            Some(pod) => pod.network_owner().map(|it| it.pid),
+            None => self.record.container.as_ref().map(|it| it.pid),
+        };
+        if let Some(pid) = pid {
+            let_accept(&*self.shared.runtime, pid).await;
         }
-        match self.shared.runtime.stop(&container, grace).await {
+    }
+
+    /// Handles the result of a call that stops a container.
+    pub(super) async fn stopped(&mut self, result: Result<(), RuntimeError>) {
+        match result {
             Ok(()) | Err(RuntimeError::NoSuchContainer(_)) => {
                 self.observed = ObservedState::Unknown
             }

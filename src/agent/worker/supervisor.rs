@@ -34,7 +34,7 @@ struct Handle {
     id: tokio::task::Id,
 }
 
-/// Each task's containers: the current one, and briefly also the init container before it.
+/// Each task's containers.
 type Listed = BTreeMap<TaskId, Vec<ListedContainer>>;
 
 #[derive(Default)]
@@ -103,6 +103,10 @@ impl Supervisor {
     fn doubtful(&self, workers: &Workers, listed: &Listed) -> Vec<TaskId> {
         let records = self.shared.statuses.records();
         let differs = |task: &TaskId| {
+            if let Some(pod) = records.get(task).and_then(|record| record.pod.as_ref()) {
+                let containers = listed.get(task).into_iter().flatten();
+                return containers.filter(|it| it.running).count() != pod.running().count();
+            }
             let reported = records.get(task).map(|record| record.state);
             let reported_running =
                 matches!(reported, Some(TaskState::Starting | TaskState::Running));
@@ -136,12 +140,13 @@ impl Supervisor {
         let orders = task_configs(&assignment, first);
         let assigned: BTreeSet<TaskId> = assignment.tasks.iter().map(|task| task.id).collect();
         let is_from_disk = self.kept == Some(assignment.stamp);
-        // A task's secret files and API socket may remain if its container was removed while no
-        // agent was running, so look for orphans among those too.
+        // A task's secret files, storage and API socket may remain if its container was removed
+        // while no agent was running, so look for orphans among those too.
         let here: BTreeSet<TaskId> = listed
             .keys()
             .copied()
             .chain(self.shared.memory.tasks())
+            .chain(self.shared.storage.iter().flat_map(|it| it.tasks()))
             .chain(self.shared.sockets.iter().flat_map(|it| it.tasks()))
             .collect();
         let orphans: Vec<TaskId> = here

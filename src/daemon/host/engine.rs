@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use swarmr_agent::{
     Agent, AgentConfig, FakeNetworkDriver, ImageSharing, Inventory, NetDriver, NetworkDriver,
-    TaskSockets, clear_memory, described_volumes, remove_everything,
+    TaskSockets, TaskStorage, clear_memory, described_volumes, remove_everything,
 };
 use swarmr_io::engine_address::EngineAddress;
 use swarmr_net::datapath::DataPath;
@@ -46,6 +46,7 @@ pub(crate) struct Engine {
     encrypt_in_user_space: bool,
     /// `None` with the fake engine, whose containers read no files.
     memory_dir: Option<PathBuf>,
+    storage: Option<Arc<TaskStorage>>,
     /// `None` with the fake engine.
     task_sockets: Option<Arc<TaskSockets>>,
     /// A random ID of this daemon run, which distinguishes hosts that have copies of the same disk.
@@ -82,6 +83,15 @@ impl Engine {
                 (Arc::new(runtime), Arc::new(FakeNetworkDriver::default()))
             }
         };
+        // Mount points go beside the socket, because users delete the state directory recursively.
+        let socket =
+            std::path::absolute(&options.socket).context("cannot resolve the socket's path")?;
+        let storage = || {
+            Arc::new(TaskStorage::new(
+                disk.scratch(),
+                socket.with_added_extension("mounts"),
+            ))
+        };
         Ok(Self {
             socket: options.engine.clone(),
             runtime,
@@ -92,6 +102,7 @@ impl Engine {
             inventory: options.inventory.clone(),
             encrypt_in_user_space: options.encrypt_in_user_space,
             memory_dir: options.engine.is_some().then(|| disk.memory()),
+            storage: options.engine.is_some().then(storage),
             task_sockets: None,
             start: rand::random::<u64>().max(1),
         })
@@ -149,6 +160,7 @@ impl Engine {
         config.inventory = self.inventory.clone();
         config.underlay.in_user_space = self.encrypt_in_user_space;
         config.memory_dir = self.memory_dir.clone();
+        config.storage = self.storage.clone();
         config.sockets = self.task_sockets.clone();
         config.vault = Some(Arc::new(disk.keyring().clone()));
         config.images = self.images.clone().map(|engine| ImageSharing {
@@ -195,6 +207,9 @@ impl Engine {
         }
         if let Some(Err(error)) = self.memory_dir.as_deref().map(clear_memory) {
             tracing::warn!(%error, "cannot remove secrets and configs from memory");
+        }
+        if let Some(Err(error)) = self.storage.as_deref().map(TaskStorage::release_all) {
+            tracing::warn!(%error, "cannot remove the tasks' scratch volumes and subpaths");
         }
         if let Some(sockets) = &self.task_sockets {
             sockets.release_all();

@@ -16,6 +16,7 @@ use swarmr_spec::{NodeId, ServiceId, TaskId, Timestamp};
 pub use self::traffic::{
     LATENCY_BOUNDS_MS, ProxyStatus, RouteLoad, TaskRequests, Traffic, TrafficTotals,
 };
+use crate::session::CONTAINERS_MAX;
 
 /// Sampling interval, in seconds.
 pub const WINDOW_S: u64 = 5;
@@ -25,6 +26,8 @@ pub const DETAILED_S: u64 = 3600;
 pub const REMEMBERED_S: u64 = 24 * 3600;
 /// Maximum number of steps in one history response.
 pub const STEPS_MAX: u64 = 1_500;
+/// Maximum length of a container's name in a report.
+const NAME_BYTES_MAX: usize = 255;
 
 /// Resource usage. Rates are averages over the last few seconds. An unknown value is omitted, never
 /// 0.
@@ -73,6 +76,24 @@ pub struct Usage {
     /// Counters are reported as rates per second. All values are finite.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub custom: BTreeMap<String, f64>,
+    /// The share of each running container. Reported only for tasks that have several containers or
+    /// restart in place.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub containers: Vec<ContainerUsage>,
+}
+
+/// The resource usage of one container of a task.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ContainerUsage {
+    /// The container's name in its task.
+    pub name: String,
+    /// CPU use in cores; 0.5 is half of one core.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cores: Option<f64>,
+    /// Memory use without reclaimable page cache, as `docker stats` counts it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub memory_bytes: Option<u64>,
 }
 
 /// The resource usage of one task. Its limits are in its spec.
@@ -165,7 +186,8 @@ pub enum Subject {
 }
 
 impl Usage {
-    /// Adds `other` to this usage. A value that only one side has is kept unchanged.
+    /// Adds `other` to this usage. A value that only one side has is kept unchanged. The containers
+    /// of `other` are not listed in the sum.
     pub fn add(&mut self, other: &Self) {
         // Values from other nodes are untrusted and could overflow.
         let whole = u64::saturating_add;
@@ -219,11 +241,17 @@ impl NodeLoad {
         }
     }
 
-    /// Cuts the traffic figures down to what an honest node can report. Call it on every report
-    /// that comes from another node.
+    /// Cuts the traffic figures and the lists of containers down to what an honest node can report.
+    /// Call it on every report that comes from another node.
     #[must_use]
     pub fn bounded(mut self) -> Self {
         traffic::bound_routes(&mut self.routes);
+        self.usage.containers.clear();
+        for task in &mut self.tasks {
+            let containers = &mut task.usage.containers;
+            containers.truncate(CONTAINERS_MAX);
+            containers.retain(|container| container.name.len() <= NAME_BYTES_MAX);
+        }
         self.proxy = self.proxy.map(ProxyStatus::bounded);
         self
     }
@@ -301,6 +329,24 @@ mod tests {
         let json = serde_json::to_string(&load).unwrap();
         assert_eq!(json, r#"{"Task":"0000000000000000000000001","Cores":0.5}"#);
         assert_eq!(serde_json::from_str::<TaskLoad>(&json).unwrap(), load);
+    }
+
+    #[test]
+    fn implausible_containers_are_dropped() {
+        let named = |name: String| ContainerUsage {
+            name,
+            ..ContainerUsage::default()
+        };
+        let mut usage = Usage::default();
+        usage.containers.push(named("x".repeat(NAME_BYTES_MAX + 1)));
+        usage.containers.resize(1000, named("main".to_owned()));
+        let task = TaskId::from_bits(1);
+        let load = NodeLoad {
+            tasks: vec![TaskLoad { task, usage }],
+            ..NodeLoad::default()
+        };
+        let kept = &load.bounded().tasks[0].usage.containers;
+        assert_eq!(*kept, vec![named("main".to_owned()); CONTAINERS_MAX - 1]);
     }
 
     #[test]

@@ -99,6 +99,11 @@ fn node(cluster: ClusterId, id: NodeId, door: Endpoint, members: &[ClusterMember
         pool.set_address(&member.node.to_string(), member.addr.unwrap());
     }
     let assignment = Assignment {
+        named_files: Vec::new(),
+        selectors: Vec::new(),
+        policies: Vec::new(),
+        has_policies: false,
+        node_addresses6: Vec::new(),
         stamp: Stamp::default(),
         cluster,
         node: id,

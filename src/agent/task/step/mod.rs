@@ -13,6 +13,7 @@ use swarmr_state::assignment::DesiredPhase;
 use swarmr_state::objects::task::{ContainerStatus, TaskState};
 
 use super::fence::Permit;
+use super::pod::record::PodRecord;
 
 /// A task's reported status, and the state that must survive an agent restart.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,6 +35,11 @@ pub(crate) struct TaskRecord {
     /// copy in `TaskStatusTable` is kept up to date.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) signalled_at: Option<Timestamp>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) pod: Option<Box<PodRecord>>,
+    /// A pod with a `fate` ends as rejected instead of failed, because it could not be prepared.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_rejected: bool,
 }
 
 impl TaskRecord {
@@ -47,6 +53,8 @@ impl TaskRecord {
             fate: None,
             stage: 0,
             signalled_at: None,
+            pod: None,
+            is_rejected: false,
         }
     }
 
@@ -145,12 +153,14 @@ pub(crate) struct StatusUpdate {
 }
 
 /// The error of a strict service's task that is stopped because the lease expired.
-const LEASE_EXPIRED: &str =
+pub(crate) const LEASE_EXPIRED: &str =
     "fenced: no contact with a leader for 10 s, and the task must not run twice";
 /// The error of a task that failed although its container exited with 0.
 pub(crate) const INTERRUPTED: &str = "stopped by a shutdown or restart of the container engine";
+/// The error of a container that is stopped because of the engine's health check.
+pub(crate) const UNHEALTHY: &str = "unhealthy container";
 /// The reason that a strict service's task waits for a lease.
-const AWAITING_LEASE: &str =
+pub(crate) const AWAITING_LEASE: &str =
     "waiting for a lease from the leader, because the task must not run twice";
 
 fn report(state: TaskState, message: impl Into<Cow<'static, str>>) -> Step {
@@ -351,7 +361,7 @@ fn monitor(input: &StepInput<'_>, health: Health) -> Step {
         return Step::Stop;
     }
     match health {
-        Health::Unhealthy => Step::GiveUp("unhealthy container"),
+        Health::Unhealthy => Step::GiveUp(UNHEALTHY),
         Health::Starting if record.state == TaskState::Starting => {
             Step::Wait(Some("waiting for its health check to pass".to_owned()))
         }
@@ -381,7 +391,7 @@ fn end(record: &TaskRecord, code: i64, out_of_memory: bool, error: &str) -> Step
     ))
 }
 
-fn exit_text(fate: Option<&str>, code: i64, out_of_memory: bool, error: &str) -> String {
+pub(crate) fn exit_text(fate: Option<&str>, code: i64, out_of_memory: bool, error: &str) -> String {
     if fate == Some(INTERRUPTED) {
         return format!("task: {INTERRUPTED}");
     }

@@ -29,5 +29,6 @@ macro_rules! conformance {
 
 mod containers;
 mod networks;
+mod pods;
 mod subject;
 mod volumes;

@@ -3,6 +3,7 @@
 mod adoption;
 mod engine_faults;
 mod init_containers;
+mod pods;
 mod readiness;
 mod restarts;
 mod routes;

@@ -243,6 +243,11 @@ impl StateDirectory {
         self.root.join("memory")
     }
 
+    /// Returns the directory of the tasks' scratch volumes.
+    pub(crate) fn scratch(&self) -> PathBuf {
+        self.root.join("scratch")
+    }
+
     /// Returns the fake engine's state directory. It is not in `PARTS`, because those directories
     /// are cleared when the node leaves its cluster, and an engine's state must survive that.
     pub(crate) fn fake_engine(&self) -> PathBuf {

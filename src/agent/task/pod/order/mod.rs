@@ -1,0 +1,389 @@
+//! Chooses a pod's next action, as a pure function of its desired, observed and reported state.
+//!
+//! Containers start in their listed order, and an init container or a sidecar holds back those after
+//! it. The main container and its peers stop first, then the sidecars in reverse, then the sandbox.
+
+use std::borrow::Cow;
+
+use swarmr_spec::extension::ContainerRole;
+use swarmr_state::assignment::DesiredPhase;
+use swarmr_state::objects::task::TaskState;
+
+use crate::task::fence::Permit;
+use crate::task::step::{AWAITING_LEASE, LEASE_EXPIRED, NetworksReady, StatusUpdate, TaskRecord};
+
+const SANDBOX_DIED: &str = "the task's sandbox container stopped";
+
+/// All inputs of a step.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct PodInput<'a> {
+    /// The desired state, or `None` if the task is no longer assigned.
+    pub(crate) want: Option<DesiredPhase>,
+    /// The task's restart delay has not elapsed.
+    pub(crate) delayed: bool,
+    pub(crate) record: &'a TaskRecord,
+    pub(crate) networks: &'a NetworksReady,
+    pub(crate) permit: Permit,
+    pub(crate) sandbox: SandboxState,
+    pub(crate) members: &'a [MemberState<'a>],
+    /// Whether the wait for the published ports has ended.
+    pub(crate) listens: bool,
+    /// Whether any container of the task is left on the engine.
+    pub(crate) has_containers: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SandboxState {
+    Unneeded,
+    Absent,
+    Created,
+    Running,
+    Dead,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct MemberState<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) role: ContainerRole,
+    pub(crate) status: Status,
+    pub(crate) has_run: bool,
+    /// Why it is not ready, or why it failed.
+    pub(crate) reason: Cow<'a, str>,
+}
+
+/// The state of one position in a pod.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Status {
+    NeedsImage,
+    /// A secret or config that it needs is not available.
+    Blocked,
+    Absent,
+    Created,
+    /// It runs, but its hooks, its startup probe or the engine's health check have yet to pass.
+    Starting,
+    Unready,
+    Ready,
+    /// It runs, but has failed a check and must be stopped.
+    Doomed,
+    Stopping,
+    /// It has exited, and its restart delay has not elapsed.
+    BackingOff,
+    RestartDue,
+    Succeeded,
+    Failed,
+}
+
+/// The next action for a pod. Numbers are positions of its containers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum PodStep {
+    Report(StatusUpdate),
+    Delay,
+    Pull(usize),
+    CreateSandbox,
+    StartSandbox,
+    Create(usize),
+    Start(usize),
+    /// Make way for a new container in the place of one that has exited.
+    Restart(usize),
+    /// Check whether the application listens on its published ports.
+    Listen,
+    /// Begin to stop a container, without waiting for it.
+    Stop(usize, StopKind),
+    StopSandbox,
+    /// End the task although it should be running, with this error.
+    GiveUp(String),
+    Remove,
+    /// Wait until something changes. Carries the reason, if it should be reported.
+    Wait(Option<String>),
+    Forget,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum StopKind {
+    /// The rest of the task keeps running.
+    Alone,
+    /// The task ends, and its containers share one grace period.
+    InOrder,
+    /// The task has lost its lease or its network, so there is no order and there are no hooks.
+    AtOnce,
+}
+
+impl Status {
+    const fn runs(self) -> bool {
+        matches!(
+            self,
+            Self::Starting | Self::Unready | Self::Ready | Self::Doomed | Self::Stopping
+        )
+    }
+}
+
+impl MemberState<'_> {
+    /// Returns the reason, with the container's name unless it is the main one.
+    pub(crate) fn explained(&self) -> String {
+        let Self { name, reason, .. } = self;
+        match self.role {
+            ContainerRole::Main => reason.to_string(),
+            ContainerRole::Init => format!("init container {name}: {reason}"),
+            ContainerRole::Sidecar | ContainerRole::Peer => format!("container {name}: {reason}"),
+        }
+    }
+
+    const fn is_application(&self) -> bool {
+        matches!(self.role, ContainerRole::Main | ContainerRole::Peer)
+    }
+
+    /// Returns whether the containers after this one have to wait for it.
+    const fn holds_back(&self) -> bool {
+        match self.role {
+            ContainerRole::Init => !matches!(self.status, Status::Succeeded),
+            ContainerRole::Sidecar => !matches!(self.status, Status::Unready | Status::Ready),
+            ContainerRole::Main | ContainerRole::Peer => false,
+        }
+    }
+}
+
+impl<'a> PodInput<'a> {
+    /// Returns whether the task's containers are being stopped for good.
+    pub(crate) fn is_ending(&self) -> bool {
+        let mut application = self.members.iter().filter(|it| it.is_application());
+        let has_completed = application.all(|it| it.status == Status::Succeeded);
+        !self.is_wanted() || self.record.has_ended() || self.record.fate.is_some() || has_completed
+    }
+
+    /// Returns the first container that keeps the task from being ready.
+    pub(crate) fn first_unready(&self) -> Option<&'a MemberState<'a>> {
+        let mut active = self.active().map(|(_, member)| member);
+        active.find(|it| match it.role {
+            ContainerRole::Init => it.holds_back(),
+            _ => it.status != Status::Ready,
+        })
+    }
+
+    fn is_wanted(&self) -> bool {
+        match self.want {
+            Some(DesiredPhase::Ready | DesiredPhase::Running) => true,
+            // A task that never received traffic has nothing to drain.
+            Some(DesiredPhase::Draining) => self.record.was_started() || self.has_main_run(),
+            Some(DesiredPhase::Stopped | DesiredPhase::Removed) | None => false,
+        }
+    }
+
+    fn has_main_run(&self) -> bool {
+        let mut members = self.members.iter();
+        members.any(|it| it.role == ContainerRole::Main && it.has_run)
+    }
+
+    /// Returns the position of the last container that has run. Those before it have let it start,
+    /// whatever has become of them since.
+    fn frontier(&self) -> usize {
+        self.members.iter().rposition(|it| it.has_run).unwrap_or(0)
+    }
+
+    /// Returns the containers, except for the init containers that are known to have completed.
+    fn active(&self) -> impl Iterator<Item = (usize, &'a MemberState<'a>)> + use<'a> {
+        let frontier = self.frontier();
+        let members = self.members.iter().enumerate();
+        members
+            .filter(move |(position, it)| it.role != ContainerRole::Init || *position >= frontier)
+    }
+
+    fn find(&self, status: Status) -> Option<(usize, &'a MemberState<'a>)> {
+        self.active().find(|(_, member)| member.status == status)
+    }
+
+    /// Returns `step` if the engine has the task's networks.
+    fn creating(&self, step: PodStep) -> PodStep {
+        match self.networks {
+            NetworksReady::Missing(reason) if self.record.state < TaskState::Running => {
+                PodStep::Wait(reason.clone())
+            }
+            _ => step,
+        }
+    }
+
+    /// Returns `step` if the task's networks are in effect.
+    fn connected(&self, step: PodStep) -> PodStep {
+        match self.networks {
+            NetworksReady::Missing(reason) | NetworksReady::Behind(reason)
+                if self.record.state < TaskState::Running =>
+            {
+                PodStep::Wait(reason.clone())
+            }
+            _ => step,
+        }
+    }
+
+    /// Returns `step` if a container may be started.
+    fn starting(&self, step: PodStep) -> PodStep {
+        if self.want == Some(DesiredPhase::Ready) {
+            return PodStep::Wait(None);
+        }
+        self.connected(match self.permit {
+            Permit::Granted => step,
+            Permit::Awaited | Permit::Lost => PodStep::Wait(Some(AWAITING_LEASE.to_owned())),
+        })
+    }
+}
+
+fn report(state: TaskState, message: impl Into<Cow<'static, str>>) -> PodStep {
+    PodStep::Report(StatusUpdate {
+        state,
+        message: message.into(),
+        err: String::new(),
+    })
+}
+
+/// Returns the next action for a pod.
+pub(crate) fn pod_step(input: &PodInput<'_>) -> PodStep {
+    let state = input.record.state;
+    if input.is_ending() {
+        return stop(input).unwrap_or_else(|| end(input));
+    }
+    if state < TaskState::Accepted {
+        return report(TaskState::Accepted, "accepted");
+    }
+    if input.delayed && state < TaskState::Preparing && !input.has_containers {
+        return PodStep::Delay;
+    }
+    let mut members = input.members.iter();
+    let runs = input.sandbox == SandboxState::Running || members.any(|it| it.status.runs());
+    if input.permit == Permit::Lost && runs {
+        return PodStep::GiveUp(LEASE_EXPIRED.to_owned());
+    }
+    if let Some(step) = progress(input) {
+        return step;
+    }
+    if let Some((_, failed)) = input.find(Status::Failed) {
+        return PodStep::GiveUp(failed.explained());
+    }
+    if input.sandbox == SandboxState::Dead {
+        return PodStep::GiveUp(SANDBOX_DIED.to_owned());
+    }
+    let mut members = input.members.iter();
+    if let Some(position) = members.position(|it| it.status == Status::Doomed) {
+        return PodStep::Stop(position, StopKind::Alone);
+    }
+    // All images come first, so that they arrive while the task's predecessor is still serving.
+    if let Some((position, _)) = input.find(Status::NeedsImage) {
+        return input.creating(PodStep::Pull(position));
+    }
+    match input.sandbox {
+        SandboxState::Absent => input.creating(PodStep::CreateSandbox),
+        SandboxState::Created => input.starting(PodStep::StartSandbox),
+        _ => launch(input).unwrap_or_else(|| serve(input)),
+    }
+}
+
+/// Returns the report that the task's state lags behind, if any.
+fn progress(input: &PodInput<'_>) -> Option<PodStep> {
+    let TaskRecord { state, message, .. } = input.record;
+    if input.has_main_run() {
+        return (*state < TaskState::Starting).then(|| report(TaskState::Starting, "starting"));
+    }
+    let created = input.find(Status::Created);
+    if created.is_some_and(|(_, it)| it.role == ContainerRole::Main) {
+        return (*state < TaskState::Ready).then(|| report(TaskState::Ready, "prepared"));
+    }
+    let is_init = |it: &&MemberState<'_>| it.role == ContainerRole::Init;
+    let current = match input
+        .active()
+        .find(|(_, it)| is_init(it) && it.holds_back())
+    {
+        Some((position, init)) => {
+            let place = input.members[..=position].iter().filter(is_init).count();
+            let total = input.members.iter().filter(is_init).count();
+            format!("preparing: init {place} of {total} {}", init.name)
+        }
+        None => "preparing".to_owned(),
+    };
+    let lags =
+        *state < TaskState::Preparing || (*state == TaskState::Preparing && *message != current);
+    lags.then(|| report(TaskState::Preparing, current))
+}
+
+/// Creates, starts or restarts the first container whose turn it is.
+fn launch(input: &PodInput<'_>) -> Option<PodStep> {
+    let (frontier, mut waiting) = (input.frontier(), None);
+    for (position, member) in input.active() {
+        let is_unannounced = member.role == ContainerRole::Main && !input.record.was_started();
+        let step = match member.status {
+            Status::Absent => Some(input.creating(PodStep::Create(position))),
+            Status::Created if is_unannounced => {
+                Some(input.starting(report(TaskState::Starting, "starting")))
+            }
+            Status::Created => Some(input.starting(PodStep::Start(position))),
+            Status::RestartDue => Some(PodStep::Restart(position)),
+            _ => None,
+        };
+        match step {
+            Some(wait @ PodStep::Wait(_)) => waiting = waiting.or(Some(wait)),
+            Some(step) => return Some(step),
+            None => {}
+        }
+        if position >= frontier && member.holds_back() {
+            break;
+        }
+    }
+    waiting
+}
+
+/// Reports the task as running when it is first ready.
+fn serve(input: &PodInput<'_>) -> PodStep {
+    let is_running = input.record.state == TaskState::Running;
+    match input.first_unready() {
+        // From then on, the reason is part of the task's detail instead of its error.
+        Some(member) => PodStep::Wait((!is_running).then(|| member.explained())),
+        None if !input.listens => input.connected(PodStep::Listen),
+        None if is_running => PodStep::Wait(None),
+        None => input.connected(report(TaskState::Running, "started")),
+    }
+}
+
+/// Stops the next container, or returns `None` if none runs.
+fn stop(input: &PodInput<'_>) -> Option<PodStep> {
+    let kind = match input.permit == Permit::Lost || input.sandbox == SandboxState::Dead {
+        true => StopKind::AtOnce,
+        false => StopKind::InOrder,
+    };
+    let members = input.members.iter().enumerate();
+    let running: Vec<_> = members.filter(|(_, it)| it.status.runs()).collect();
+    let Some(last) = running.last() else {
+        return (input.sandbox == SandboxState::Running).then_some(PodStep::StopSandbox);
+    };
+    let goes_first =
+        |it: &MemberState<'_>| kind == StopKind::AtOnce || it.role != ContainerRole::Sidecar;
+    let mut turn: Vec<_> = running.iter().filter(|(_, it)| goes_first(it)).collect();
+    if turn.is_empty() {
+        turn.push(last);
+    }
+    let next = turn.iter().find(|(_, it)| it.status != Status::Stopping);
+    Some(next.map_or(PodStep::Wait(None), |(position, _)| {
+        PodStep::Stop(*position, kind)
+    }))
+}
+
+/// Reports the end of a task whose containers have stopped, and removes them if that is desired.
+fn end(input: &PodInput<'_>) -> PodStep {
+    let record = input.record;
+    match (input.want, &record.fate) {
+        (None, _) if !input.has_containers => PodStep::Forget,
+        (None, _) => PodStep::Remove,
+        (Some(DesiredPhase::Removed), _) if record.has_ended() && input.has_containers => {
+            PodStep::Remove
+        }
+        _ if record.has_ended() => PodStep::Wait(None),
+        _ if !input.is_wanted() => report(TaskState::Shutdown, "shutdown"),
+        (_, None) => report(TaskState::Complete, "finished"),
+        (_, Some(fate)) => PodStep::Report(StatusUpdate {
+            state: match record.is_rejected {
+                true => TaskState::Rejected,
+                false => TaskState::Failed,
+            },
+            message: record.message.clone().into(),
+            err: fate.clone(),
+        }),
+    }
+}
+
+#[cfg(test)]
+mod tests;

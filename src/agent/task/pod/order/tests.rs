@@ -1,0 +1,303 @@
+use ContainerRole::{Init, Main, Peer, Sidecar};
+use PodStep::{Create, GiveUp, Pull, Restart, Start, Stop, Wait};
+use Status::{
+    Absent, BackingOff, Blocked, Created, Doomed, Failed, NeedsImage, Ready, RestartDue, Starting,
+    Stopping, Succeeded, Unready,
+};
+use proptest::prelude::*;
+use swarmr_spec::Timestamp;
+
+use super::*;
+
+const ROLES: [(&str, ContainerRole); 5] = [
+    ("proxy", Sidecar),
+    ("setup", Init),
+    ("log", Sidecar),
+    ("main", Main),
+    ("peer", Peer),
+];
+const ALL_READY: [Status; 5] = [Ready, Succeeded, Ready, Ready, Ready];
+
+#[derive(Debug, Clone)]
+struct Pod {
+    want: Option<DesiredPhase>,
+    record: TaskRecord,
+    networks: NetworksReady,
+    permit: Permit,
+    sandbox: SandboxState,
+    statuses: [Status; 5],
+    listens: bool,
+}
+
+impl Pod {
+    fn new(state: TaskState, statuses: [Status; 5]) -> Self {
+        Self {
+            want: Some(DesiredPhase::Running),
+            record: TaskRecord {
+                state,
+                ..TaskRecord::new(Timestamp(0))
+            },
+            networks: NetworksReady::Ready,
+            permit: Permit::Granted,
+            sandbox: SandboxState::Running,
+            statuses,
+            listens: true,
+        }
+    }
+
+    fn step(&self) -> PodStep {
+        let members = ROLES.into_iter().zip(self.statuses);
+        let members = members.map(|((name, role), status)| MemberState {
+            name,
+            role,
+            status,
+            has_run: !matches!(status, NeedsImage | Blocked | Absent | Created),
+            reason: "why".into(),
+        });
+        pod_step(&PodInput {
+            want: self.want,
+            delayed: false,
+            record: &self.record,
+            networks: &self.networks,
+            permit: self.permit,
+            sandbox: self.sandbox,
+            members: &members.collect::<Vec<_>>(),
+            listens: self.listens,
+            has_containers: self.sandbox != SandboxState::Absent,
+        })
+    }
+
+    /// Applies reports, and returns the first other step.
+    fn act(&mut self) -> PodStep {
+        for _ in 0..10 {
+            match self.step() {
+                PodStep::Report(update) => {
+                    assert!(update.state >= self.record.state, "{update:?}");
+                    self.record.state = update.state;
+                    self.record.message = update.message.into_owned();
+                    self.record.err = update.err;
+                }
+                step => return step,
+            }
+        }
+        panic!("the reports do not end: {self:?}");
+    }
+}
+
+fn new_pod(statuses: [Status; 5]) -> Pod {
+    Pod::new(TaskState::Assigned, statuses)
+}
+
+fn waits_for(reason: &str) -> PodStep {
+    Wait(Some(reason.to_owned()))
+}
+
+#[test]
+fn images_and_the_sandbox_are_prepared_but_nothing_starts_for_a_held_task() {
+    let mut pod = new_pod([Absent, Absent, Absent, Absent, NeedsImage]);
+    (pod.want, pod.sandbox) = (Some(DesiredPhase::Ready), SandboxState::Absent);
+    assert_eq!(pod.act(), Pull(4));
+    pod.statuses[4] = Absent;
+    assert_eq!(pod.act(), PodStep::CreateSandbox);
+    pod.sandbox = SandboxState::Created;
+    assert_eq!(pod.act(), Wait(None));
+    pod.want = Some(DesiredPhase::Running);
+    pod.networks = NetworksReady::Behind(Some("policy".to_owned()));
+    assert_eq!(pod.act(), waits_for("policy"));
+    (pod.networks, pod.permit) = (NetworksReady::Ready, Permit::Awaited);
+    assert_eq!(pod.act(), waits_for(AWAITING_LEASE));
+    pod.permit = Permit::Granted;
+    assert_eq!(pod.act(), PodStep::StartSandbox);
+}
+
+#[test]
+fn init_containers_and_sidecars_hold_back_those_after_them() {
+    use TaskState::{Preparing, Running, Starting as Launched};
+    let mut pod = new_pod([Absent; 5]);
+    for (position, status, step, state) in [
+        (0, Absent, Create(0), Preparing),
+        (0, Created, Start(0), Preparing),
+        (0, Starting, waits_for("container proxy: why"), Preparing),
+        (0, Unready, Create(1), Preparing),
+        (0, Ready, Create(1), Preparing),
+        (
+            1,
+            Unready,
+            waits_for("init container setup: why"),
+            Preparing,
+        ),
+        (1, Succeeded, Create(2), Preparing),
+        (2, BackingOff, waits_for("container log: why"), Preparing),
+        (2, Ready, Create(3), Preparing),
+        (3, Created, Start(3), Launched),
+        (3, Starting, Create(4), Launched),
+        (4, Ready, waits_for("why"), Launched),
+        (3, Ready, Wait(None), Running),
+        (3, Unready, Wait(None), Running),
+    ] {
+        pod.statuses[position] = status;
+        let seen = (pod.act(), pod.record.state);
+        assert_eq!(seen, (step, state), "{:?}", pod.statuses);
+    }
+}
+
+#[test]
+fn the_message_names_the_init_container() {
+    let mut pod = new_pod([Ready, Unready, Absent, Absent, Absent]);
+    pod.act();
+    assert_eq!(pod.record.message, "preparing: init 1 of 1 setup");
+}
+
+#[test]
+fn a_ready_task_runs_once_its_ports_are_open() {
+    let mut pod = new_pod(ALL_READY);
+    pod.listens = false;
+    assert_eq!(pod.act(), PodStep::Listen);
+    assert_eq!(pod.record.state, TaskState::Starting);
+}
+
+#[test]
+fn an_init_container_is_not_repeated_after_its_container_was_pruned() {
+    let mut pod = new_pod([Ready, NeedsImage, Ready, Ready, Ready]);
+    assert_eq!(
+        (pod.act(), pod.record.state),
+        (Wait(None), TaskState::Running)
+    );
+}
+
+#[test]
+fn a_restart_waits_for_no_other_container_and_no_network() {
+    let statuses = [BackingOff, Succeeded, Blocked, RestartDue, Ready];
+    let mut pod = Pod::new(TaskState::Running, statuses);
+    pod.networks = NetworksReady::Missing(None);
+    for (status, step) in [
+        (RestartDue, Restart(3)),
+        (Absent, Create(3)),
+        (Created, Start(3)),
+    ] {
+        pod.statuses[3] = status;
+        assert_eq!(pod.act(), step);
+    }
+    pod.statuses[4] = Doomed;
+    assert_eq!(pod.act(), Stop(4, StopKind::Alone));
+}
+
+#[test]
+fn the_application_stops_first_then_sidecars_in_reverse_then_the_sandbox() {
+    let mut pod = Pod::new(TaskState::Running, ALL_READY);
+    pod.want = Some(DesiredPhase::Removed);
+    let stop = |position| Stop(position, StopKind::InOrder);
+    assert_eq!(pod.act(), stop(3));
+    for (position, status, step) in [
+        (3, Stopping, stop(4)),
+        (4, Stopping, Wait(None)),
+        (3, Failed, Wait(None)),
+        (4, Succeeded, stop(2)),
+        (2, Stopping, Wait(None)),
+        (2, RestartDue, stop(0)),
+        (0, BackingOff, PodStep::StopSandbox),
+    ] {
+        pod.statuses[position] = status;
+        assert_eq!((pod.act(), pod.record.state), (step, TaskState::Running));
+    }
+    pod.sandbox = SandboxState::Dead;
+    let seen = (pod.act(), pod.record.state);
+    assert_eq!(seen, (PodStep::Remove, TaskState::Shutdown));
+    (pod.want, pod.sandbox) = (None, SandboxState::Absent);
+    assert_eq!(pod.act(), PodStep::Forget);
+}
+
+#[test]
+fn a_task_completes_when_main_and_all_peers_have() {
+    let mut pod = Pod::new(TaskState::Running, ALL_READY);
+    pod.statuses[3] = Succeeded;
+    assert_eq!(pod.act(), Wait(None));
+    pod.statuses[4] = Succeeded;
+    assert_eq!(pod.act(), Stop(2, StopKind::InOrder));
+    (pod.statuses[0], pod.statuses[2]) = (BackingOff, BackingOff);
+    pod.sandbox = SandboxState::Dead;
+    assert_eq!(
+        (pod.act(), pod.record.state),
+        (Wait(None), TaskState::Complete)
+    );
+}
+
+#[test]
+fn a_failure_ends_the_task_with_its_first_cause() {
+    let mut pod = Pod::new(TaskState::Running, [Ready, Succeeded, Ready, Ready, Failed]);
+    assert_eq!(pod.act(), GiveUp("container peer: why".to_owned()));
+    pod.record.fate = Some("container peer: why".to_owned());
+    assert_eq!(pod.act(), Stop(3, StopKind::InOrder));
+    (pod.statuses, pod.sandbox) = ([Failed; 5], SandboxState::Dead);
+    pod.act();
+    let seen = (pod.record.state, pod.record.err.as_str());
+    assert_eq!(seen, (TaskState::Failed, "container peer: why"));
+}
+
+#[test]
+fn without_a_lease_or_a_sandbox_everything_stops_at_once() {
+    for (permit, sandbox, cause) in [
+        (Permit::Lost, SandboxState::Running, LEASE_EXPIRED),
+        (Permit::Granted, SandboxState::Dead, SANDBOX_DIED),
+    ] {
+        let mut pod = Pod::new(TaskState::Running, ALL_READY);
+        (pod.permit, pod.sandbox) = (permit, sandbox);
+        assert_eq!(pod.act(), GiveUp(cause.to_owned()));
+        pod.record.fate = Some(cause.to_owned());
+        for position in [0, 2, 3, 4] {
+            assert_eq!(pod.act(), Stop(position, StopKind::AtOnce));
+            pod.statuses[position] = Stopping;
+        }
+    }
+}
+
+fn any_pod() -> impl Strategy<Value = Pod> {
+    use DesiredPhase as Want;
+    use proptest::sample::select;
+    let statuses = select(vec![
+        NeedsImage, Blocked, Absent, Created, Starting, Unready, Ready, Doomed, Stopping,
+        BackingOff, RestartDue, Succeeded, Failed,
+    ]);
+    let wants = vec![
+        Want::Ready,
+        Want::Running,
+        Want::Draining,
+        Want::Stopped,
+        Want::Removed,
+    ];
+    let sandboxes = vec![
+        SandboxState::Created,
+        SandboxState::Running,
+        SandboxState::Dead,
+    ];
+    let parts = (
+        proptest::array::uniform5(statuses),
+        proptest::option::of(select(wants)),
+        select(vec![Permit::Granted, Permit::Awaited, Permit::Lost]),
+        select(sandboxes),
+    );
+    parts.prop_map(|(statuses, want, permit, sandbox)| Pod {
+        want,
+        permit,
+        sandbox,
+        ..new_pod(statuses)
+    })
+}
+
+proptest! {
+    #[test]
+    fn nothing_starts_unless_allowed_and_nothing_runs_after_the_end(mut pod in any_pod()) {
+        let step = pod.act();
+        if matches!(step, Start(_) | PodStep::StartSandbox) {
+            prop_assert_eq!(pod.permit, Permit::Granted);
+            prop_assert!(matches!(pod.want, Some(DesiredPhase::Running | DesiredPhase::Draining)));
+        }
+        if matches!(step, Start(_) | Create(_)) {
+            prop_assert_eq!(pod.sandbox, SandboxState::Running);
+        }
+        if pod.record.has_ended() || step == PodStep::Remove {
+            prop_assert!(!pod.statuses.iter().any(|status| status.runs()));
+            prop_assert_ne!(pod.sandbox, SandboxState::Running);
+        }
+    }
+}

@@ -1,0 +1,366 @@
+//! Runs the hooks and probes of one container.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarmr_runtime::Runtime;
+use swarmr_runtime::probe::{Exec, ExecOutcome, NetworkProbe, ProbeProtocol};
+use swarmr_spec::ServiceSpec;
+use swarmr_spec::extension::{ContainerOptions, Hook, HttpAction, PortRef, Probe};
+use swarmr_spec::service::Protocol;
+use swarmr_state::objects::task::ContainerStatus;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep, sleep_until};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::PodWorker;
+use crate::backoff::Backoff;
+use crate::task::pod::has_secrets;
+use crate::task::pod::record::{Checks, Instance};
+use crate::worker::limit::Limit;
+
+/// Deadline for one `postStart` hook.
+const HOOK_TIMEOUT: Duration = Duration::from_secs(3600);
+/// The first pause between readiness probes. It doubles up to the period, so that a container that
+/// starts quickly does not wait a whole period for its traffic.
+const FIRST_PAUSE: Duration = Duration::from_millis(250);
+/// Minimum interval between updates of a reason alone, because a command's output may differ in
+/// every run.
+const REASON_INTERVAL: Duration = Duration::from_secs(5);
+
+/// A running container, and everything that is needed to probe it.
+pub(super) struct Target {
+    runtime: Arc<dyn Runtime>,
+    limit: Arc<Limit>,
+    spec: Arc<ServiceSpec>,
+    options: ContainerOptions,
+    container: ContainerStatus,
+    address: Option<IpAddr>,
+}
+
+/// Why a probe or a hook did not pass.
+enum Failure {
+    Container(String),
+    /// The engine could not run the command, which says nothing about the container.
+    Engine(String),
+}
+
+/// The background task that checks a container for as long as it runs.
+pub(super) struct Monitor {
+    checks: watch::Receiver<Checks>,
+    _running: AbortOnDropHandle<()>,
+}
+
+struct Checker {
+    target: Target,
+    started: Instant,
+    checks: watch::Sender<Checks>,
+    changed: Arc<Notify>,
+}
+
+impl PodWorker {
+    pub(super) fn target(&self, position: usize, container: &Instance) -> Target {
+        let overlay = self.config.networks.first().map(|it| it.address);
+        Target {
+            runtime: self.base.shared.runtime.clone(),
+            limit: self.base.shared.probes.clone(),
+            spec: self.config.spec.clone(),
+            options: self.members[position].options.clone(),
+            container: container.status(),
+            address: overlay.or(self.address).map(IpAddr::from),
+        }
+    }
+}
+
+impl Monitor {
+    /// Continues from `checks` for a container that has run for `age`.
+    pub(super) fn start(
+        target: Target,
+        checks: Checks,
+        runs_hooks: bool,
+        age: Duration,
+        changed: Arc<Notify>,
+    ) -> Self {
+        let (sender, checks) = watch::channel(checks);
+        let checker = Checker {
+            target,
+            started: Instant::now().checked_sub(age).unwrap_or_else(Instant::now),
+            checks: sender,
+            changed,
+        };
+        let running = tokio::spawn(async move {
+            let fate = checker.run(runs_hooks).await.err();
+            checker.update(|checks| checks.fate = checks.fate.take().or(fate));
+        });
+        Self {
+            checks,
+            _running: AbortOnDropHandle::new(running),
+        }
+    }
+
+    pub(super) fn checks(&self) -> Checks {
+        self.checks.borrow().clone()
+    }
+}
+
+impl Checker {
+    /// Returns an error as soon as the container must be stopped.
+    async fn run(&self, runs_hooks: bool) -> Result<(), String> {
+        let options = &self.target.options;
+        if runs_hooks && !options.post_start.is_empty() {
+            self.explain("waiting for its postStart hook".to_owned());
+            let ran = self.target.run_hooks(&options.post_start, HOOK_TIMEOUT);
+            ran.await
+                .map_err(|why| format!("postStart hook failed: {why}"))?;
+        }
+        let has_started = self.checks.borrow().has_started;
+        if let Some(probe) = options.startup_probe.as_ref().filter(|_| !has_started) {
+            self.explain("waiting for its startup probe".to_owned());
+            self.watch_startup(probe).await?;
+        }
+        self.update(|checks| checks.has_started = true);
+        tokio::try_join!(self.watch_liveness(), self.watch_readiness()).map(drop)
+    }
+
+    async fn watch_startup(&self, probe: &Probe) -> Result<(), String> {
+        let mut rounds = Rounds::new(probe, self.first_round(probe));
+        while let Err(why) = rounds.next(&self.target, true).await {
+            let why = format!("startup probe failed: {why}");
+            if rounds.failures >= probe.failure_threshold() {
+                return Err(why);
+            }
+            self.set_unready(why, &mut rounds);
+        }
+        Ok(())
+    }
+
+    async fn watch_liveness(&self) -> Result<(), String> {
+        let Some(probe) = &self.target.options.liveness_probe else {
+            return Ok(());
+        };
+        let mut rounds = Rounds::new(probe, self.started + probe.initial_delay().to_std());
+        loop {
+            if let Err(why) = rounds.next(&self.target, true).await
+                && rounds.failures >= probe.failure_threshold()
+            {
+                return Err(format!("liveness probe failed: {why}"));
+            }
+        }
+    }
+
+    async fn watch_readiness(&self) -> Result<(), String> {
+        let set_ready = || self.update(|it| (it.ready, it.reason) = (Some(true), String::new()));
+        let Some(probe) = &self.target.options.readiness_probe else {
+            set_ready();
+            return Ok(());
+        };
+        let mut rounds = Rounds::new(probe, self.first_round(probe));
+        let ready = self.checks.borrow().ready;
+        if ready == Some(false) {
+            self.explain("waiting for its readiness probe".to_owned());
+            rounds.hurry();
+        }
+        loop {
+            let result = rounds.next(&self.target, false).await;
+            let ready = self.checks.borrow().ready;
+            match result {
+                Ok(()) if ready.is_none() || rounds.successes >= probe.success_threshold() => {
+                    set_ready();
+                }
+                Err(why)
+                    if ready == Some(false) || rounds.failures >= probe.failure_threshold() =>
+                {
+                    self.set_unready(format!("readiness probe failed: {why}"), &mut rounds);
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Returns when a probe first runs. The age of a container that was adopted without a record is
+    /// unknown, so it gets no initial delay.
+    fn first_round(&self, probe: &Probe) -> Instant {
+        match self.checks.borrow().ready {
+            None => self.started,
+            Some(_) => self.started + probe.initial_delay().to_std(),
+        }
+    }
+
+    fn set_unready(&self, reason: String, rounds: &mut Rounds<'_>) {
+        let is_due = rounds
+            .explained_at
+            .is_none_or(|at| at.elapsed() >= REASON_INTERVAL);
+        if is_due || self.checks.borrow().ready != Some(false) {
+            rounds.explained_at = Some(Instant::now());
+            self.update(|checks| (checks.ready, checks.reason) = (Some(false), reason));
+        }
+    }
+
+    fn explain(&self, reason: String) {
+        self.update(|checks| checks.reason = reason);
+    }
+
+    fn update(&self, change: impl FnOnce(&mut Checks)) {
+        let is_changed = self.checks.send_if_modified(|checks| {
+            let before = checks.clone();
+            change(checks);
+            *checks != before
+        });
+        if is_changed {
+            self.changed.notify_one();
+        }
+    }
+}
+
+/// The schedule of one probe, and its consecutive results.
+struct Rounds<'a> {
+    probe: &'a Probe,
+    due: Instant,
+    /// Shortens the pauses until the first success.
+    hurry: Option<Backoff>,
+    successes: u32,
+    failures: u32,
+    explained_at: Option<Instant>,
+}
+
+impl<'a> Rounds<'a> {
+    const fn new(probe: &'a Probe, due: Instant) -> Self {
+        Self {
+            probe,
+            due,
+            hurry: None,
+            successes: 0,
+            failures: 0,
+            explained_at: None,
+        }
+    }
+
+    fn hurry(&mut self) {
+        let period = self.probe.period().to_std();
+        self.hurry = Some(Backoff::new(FIRST_PAUSE.min(period), period));
+    }
+
+    /// Waits for the next result that counts. With `is_fatal`, failures of a paused container do
+    /// not, because a backup pauses it.
+    async fn next(&mut self, target: &Target, is_fatal: bool) -> Result<(), String> {
+        loop {
+            sleep_until(self.due).await;
+            let (began, period) = (Instant::now(), self.probe.period().to_std());
+            let result = target.limit.run(target.probe(self.probe)).await;
+            self.hurry = self.hurry.take().filter(|_| result.is_err());
+            self.due = began + self.hurry.as_mut().map_or(period, Backoff::pause);
+            match result {
+                Ok(()) => {
+                    (self.successes, self.failures) = (self.successes.saturating_add(1), 0);
+                    return Ok(());
+                }
+                Err(Failure::Engine(error)) => tracing::debug!(error, "cannot run a probe"),
+                Err(Failure::Container(_)) if is_fatal && target.is_paused().await => {}
+                Err(Failure::Container(why)) => {
+                    (self.successes, self.failures) = (0, self.failures.saturating_add(1));
+                    return Err(why);
+                }
+            }
+        }
+    }
+}
+
+impl Target {
+    /// Runs hooks in order, up to the first that fails.
+    pub(super) async fn run_hooks(&self, hooks: &[Hook], timeout: Duration) -> Result<(), String> {
+        for hook in hooks {
+            let result = match (&hook.http, hook.sleep) {
+                (Some(http), _) => self.request(&http.port, http_protocol(http), timeout).await,
+                (None, Some(time)) => {
+                    sleep(time.to_std()).await;
+                    Ok(())
+                }
+                (None, None) => {
+                    let exec = Exec {
+                        command: hook.command.clone(),
+                        user: hook.user.clone(),
+                        dir: hook.dir.clone(),
+                        env: hook.env.clone(),
+                        timeout,
+                    };
+                    self.exec(exec).await
+                }
+            };
+            result.map_err(|(Failure::Container(why) | Failure::Engine(why))| why)?;
+        }
+        Ok(())
+    }
+
+    async fn probe(&self, probe: &Probe) -> Result<(), Failure> {
+        let timeout = probe.timeout().to_std();
+        let (port, protocol) = match (&probe.http, &probe.tcp, &probe.grpc) {
+            (Some(http), _, _) => (&http.port, http_protocol(http)),
+            (_, Some(port), _) => (port, ProbeProtocol::Tcp),
+            (_, _, Some(grpc)) => {
+                let service = grpc.service.clone();
+                (&grpc.port, ProbeProtocol::Grpc { service })
+            }
+            (None, None, None) => {
+                let exec = Exec {
+                    command: probe.command.clone(),
+                    timeout,
+                    ..Exec::default()
+                };
+                return self.exec(exec).await;
+            }
+        };
+        self.request(port, protocol, timeout).await
+    }
+
+    async fn request(
+        &self,
+        port: &PortRef,
+        protocol: ProbeProtocol,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        let unknown = || Failure::Container(format!("the task has no TCP port named {port}"));
+        let number = self.spec.resolve_port(port, Protocol::Tcp);
+        let probe = NetworkProbe {
+            address: self.address,
+            port: number.ok_or_else(unknown)?,
+            protocol,
+        };
+        let probed = self.runtime.probe(&self.container, &probe, timeout).await;
+        probed.map_err(Failure::Container)
+    }
+
+    async fn exec(&self, exec: Exec) -> Result<(), Failure> {
+        let container = self.container.id.to_string();
+        let why = match self.runtime.exec(&container, &exec).await {
+            Ok(ExecOutcome::Exited { code: 0, .. }) => return Ok(()),
+            // The reason is shown to viewers, and the output could contain a secret.
+            Ok(ExecOutcome::Exited { code, output })
+                if output.trim().is_empty() || has_secrets(&self.spec) =>
+            {
+                format!("exit code {code}")
+            }
+            Ok(ExecOutcome::Exited { code, output }) => {
+                let words: Vec<&str> = output.split_whitespace().collect();
+                format!("exit code {code}: {}", words.join(" "))
+            }
+            Ok(ExecOutcome::TimedOut) => format!("the command timed out after {:?}", exec.timeout),
+            Err(error) if error.is_passing() => return Err(Failure::Engine(error.to_string())),
+            Err(error) => error.to_string(),
+        };
+        Err(Failure::Container(why))
+    }
+
+    async fn is_paused(&self) -> bool {
+        let container = self.container.id.to_string();
+        self.runtime.is_paused(&container).await == Ok(true)
+    }
+}
+
+fn http_protocol(http: &HttpAction) -> ProbeProtocol {
+    ProbeProtocol::Http {
+        path: http.path().to_owned(),
+        tls: http.tls,
+        headers: http.headers.clone(),
+    }
+}

@@ -1,0 +1,179 @@
+//! Builds the configurations of a pod's containers and of its sandbox.
+//!
+//! The engine refuses a host name, resolver settings, extra hosts, ports and network sysctls on a
+//! container that joins another's network namespace. The sandbox therefore gets those of the main
+//! container.
+
+use swarmr_runtime::container::{DesiredContainer, Networking, Swap};
+use swarmr_runtime::{SANDBOX_IMAGE, SANDBOX_PROGRAM};
+use swarmr_spec::container::{LABEL_CONTAINER, LABEL_SANDBOX, Mount};
+use swarmr_spec::extension::{ContainerRole, HostConfig};
+use swarmr_spec::service::{LogDriver, Resources};
+use swarmr_spec::{ContainerSpec, Nanos};
+use swarmr_state::objects::node::NodeDescription;
+
+use crate::task::config::{SANDBOX, TaskConfig};
+use crate::task::pod::{LABEL_POSITION, LABEL_RESTARTS, Member, Sandbox, fs_group, is_held};
+use crate::worker::container::{ContainerError, desired_container, labels, unconnected};
+
+/// An unprivileged user that is within the smallest range of remapped IDs.
+const SANDBOX_USER: &str = "65535:65535";
+
+/// Returns a container's configuration, without its files and task volumes. With `sandbox`, it
+/// joins the namespaces of that container.
+pub(super) fn desired_member(
+    config: &TaskConfig,
+    machine: &NodeDescription,
+    member: &Member,
+    (position, restarts): (usize, u32),
+    sandbox: Option<&str>,
+) -> Result<DesiredContainer, ContainerError> {
+    let mut want = match member.stage {
+        Some(stage) => desired_container(config, machine, stage)?,
+        None => {
+            let own = (member.resources.clone(), member.host_config.clone());
+            unconnected(config, machine, &member.spec, config.task_name(), own)?
+        }
+    };
+    want.name = member.container_name(config, restarts);
+    want.labels.extend([
+        (LABEL_POSITION.to_owned(), position.to_string()),
+        (LABEL_RESTARTS.to_owned(), restarts.to_string()),
+    ]);
+    let group = fs_group(&config.spec).map(|group| group.to_string());
+    let group = group.filter(|group| !want.spec.groups.contains(group));
+    want.spec.groups.extend(group);
+    if member.role == ContainerRole::Init {
+        // Only its exit counts, also if its image has a health check.
+        let check = want.spec.healthcheck.get_or_insert_default();
+        check.test = vec!["NONE".to_owned()];
+    }
+    if let Some(sandbox) = sandbox {
+        let name = member.name.clone();
+        want.labels.insert(LABEL_CONTAINER.to_owned(), name);
+        join(&mut want, sandbox, uses_host_ipc(config));
+    }
+    Ok(want)
+}
+
+fn join(want: &mut DesiredContainer, sandbox: &str, uses_host_ipc: bool) {
+    want.networking = Networking::Container(sandbox.to_owned());
+    want.local_networks.clear();
+    want.name_servers.clear();
+    want.host_ports.clear();
+    want.spec.hostname.clear();
+    want.spec.hosts.clear();
+    want.spec.dns_config = None;
+    want.spec.sysctls.retain(|name, _| !is_shared(name));
+    want.host_config.ipc_mode = match uses_host_ipc {
+        true => "host".to_owned(),
+        false => format!("container:{sandbox}"),
+    };
+}
+
+fn uses_host_ipc(config: &TaskConfig) -> bool {
+    let extension = config.spec.swarmr.as_ref();
+    let main = extension.and_then(|it| it.host_config.as_ref());
+    main.is_some_and(|it| it.ipc_mode == "host")
+}
+
+/// Returns whether a sysctl belongs to the network or IPC namespace. The only other one that the
+/// engine allows is in the UTS namespace, of which each container has its own.
+fn is_shared(sysctl: &str) -> bool {
+    sysctl != "kernel.domainname"
+}
+
+pub(super) fn desired_sandbox(
+    config: &TaskConfig,
+    machine: &NodeDescription,
+    members: &[Member],
+    kind: Sandbox,
+) -> Result<DesiredContainer, ContainerError> {
+    let main = desired_container(config, machine, u32::MAX)?;
+    let spec = ContainerSpec {
+        image: SANDBOX_IMAGE.to_owned(),
+        command: vec![SANDBOX_PROGRAM.to_owned()],
+        user: SANDBOX_USER.to_owned(),
+        read_only: true,
+        init: Some(false),
+        capability_drop: vec!["ALL".to_owned()],
+        // As PID 1 without handlers, it ignores all other signals.
+        stop_signal: "SIGKILL".to_owned(),
+        stop_grace_period: Some(Nanos::from_secs(1)),
+        mounts: held_volumes(config, machine, members)?,
+        ..ContainerSpec::default()
+    };
+    let mut labels = labels(config, &spec, &config.task_name());
+    labels.insert(LABEL_SANDBOX.to_owned(), kind.label().to_owned());
+    let mut want = DesiredContainer {
+        name: config.task_name() + SANDBOX,
+        labels,
+        spec,
+        limits: Resources::default(),
+        reservations: Resources::default(),
+        swap: Swap::default(),
+        host_config: HostConfig {
+            userns_mode: main.host_config.userns_mode,
+            cgroup_parent: main.host_config.cgroup_parent,
+            ..HostConfig::default()
+        },
+        log_driver: Some(LogDriver {
+            name: "none".to_owned(),
+            ..LogDriver::default()
+        }),
+        networking: Networking::None,
+        local_networks: Vec::new(),
+        name_servers: Vec::new(),
+        host_ports: Vec::new(),
+        devices: Vec::new(),
+        device_requests: Vec::new(),
+    };
+    if kind == Sandbox::Namespaces {
+        want.networking = main.networking;
+        want.local_networks = main.local_networks;
+        want.name_servers = main.name_servers;
+        want.host_ports = main.host_ports;
+        want.spec.hostname = main.spec.hostname;
+        want.spec.hosts = main.spec.hosts;
+        want.spec.dns_config = main.spec.dns_config;
+        want.spec.sysctls = main.spec.sysctls;
+        want.spec.sysctls.retain(|name, _| is_shared(name));
+        want.host_config.shm_size = main.host_config.shm_size;
+        want.host_config.uts_mode = main.host_config.uts_mode;
+        let ipc_mode = if uses_host_ipc(config) {
+            "host"
+        } else {
+            "shareable"
+        };
+        want.host_config.ipc_mode = ipc_mode.to_owned();
+    }
+    Ok(want)
+}
+
+/// Returns the path at which the sandbox mounts a volume that it holds.
+pub(super) fn held_path(volume: &str) -> String {
+    format!("/volumes/{volume}")
+}
+
+/// Returns the sandbox's mounts. They create missing volumes as the containers' own mounts would.
+fn held_volumes(
+    config: &TaskConfig,
+    machine: &NodeDescription,
+    members: &[Member],
+) -> Result<Vec<Mount>, ContainerError> {
+    let mut held: Vec<Mount> = Vec::new();
+    for member in members {
+        let want = desired_member(config, machine, member, (0, 0), None)?;
+        for mut mount in want.spec.mounts {
+            if is_held(&config.spec, &mount) && !held.iter().any(|it| it.source == mount.source) {
+                let options = mount.options.get_mut("VolumeOptions");
+                if let Some(options) = options.and_then(serde_json::Value::as_object_mut) {
+                    options.remove("Subpath");
+                }
+                (mount.target, mount.read_only) = (held_path(&mount.source), true);
+                held.push(mount);
+            }
+        }
+    }
+    Ok(held)
+}

@@ -1,0 +1,229 @@
+//! Creates, starts and restarts the containers of a pod.
+
+use swarmr_runtime::container::DesiredContainer;
+use swarmr_runtime::{Phase, RuntimeError};
+use swarmr_state::objects::node::NodeDescription;
+
+use super::desired::{desired_member, desired_sandbox};
+use super::{Live, PodWorker};
+use crate::task::files::{FileError, container_files};
+use crate::task::pod::record::Instance;
+use crate::task::step::ObservedState;
+use crate::task::values::Values;
+use crate::worker::container::{ContainerError, fields};
+use crate::worker::create::Creation;
+use crate::worker::image::Image;
+
+/// The exit code of a container that could not be started, as in Kubernetes.
+const UNSTARTABLE: i64 = 128;
+
+/// Why a container cannot be created or started now.
+#[derive(Debug)]
+pub(super) enum Obstacle {
+    /// Another assignment may remove the cause.
+    Awaited(String),
+    Engine(RuntimeError),
+    Fatal(String),
+    /// The task should no longer run.
+    Unwanted,
+}
+
+impl From<FileError> for Obstacle {
+    fn from(error: FileError) -> Self {
+        match error {
+            FileError::Awaited { .. } | FileError::Missing { .. } => {
+                Self::Awaited(error.to_string())
+            }
+            _ => Self::Fatal(error.to_string()),
+        }
+    }
+}
+
+impl From<ContainerError> for Obstacle {
+    fn from(error: ContainerError) -> Self {
+        Self::Fatal(error.to_string())
+    }
+}
+
+impl From<RuntimeError> for Obstacle {
+    fn from(error: RuntimeError) -> Self {
+        Self::Engine(error)
+    }
+}
+
+impl PodWorker {
+    pub(super) async fn pull(&mut self, position: usize) {
+        let reference = &self.members[position].spec.image;
+        self.base.image = Image::Missing;
+        self.base.pull(&self.config, reference.clone()).await;
+        let Image::Obtained(name) = &self.base.image else {
+            return;
+        };
+        let all = self.members.iter().zip(&mut self.pod.members);
+        for ((member, record), live) in all.zip(&mut self.live) {
+            if member.spec.image == *reference {
+                record.image.clone_from(name);
+                (live.needs_image, live.has_pulled) = (false, true);
+            }
+        }
+    }
+
+    pub(super) async fn create_sandbox(&mut self) {
+        let Some(kind) = self.sandbox else { return };
+        let want = match desired_sandbox(&self.config, &self.machine(), &self.members, kind) {
+            Ok(want) => want,
+            Err(error) => return self.base.fail(error.to_string()),
+        };
+        let mut creation = self.base.submit(&self.config, want.clone()).await;
+        if matches!(creation, Creation::NoImage(_)) {
+            if let Err(error) = self.base.shared.runtime.ensure_sandbox_image().await {
+                return self.base.create_failed(error).await;
+            }
+            creation = self.base.submit(&self.config, want).await;
+        }
+        match creation {
+            Creation::Created(id) => self.pod.sandbox = Some(Instance::created(id)),
+            Creation::Existing(view) => {
+                self.adopt(view);
+                self.base.observed = ObservedState::Unknown;
+            }
+            // The image was pruned again right after its import.
+            Creation::NoImage(error) => self.base.retry_later(&error).await,
+            Creation::Failed => {}
+        }
+    }
+
+    pub(super) async fn start_sandbox(&mut self) {
+        if let Some(sandbox) = self.pod.sandbox.clone()
+            && let Err(error) = self.start_guarded(&sandbox.id).await
+        {
+            self.base.fail(error.to_string());
+        }
+    }
+
+    pub(super) async fn create(&mut self, position: usize) {
+        let want = match self.prepare(position).await {
+            Ok(want) => want,
+            Err(obstacle) => return self.handle(position, obstacle).await,
+        };
+        match self.base.submit(&self.config, want).await {
+            Creation::Created(id) => {
+                self.pod.members[position].current = Some(Instance::created(id));
+                self.base.timeouts = 0;
+            }
+            Creation::Existing(view) => {
+                self.adopt(view);
+                self.base.observed = ObservedState::Unknown;
+            }
+            Creation::NoImage(error) if self.live[position].has_pulled => {
+                self.base.fail(error.to_string());
+            }
+            Creation::NoImage(_) => self.live[position].needs_image = true,
+            Creation::Failed => {}
+        }
+    }
+
+    /// Returns a container's complete configuration, and prepares everything that it mounts.
+    async fn prepare(&mut self, position: usize) -> Result<DesiredContainer, Obstacle> {
+        let (config, machine) = (self.config.clone(), self.machine());
+        let (member, record) = (&self.members[position], &self.pod.members[position]);
+        let sandbox = self.pod.sandbox.as_ref();
+        let sandbox = sandbox.filter(|_| self.pod.shares_namespaces);
+        let sandbox = sandbox.map(|it| it.id.as_str());
+        let place = (position, record.restarts);
+        let mut want = desired_member(&config, &machine, member, place, sandbox)?;
+        if let Some(image) = &record.image {
+            want.spec.image.clone_from(image);
+        }
+        let values = Values {
+            config: &config,
+            fields: &fields(&config, &machine),
+        };
+        values.set_variables(&member.options.env_from, &mut want)?;
+        let files = container_files(&config, &want.spec, values.fields)?;
+        self.mount_volumes(position, &mut want).await?;
+        if !files.is_empty() {
+            let confinement = self.confinement().await?;
+            let confinement = confinement.in_mode(&want.host_config.userns_mode);
+            let memory = &self.base.shared.memory;
+            let mounts = memory.put_member(config.task, position, &files, confinement);
+            want.spec.mounts.extend(mounts.map_err(FileError::memory)?);
+        }
+        Ok(want)
+    }
+
+    async fn handle(&mut self, position: usize, obstacle: Obstacle) {
+        match obstacle {
+            Obstacle::Awaited(reason) => self.live[position].blocked = Some(reason),
+            Obstacle::Engine(error) => self.base.create_failed(error).await,
+            Obstacle::Fatal(error) => self.base.fail(error),
+            Obstacle::Unwanted => {}
+        }
+    }
+
+    pub(super) async fn start(&mut self, position: usize) {
+        let Some(current) = self.pod.members[position].current.clone() else {
+            return;
+        };
+        // Creating the container may have copied the image's files and their owners into a volume.
+        if let Err(obstacle) = self.set_groups(position).await {
+            return self.handle(position, obstacle).await;
+        }
+        self.live[position].owes_hooks = true;
+        if let Err(error) = self.start_guarded(&current.id).await {
+            let error = error.to_string();
+            self.exited(position, UNSTARTABLE, Some(error.clone()));
+            let phase = Phase::Exited {
+                code: UNSTARTABLE,
+                out_of_memory: false,
+                error,
+            };
+            self.pod.members[position].current = Some(Instance { phase, ..current });
+            self.base.observed = ObservedState::Unknown;
+        }
+    }
+
+    async fn start_guarded(&mut self, container: &str) -> Result<(), RuntimeError> {
+        if let Err(error) = self.guard(Some(container)).await {
+            self.base.retry_later(&error).await;
+            return Ok(());
+        }
+        self.base.start_container(container).await
+    }
+
+    /// Registers the running containers of a strict service for fencing, and the one that is about
+    /// to start.
+    pub(super) async fn guard(&self, starting: Option<&str>) -> Result<(), RuntimeError> {
+        if !self.config.is_strict() {
+            return Ok(());
+        }
+        let running = self.pod.running().map(|it| it.id.as_str());
+        let containers = running.chain(starting).map(str::to_owned).collect();
+        let guarded = self.base.shared.fence.guard_all(self.base.task, containers);
+        let guarded = guarded.await;
+        guarded.map_err(|error| RuntimeError::Unguarded(error.to_string()))
+    }
+
+    /// Keeps a dead container for its logs, in place of the one before it.
+    pub(super) async fn restart(&mut self, position: usize) {
+        let member = &mut self.pod.members[position];
+        let dead = member.as_previous();
+        let older = std::mem::replace(&mut member.previous, dead);
+        member.vacate(member.restarts.saturating_add(1));
+        self.live[position] = Live::default();
+        self.base
+            .leftovers
+            .extend(older.map(|it| it.id.to_string()));
+        self.sweep().await;
+    }
+
+    pub(super) async fn sweep(&mut self) {
+        if let Err(error) = self.base.sweep().await {
+            tracing::warn!(task = %self.base.task, %error, "cannot remove a dead container yet");
+        }
+    }
+
+    pub(super) fn machine(&self) -> NodeDescription {
+        self.base.shared.machine.borrow().clone()
+    }
+}

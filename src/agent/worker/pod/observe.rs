@@ -1,0 +1,269 @@
+//! Inspects a pod's containers, adopts those that an earlier agent created, and handles their exits.
+
+use std::cmp::Reverse;
+
+use swarmr_runtime::{ContainerView, Health, Phase, RuntimeError};
+use swarmr_spec::Nanos;
+use swarmr_spec::container::LABEL_SANDBOX;
+use swarmr_state::assignment::DesiredPhase;
+use tokio::time::Instant;
+
+use super::checks::Monitor;
+use super::{Live, PodWorker};
+use crate::task::config::stage_of;
+use crate::task::pod::record::{Checks, Exit, Instance, MemberRecord};
+use crate::task::pod::restart::Run;
+use crate::task::pod::{LABEL_POSITION, LABEL_RESTARTS};
+use crate::task::step::{INTERRUPTED, ObservedState, UNHEALTHY, exit_text};
+use crate::worker::readiness::ReadinessCheck;
+
+/// The exit code of a container that was removed while it ran: that of `SIGKILL`.
+const KILLED: i64 = 137;
+
+impl PodWorker {
+    /// Updates the record from the engine. If that fails, waits before it returns `false`.
+    pub(super) async fn observe(&mut self) -> bool {
+        if let Err(error) = self.inspect_all().await {
+            self.base.retry_later(&error).await;
+            return false;
+        }
+        self.base.observed = ObservedState::Absent;
+        if self.pod.running().next().is_some() {
+            self.base.running_in = self.base.engine_epoch();
+        }
+        if let Err(error) = self.guard(None).await {
+            tracing::warn!(task = %self.base.task, %error, "cannot register the containers for fencing in the data plane: only the daemon enforces it");
+        }
+        self.sweep().await;
+        true
+    }
+
+    async fn inspect_all(&mut self) -> Result<(), RuntimeError> {
+        let runtime = self.base.shared.runtime.clone();
+        let mut found = Vec::new();
+        for id in &self.unadopted {
+            found.extend(runtime.inspect(id).await?);
+        }
+        found.retain(|view| self.base.is_ours(view));
+        found.sort_by_key(|view| Reverse(number(view, LABEL_RESTARTS)));
+        found.into_iter().for_each(|view| self.adopt(view));
+        if let Some(sandbox) = self.pod.sandbox.clone() {
+            let view = runtime.inspect(&sandbox.id).await?;
+            self.pod.sandbox = self.seen(sandbox, view);
+        }
+        for position in 0..self.members.len() {
+            if let Some(known) = self.pod.members[position].current.clone() {
+                let view = runtime.inspect(&known.id).await?;
+                self.see(position, known, view).await?;
+            }
+        }
+        self.unadopted.clear();
+        Ok(())
+    }
+
+    /// Gives a container of this task its place in the record, by its labels.
+    pub(super) fn adopt(&mut self, view: ContainerView) {
+        if view.labels.contains_key(LABEL_SANDBOX) {
+            if self.pod.sandbox.as_ref().is_none_or(|it| it.id != view.id) {
+                self.pod.sandbox = Some(Instance::created(view.id));
+            }
+            return;
+        }
+        // A container without these labels was created by a plain worker.
+        let stage = Some(stage_of(&view.name));
+        let position = match number(&view, LABEL_POSITION) {
+            Some(position) => Some(position as usize),
+            None => self.members.iter().position(|it| it.stage == stage),
+        };
+        let restarts = number(&view, LABEL_RESTARTS).unwrap_or(0);
+        let now = self.base.shared.clock.now();
+        let Some(member) = position.and_then(|it| self.pod.members.get_mut(it)) else {
+            return self.base.leftovers.push(view.id);
+        };
+        let id = view.id.as_str().into();
+        let is_known = member.current.as_ref().is_some_and(|it| it.id == view.id)
+            || member.previous.as_ref().is_some_and(|it| it.id == id);
+        match &view.phase {
+            _ if is_known => {}
+            _ if restarts >= member.restarts => {
+                if restarts > member.restarts {
+                    // The record is behind, so its previous container is an older one.
+                    let older = member.previous.take().map(|it| it.id.to_string());
+                    self.base.leftovers.extend(older);
+                }
+                member.vacate(restarts);
+                member.current = Some(Instance::created(view.id));
+            }
+            Phase::Exited { code, .. } if restarts + 1 == member.restarts => {
+                let dead = MemberRecord {
+                    current: Some(Instance::created(view.id.clone())),
+                    exit: Some(Exit {
+                        code: *code,
+                        error: exit_error(None, &view.phase),
+                        at: now,
+                        restart_at: None,
+                    }),
+                    ..MemberRecord::default()
+                };
+                member.previous = dead.as_previous();
+            }
+            _ => self.base.leftovers.push(view.id),
+        }
+    }
+
+    /// Returns what has become of a container, or `None` if it was removed before it ever ran.
+    fn seen(&mut self, known: Instance, view: Option<ContainerView>) -> Option<Instance> {
+        let (pid, phase) = match (view, known.phase) {
+            (Some(view), _) => {
+                self.address = self.address.or(view.addresses.into_values().next());
+                (view.pid, view.phase)
+            }
+            (None, Phase::Created) => return None,
+            (None, Phase::Running(_)) => {
+                let removed = Phase::Exited {
+                    code: KILLED,
+                    out_of_memory: false,
+                    error: "the container was removed".to_owned(),
+                };
+                (0, removed)
+            }
+            (None, exited) => (0, exited),
+        };
+        let id = known.id;
+        Some(Instance { id, pid, phase })
+    }
+
+    async fn see(
+        &mut self,
+        position: usize,
+        mut known: Instance,
+        view: Option<ContainerView>,
+    ) -> Result<(), RuntimeError> {
+        let (had_exited, had_run) = (self.pod.members[position].exit.is_some(), known.runs());
+        if view.is_none() && self.live[position].owes_hooks {
+            // It was started and removed between two inspections.
+            known.phase = Phase::Running(Health::Unchecked);
+        }
+        let current = self
+            .seen(known.clone(), view)
+            .or(had_exited.then_some(known));
+        match &current {
+            _ if had_exited => self.resume_backoff(position),
+            Some(current) if current.runs() => self.see_running(position, current, had_run),
+            Some(Instance {
+                id,
+                phase: phase @ Phase::Exited { code, .. },
+                ..
+            }) => {
+                let mut fate = self.pod.members[position].checks.fate.clone();
+                let is_stopped = self.ending_since.is_some()
+                    || matches!(
+                        self.config.want,
+                        DesiredPhase::Stopped | DesiredPhase::Removed
+                    );
+                if *code == 0 && fate.is_none() && !is_stopped {
+                    let interrupted = self.base.was_interrupted(&self.config, id).await?;
+                    fate = interrupted.then(|| INTERRUPTED.to_owned());
+                }
+                self.exited(position, *code, exit_error(fate.as_deref(), phase));
+            }
+            _ => {}
+        }
+        self.pod.members[position].current = current;
+        Ok(())
+    }
+
+    fn see_running(&mut self, position: usize, current: &Instance, had_run: bool) {
+        let (member, live) = (&mut self.pod.members[position], &mut self.live[position]);
+        if current.phase == Phase::Running(Health::Unhealthy) {
+            member
+                .checks
+                .fate
+                .get_or_insert_with(|| UNHEALTHY.to_owned());
+        }
+        if live.running_since.is_some() {
+            return;
+        }
+        let now = self.base.shared.clock.now();
+        let age = (now - *member.started_at.get_or_insert(now)).to_std();
+        live.running_since = Instant::now().checked_sub(age).or(Some(Instant::now()));
+        let runs_hooks = std::mem::take(&mut live.owes_hooks);
+        if runs_hooks {
+            member.checks.ready = Some(false);
+            (self.pod.listens, self.has_adopted) = (false, false);
+            self.base.readiness = ReadinessCheck::new();
+        } else if !had_run {
+            self.has_adopted = true;
+        }
+        let checks = member.checks.clone();
+        let target = self.target(position, current);
+        let monitor = Monitor::start(target, checks, runs_hooks, age, self.checked.clone());
+        self.live[position].monitor = Some(monitor);
+    }
+
+    /// Records the end of a container's run, and schedules its restart if there is one.
+    pub(super) fn exited(&mut self, position: usize, code: i64, error: Option<String>) {
+        let (member, live) = (&mut self.pod.members[position], &mut self.live[position]);
+        let at = self.base.shared.clock.now();
+        let length = live.running_since.map(|it| it.elapsed().as_nanos());
+        let run = Run {
+            role: self.members[position].role,
+            has_failed: error.is_some(),
+            restarts: member.restarts,
+            length: Nanos(i64::try_from(length.unwrap_or(0)).unwrap_or(i64::MAX)),
+            ended_at: at,
+        };
+        let delay = member.attempts.restart(&self.config.spec, run);
+        member.checks = Checks::default();
+        member.exit = Some(Exit {
+            code,
+            error,
+            at,
+            restart_at: delay.map(|delay| at + delay),
+        });
+        *live = Live {
+            restart_at: delay.map(|delay| Instant::now() + delay.to_std()),
+            is_stopping: live.is_stopping,
+            ..Live::default()
+        };
+    }
+
+    /// Continues a restart delay that an earlier agent began.
+    fn resume_backoff(&mut self, position: usize) {
+        let exit = self.pod.members[position].exit.as_ref();
+        if let Some((at, due)) = exit.and_then(|it| Some((it.at, it.restart_at?)))
+            && !self.unadopted.is_empty()
+        {
+            // The clock may have been set back since.
+            let left = (due - self.base.shared.clock.now()).min(due - at);
+            self.live[position].restart_at = Some(Instant::now() + left.to_std());
+        }
+    }
+
+    /// Copies the monitors' results into the record.
+    pub(super) fn collect_checks(&mut self) {
+        for (member, live) in self.pod.members.iter_mut().zip(&self.live) {
+            if let Some(monitor) = &live.monitor
+                && member.checks.fate.is_none()
+            {
+                member.checks = monitor.checks();
+            }
+        }
+    }
+}
+
+fn number(view: &ContainerView, label: &str) -> Option<u32> {
+    view.labels.get(label)?.parse().ok()
+}
+
+/// Returns the error of a container that has exited, or `None` if it has completed.
+fn exit_error(fate: Option<&str>, phase: &Phase) -> Option<String> {
+    match phase {
+        Phase::Exited {
+            code,
+            out_of_memory,
+            error,
+        } if *code != 0 || fate.is_some() => Some(exit_text(fate, *code, *out_of_memory, error)),
+        _ => None,
+    }
+}

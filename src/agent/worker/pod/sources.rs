@@ -1,0 +1,120 @@
+//! Keeps a pod's secrets and configs in memory: its directories, and the payloads that a restart in
+//! place needs if the agent itself has restarted and no manager is reachable.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarmr_runtime::RuntimeError;
+use swarmr_runtime::confinement::Confinement;
+use swarmr_spec::extension::TaskVolume;
+use tokio::time::Instant;
+
+use super::PodWorker;
+use super::launch::Obstacle;
+use crate::task::files::FileError;
+use crate::task::values::Values;
+use crate::worker::container::{desired_container, fields};
+use crate::worker::storage::directory;
+
+/// Delay before a failed update is repeated.
+const RETRY: Duration = Duration::from_secs(5);
+
+impl PodWorker {
+    /// Returns the engine's confinement. It is remembered, so that directories are updated while
+    /// the engine is down.
+    pub(super) async fn confinement(&mut self) -> Result<Confinement, RuntimeError> {
+        if self.confinement.is_none() {
+            self.confinement = Some(self.base.shared.runtime.confinement().await?);
+        }
+        Ok(self.confinement.unwrap_or_default())
+    }
+
+    /// Returns the confinement for files that all containers share.
+    pub(super) async fn shared_confinement(&mut self) -> Result<Confinement, RuntimeError> {
+        let confinement = self.confinement().await?;
+        Ok(confinement.in_mode(&self.members[self.main()].host_config.userns_mode))
+    }
+
+    /// Brings the files in memory up to date with the configuration, if that is due.
+    pub(super) async fn refresh_files(&mut self) {
+        if self.refresh_at.is_none_or(|at| at > Instant::now()) {
+            return;
+        }
+        self.refresh_at = None;
+        let mut results = vec![self.keep_payloads().await];
+        let config = self.config.clone();
+        for volume in task_volumes(&config.spec)
+            .iter()
+            .filter(|it| !it.files.is_empty())
+        {
+            results.push(self.publish_directory(volume).await.map(drop));
+        }
+        for result in results {
+            let error = match result {
+                // A directory keeps its files while a new version is not available.
+                Ok(()) | Err(Obstacle::Awaited(_) | Obstacle::Unwanted) => continue,
+                Err(Obstacle::Engine(error)) => error.to_string(),
+                Err(Obstacle::Fatal(error)) => error,
+            };
+            tracing::warn!(task = %config.task, error, "cannot update the task's secrets and configs; retrying");
+            self.refresh_at = Some(Instant::now() + RETRY);
+        }
+    }
+
+    async fn keep_payloads(&mut self) -> Result<(), Obstacle> {
+        if !self.pod.shares_namespaces || self.config.files.is_empty() {
+            return Ok(());
+        }
+        let (memory, task) = (self.base.shared.memory.clone(), self.base.task);
+        if self.config.files.iter().any(|file| file.data.is_none()) {
+            for file in &mut Arc::make_mut(&mut self.config).files {
+                file.data = file.data.take().or_else(|| memory.payload(task, file.id));
+            }
+        }
+        let confinement = self.confinement().await?;
+        let kept = memory.keep_payloads(task, &self.config.files, confinement);
+        Ok(kept.map_err(FileError::memory)?)
+    }
+
+    /// Writes the newest versions of a directory's files, and returns its path on the host.
+    pub(super) async fn publish_directory(
+        &mut self,
+        volume: &TaskVolume,
+    ) -> Result<Option<PathBuf>, Obstacle> {
+        let confinement = self.shared_confinement().await?;
+        let (config, machine) = (&self.config, self.machine());
+        let values = Values {
+            config,
+            fields: &fields(config, &machine),
+        };
+        let main = desired_container(config, &machine, u32::MAX)?;
+        let (memory, name) = (
+            &self.base.shared.memory,
+            format!("directory-{}", volume.name),
+        );
+        let files = match values.directory(volume, &main.spec) {
+            Ok(files) => files,
+            // A container that restarts gets the version that the others still see.
+            Err(error) => {
+                let found = memory.find(config.task, &name);
+                let Some(path) = found.filter(|path| directory::is_published(path)) else {
+                    return Err(error.into());
+                };
+                if !matches!(error, FileError::Awaited { .. }) {
+                    tracing::warn!(task = %config.task, volume = volume.name, %error, "cannot update a directory; it keeps its files");
+                }
+                return Ok(Some(path));
+            }
+        };
+        let published = memory.change(config.task, confinement, |folder| {
+            let path = folder.join(name);
+            directory::publish(&path, &files, confinement).map(|()| path)
+        });
+        Ok(published.map_err(FileError::memory)?)
+    }
+}
+
+pub(super) fn task_volumes(spec: &swarmr_spec::ServiceSpec) -> &[TaskVolume] {
+    spec.swarmr.as_ref().map_or(&[], |it| &it.task_volumes)
+}

@@ -1,0 +1,200 @@
+//! Derives a pod's state and its reported detail from its record.
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use swarmr_runtime::Phase;
+use swarmr_spec::extension::ContainerRole;
+use swarmr_state::objects::task::{ContainerPhase, ContainerReport, ContainerStatus, TaskDetail};
+use tokio::time::Instant;
+
+use super::{Live, PodWorker};
+use crate::task::pod::order::{MemberState, PodInput, SandboxState, Status};
+use crate::task::pod::record::MemberRecord;
+
+/// Minimum interval between reports that do not change the task's state. Each is a write to the
+/// managers' log, and readiness can change as often as a probe runs.
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+
+impl PodWorker {
+    pub(super) fn sandbox_state(&self) -> SandboxState {
+        let has_run = self.pod.members.iter().any(MemberRecord::has_run);
+        match self.pod.sandbox.as_ref().map(|sandbox| &sandbox.phase) {
+            _ if self.sandbox.is_none() => SandboxState::Unneeded,
+            Some(Phase::Running(_)) => SandboxState::Running,
+            Some(Phase::Exited { .. }) => SandboxState::Dead,
+            _ if has_run && self.pod.shares_namespaces => SandboxState::Dead,
+            Some(Phase::Created) => SandboxState::Created,
+            None => SandboxState::Absent,
+        }
+    }
+
+    pub(super) fn member_states(&self) -> Vec<MemberState<'_>> {
+        let all = self.members.iter().zip(&self.pod.members).zip(&self.live);
+        let states = all.map(|((member, record), live)| {
+            let status = status(record, live);
+            MemberState {
+                name: &member.name,
+                role: member.role,
+                status,
+                has_run: record.has_run(),
+                reason: reason(member.role, status, record, live),
+            }
+        });
+        states.collect()
+    }
+
+    /// Returns the detail to report, or `None` while the task's readiness is unknown. The managers
+    /// then keep what they know.
+    pub(super) fn detail(&self, input: &PodInput<'_>) -> Option<TaskDetail> {
+        let is_ending = input.is_ending();
+        let all = || input.members.iter().zip(&self.pod.members);
+        let mut serving = all().filter(|(state, _)| state.role != ContainerRole::Init);
+        let may_be_ready = serving.all(|(_, record)| record.is_ready() != Some(false));
+        let reason = match input.first_unready() {
+            _ if is_ending => "the task is stopping or has stopped".to_owned(),
+            Some(_) if may_be_ready => return None,
+            Some(member) => member.explained(),
+            None if self.pod.listens => String::new(),
+            None if self.has_adopted => return None,
+            None => "waiting for the application to listen on its ports".to_owned(),
+        };
+        let containers = all().map(|(state, record)| report(state, record, is_ending));
+        Some(TaskDetail {
+            sequence: 0,
+            ready: reason.is_empty(),
+            reason,
+            containers: containers.collect(),
+        })
+    }
+
+    /// Saves the pod's record, and reports its status if that has changed.
+    pub(super) fn publish(&mut self, detail: Option<TaskDetail>) {
+        let main = &self.pod.members[self.main()];
+        let record = &mut self.base.record;
+        record.pod = Some(Box::new(self.pod.clone()));
+        if !record.has_ended() {
+            let before = record.container.take().unwrap_or_default();
+            let previous = main.previous.as_ref().map(|it| it.id.clone());
+            let current = main.current.as_ref().map(|it| it.status());
+            let mut status = ContainerStatus {
+                id: current
+                    .as_ref()
+                    .map(|it| it.id.clone())
+                    .or(previous)
+                    .unwrap_or_default(),
+                pid: current.map_or(0, |it| it.pid),
+                exit_code: main.exit.as_ref().map_or(0, |exit| exit.code),
+                ..before.clone()
+            };
+            if let Some(mut detail) = detail {
+                detail.sequence = before.detail.as_ref().map_or(0, |it| it.sequence);
+                status.detail = Some(Box::new(detail));
+                // The saved record may be lost or behind the last report, so a worker's first detail
+                // is numbered by the clock, as are all changes. The status table keeps the numbers
+                // rising if the clock is set back.
+                let is_first = !std::mem::replace(&mut self.has_published_detail, true);
+                let is_news = is_first || status != before;
+                if let Some(detail) = status.detail.as_mut().filter(|_| is_news) {
+                    let microseconds = self.base.shared.clock.now().0 / 1_000;
+                    detail.sequence = u64::try_from(microseconds).unwrap_or(0);
+                }
+            }
+            record.container = Some(status);
+        }
+        let now = Instant::now();
+        let at = match self.reported_at {
+            Some(pending) if pending > now => pending,
+            Some(last) => now.max(last + REPORT_INTERVAL),
+            None => now,
+        };
+        let statuses = &self.base.shared.statuses;
+        if statuses.put_deferred(self.base.task, record, Some(at)) {
+            self.reported_at = Some(at);
+        }
+    }
+}
+
+fn status(record: &MemberRecord, live: &Live) -> Status {
+    let is_doomed = record.exit.is_some() || record.checks.fate.is_some();
+    match &record.exit {
+        // It counts as running until the call returns, so that its result is never taken for that
+        // of a later container.
+        _ if live.is_stopping => Status::Stopping,
+        _ if record.runs() && is_doomed => Status::Doomed,
+        Some(exit) if exit.restart_at.is_some() => match live.restart_at {
+            Some(_) => Status::BackingOff,
+            None => Status::RestartDue,
+        },
+        Some(exit) if exit.error.is_some() => Status::Failed,
+        Some(_) => Status::Succeeded,
+        None if record.is_ready() == Some(true) => Status::Ready,
+        None if record.runs() => match record.checks.has_started && !record.awaits_health() {
+            true => Status::Unready,
+            false => Status::Starting,
+        },
+        None if record.current.is_some() => Status::Created,
+        None if live.needs_image => Status::NeedsImage,
+        None if live.blocked.is_some() => Status::Blocked,
+        None => Status::Absent,
+    }
+}
+
+fn reason<'a>(
+    role: ContainerRole,
+    status: Status,
+    record: &'a MemberRecord,
+    live: &'a Live,
+) -> Cow<'a, str> {
+    if let Some(exit) = &record.exit {
+        let how = exit.error.as_deref().unwrap_or("completed");
+        return match exit.restart_at {
+            Some(at) => format!("restarting at {}, last exit: {how}", at.whole_seconds()).into(),
+            None => how.into(),
+        };
+    }
+    let checks = &record.checks;
+    Cow::Borrowed(match status {
+        Status::NeedsImage => "waiting for its image",
+        Status::Blocked => live.blocked.as_deref().unwrap_or_default(),
+        Status::Absent | Status::Created => "waiting to be started",
+        Status::Doomed | Status::Stopping => checks.fate.as_deref().unwrap_or("stopping"),
+        _ if role == ContainerRole::Init => "waiting for it to complete",
+        Status::Ready => "",
+        _ if !checks.reason.is_empty() => &checks.reason,
+        _ if record.awaits_health() => "waiting for its health check to pass",
+        _ => "starting",
+    })
+}
+
+fn report(state: &MemberState<'_>, record: &MemberRecord, is_ending: bool) -> ContainerReport {
+    let exit = record.exit.as_ref();
+    let restarts = exit.is_some_and(|it| it.restart_at.is_some()) && !is_ending;
+    let dead = record.as_previous();
+    let current = record.current.as_ref().map(|it| it.id.as_str().into());
+    let previous = record.previous.as_ref().map(|it| it.id.clone());
+    ContainerReport {
+        name: state.name.to_owned(),
+        role: state.role,
+        id: current.or(previous).unwrap_or_default(),
+        phase: match exit {
+            _ if record.runs() => ContainerPhase::Running,
+            Some(_) if !restarts => ContainerPhase::Exited,
+            _ => ContainerPhase::Waiting,
+        },
+        ready: match state.role {
+            ContainerRole::Init => state.status == Status::Succeeded,
+            _ => state.status == Status::Ready,
+        },
+        reason: match &dead {
+            Some(dead) if !restarts => dead.reason.clone(),
+            _ => state.reason.to_string(),
+        },
+        restarts: record.restarts,
+        started_at: record.started_at,
+        exit_code: exit.map(|it| it.code),
+        previous: dead
+            .filter(|_| restarts)
+            .or_else(|| record.previous.clone()),
+    }
+}

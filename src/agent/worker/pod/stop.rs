@@ -1,0 +1,75 @@
+//! Stops and removes the containers of a pod.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, timeout};
+
+use super::PodWorker;
+use crate::task::pod::order::StopKind;
+use crate::worker::stop::ORPHAN_GRACE;
+
+/// The time between the stop signal and `SIGKILL` that a container gets even if hooks or other
+/// containers have used up the grace period.
+const GRACE_MIN: Duration = Duration::from_secs(2);
+
+impl PodWorker {
+    /// Runs a container's `preStop` hooks and stops it, in the background.
+    pub(super) async fn stop(&mut self, position: usize, kind: StopKind, is_orphan: bool) {
+        let Some(container) = self.pod.members[position].current.clone() else {
+            return;
+        };
+        if kind != StopKind::Alone && self.ending_since.is_none() {
+            self.live.iter_mut().for_each(|live| live.monitor = None);
+            if kind == StopKind::InOrder {
+                self.base.drain().await;
+            }
+            self.ending_since = Some(Instant::now());
+        }
+        let mut grace = self.members[self.main()].spec.stop_grace_period().to_std();
+        if is_orphan {
+            grace = grace.min(ORPHAN_GRACE);
+        }
+        let since = self.ending_since.filter(|_| kind != StopKind::Alone);
+        let since = since.unwrap_or_else(Instant::now);
+        let left = move || grace.saturating_sub(since.elapsed());
+        let live = &mut self.live[position];
+        let hooks = match kind == StopKind::AtOnce || live.has_run_pre_stop {
+            true => Vec::new(),
+            false => self.members[position].options.pre_stop.clone(),
+        };
+        (live.is_stopping, live.has_run_pre_stop, live.monitor) = (true, true, None);
+        let target = self.target(position, &container);
+        let (runtime, task) = (self.base.shared.runtime.clone(), self.base.task);
+        self.stops.spawn(async move {
+            let ran = timeout(left(), target.run_hooks(&hooks, left())).await;
+            let late = |_| Err("it did not end within the stop grace period".to_owned());
+            if let Err(error) = ran.unwrap_or_else(late) {
+                tracing::warn!(%task, container = container.id, error, "a preStop hook failed");
+            }
+            let grace = left().max(grace.min(GRACE_MIN));
+            (position, runtime.stop(&container.id, grace).await)
+        });
+    }
+
+    pub(super) async fn stop_sandbox(&mut self) {
+        if let Some(sandbox) = &self.pod.sandbox {
+            let stopping = self.base.shared.runtime.stop(&sandbox.id, Duration::ZERO);
+            let stopped = stopping.await;
+            self.base.stopped(stopped).await;
+        }
+    }
+
+    pub(super) async fn remove(&mut self) {
+        let leftovers = &mut self.base.leftovers;
+        leftovers.extend(self.pod.sandbox.take().map(|it| it.id));
+        for member in &mut self.pod.members {
+            leftovers.extend(member.current.take().map(|it| it.id));
+            leftovers.extend(member.previous.take().map(|it| it.id.to_string()));
+        }
+        // What cannot be removed now is tried again after the next inspection.
+        if let Err(error) = self.base.sweep().await {
+            self.base.retry_later(&error).await;
+        }
+        self.base.shared.signals.released.notify_one();
+    }
+}

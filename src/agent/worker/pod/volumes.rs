@@ -1,0 +1,183 @@
+//! Mounts task volumes and subpaths into a pod's containers, and applies `fs_group`.
+
+use std::error::Error;
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use swarmr_runtime::container::DesiredContainer;
+use swarmr_spec::container::Mount;
+use swarmr_spec::extension::TaskVolume;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+use super::PodWorker;
+use super::desired::{desired_member, held_path};
+use super::launch::Obstacle;
+use super::sources::task_volumes;
+use crate::task::pod::fs_group;
+use crate::worker::image::unwanted;
+use crate::worker::memory::bind_mount;
+use crate::worker::storage::Scratch;
+
+/// Deadline for work on a volume's files. It may be large, or on a file server that hangs.
+const DEADLINE: Duration = Duration::from_secs(3600);
+
+type AnyError = Box<dyn Error + Send + Sync>;
+
+/// A named volume that the sandbox holds.
+struct HeldVolume {
+    mountpoint: PathBuf,
+    /// Its path through the sandbox's root, if the engine mounts a file system for it.
+    in_sandbox: Option<PathBuf>,
+}
+
+impl HeldVolume {
+    /// Returns the directory with the volume's files. Blocks.
+    fn root(&self) -> Result<&Path, AnyError> {
+        let identity = |path: &Path| fs::metadata(path).map(|it| (it.dev(), it.ino()));
+        match &self.in_sandbox {
+            Some(path) if identity(path)? != identity(&self.mountpoint)? => {
+                Err("the engine has mounted the volume where swarmr cannot see it".into())
+            }
+            _ => Ok(&self.mountpoint),
+        }
+    }
+}
+
+impl PodWorker {
+    /// Replaces the subpaths of named volumes with bind mounts, and adds the task volumes.
+    pub(super) async fn mount_volumes(
+        &mut self,
+        position: usize,
+        want: &mut DesiredContainer,
+    ) -> Result<(), Obstacle> {
+        let mounts = &mut want.spec.mounts;
+        for (index, mount) in mounts.iter_mut().enumerate() {
+            let Some(path) = mount.sub_path().filter(|_| mount.is_named_volume()) else {
+                continue;
+            };
+            let volume = self.held(&mount.source).await?;
+            let part = (mount.source.as_str(), path);
+            if let Some(source) = self.bind((position, index), volume, part, true).await? {
+                *mount = bind_mount(&source, &mount.target, mount.read_only);
+            }
+        }
+        let config = self.config.clone();
+        for mount in self.members[position].options.volume_mounts.clone() {
+            let mut volumes = task_volumes(&config.spec).iter();
+            let unknown = || Obstacle::Fatal(format!("the task has no volume {}", mount.name));
+            let volume = volumes
+                .find(|it| it.name == mount.name)
+                .ok_or_else(unknown)?;
+            let is_scratch = volume.files.is_empty();
+            let mut source = match is_scratch {
+                true => self.scratch(volume).await?,
+                false => self.publish_directory(volume).await?,
+            };
+            if let Some(mountpoint) = source.take_if(|_| !mount.sub_path.is_empty()) {
+                let whole = HeldVolume {
+                    mountpoint,
+                    in_sandbox: None,
+                };
+                let (key, part) = ((position, mounts.len()), (&*mount.name, &*mount.sub_path));
+                source = self.bind(key, whole, part, is_scratch).await?;
+            }
+            let read_only = mount.read_only || !is_scratch;
+            mounts.extend(source.map(|it| bind_mount(&it, &mount.target, read_only)));
+        }
+        Ok(())
+    }
+
+    /// Gives the named volumes that a container can write to the task's group.
+    pub(super) async fn set_groups(&mut self, position: usize) -> Result<(), Obstacle> {
+        let group = fs_group(&self.config.spec);
+        let Some(group) = group.filter(|_| self.base.shared.storage.is_some()) else {
+            return Ok(());
+        };
+        let member = &self.members[position];
+        let want = desired_member(&self.config, &self.machine(), member, (position, 0), None)?;
+        let is_written = |mount: &&Mount| mount.is_named_volume() && !mount.read_only;
+        for mount in want.spec.mounts.iter().filter(is_written) {
+            let owner = self.shared_confinement().await?.owner(0, group);
+            let volume = self.held(&mount.source).await?;
+            let action = format!("set the group of volume {}", mount.source);
+            self.blocking(&action, move || {
+                let (_, group) = owner.ok_or("it is outside the engine's range of ids")?;
+                Ok(swarmr_volume::set_group(volume.root()?, group)?)
+            })
+            .await?;
+        }
+        Ok(())
+    }
+
+    async fn scratch(&mut self, volume: &TaskVolume) -> Result<Option<PathBuf>, Obstacle> {
+        let Some(storage) = self.base.shared.storage.clone() else {
+            return Ok(None);
+        };
+        let limit = u64::try_from(self.config.spec.task_limits().memory_bytes).ok();
+        let scratch = Scratch {
+            name: &volume.name,
+            memory: volume.memory,
+            size_bytes: volume.size_bytes.or(limit).filter(|bytes| *bytes > 0),
+            group: fs_group(&self.config.spec),
+            confinement: self.shared_confinement().await?,
+        };
+        let failed = |error| format!("cannot create scratch volume {}: {error}", volume.name);
+        let created = storage.scratch(self.base.task, scratch).map_err(failed);
+        created.map(Some).map_err(Obstacle::Fatal)
+    }
+
+    async fn held(&self, name: &str) -> Result<HeldVolume, Obstacle> {
+        let volume = self.base.shared.runtime.inspect_volume(name).await?;
+        let volume = volume.ok_or_else(|| Obstacle::Fatal(format!("volume {name} was removed")))?;
+        let pid = self.pod.sandbox.as_ref().map_or(0, |sandbox| sandbox.pid);
+        let in_sandbox = format!("/proc/{pid}/root{}", held_path(name));
+        Ok(HeldVolume {
+            in_sandbox: (!volume.is_plain()).then(|| in_sandbox.into()),
+            mountpoint: volume.mountpoint,
+        })
+    }
+
+    /// Mounts a part of a volume on the host, for one mount of one container.
+    async fn bind(
+        &mut self,
+        (position, index): (usize, usize),
+        volume: HeldVolume,
+        (name, path): (&str, &str),
+        creates: bool,
+    ) -> Result<Option<PathBuf>, Obstacle> {
+        let Some(storage) = self.base.shared.storage.clone() else {
+            return Ok(None);
+        };
+        let action = format!("mount subpath {path} of volume {name}");
+        let (task, path) = (self.base.task, path.to_owned());
+        let bound = self.blocking(&action, move || {
+            let source = swarmr_volume::open_sub_path(volume.root()?, &path, creates)?;
+            Ok(storage.bind(task, &format!("{position}-{index}"), &source)?)
+        });
+        bound.await.map(Some)
+    }
+
+    /// Runs `work` on another thread, and abandons it if the task should no longer run.
+    async fn blocking<T: Send + 'static>(
+        &mut self,
+        action: &str,
+        work: impl FnOnce() -> Result<T, AnyError> + Send + 'static,
+    ) -> Result<T, Obstacle> {
+        let result = tokio::select! {
+            result = timeout(DEADLINE, spawn_blocking(work)) => result,
+            () = unwanted(&mut self.base.wanted, self.base.record.was_started()) => {
+                return Err(Obstacle::Unwanted);
+            }
+        };
+        let error = match result {
+            Ok(Ok(Ok(done))) => return Ok(done),
+            Ok(Ok(Err(error))) => error.to_string(),
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => format!("it took more than {DEADLINE:?}"),
+        };
+        Err(Obstacle::Fatal(format!("cannot {action}: {error}")))
+    }
+}
