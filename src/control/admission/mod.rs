@@ -4,7 +4,7 @@
 pub mod autoscale;
 mod excess;
 pub mod limits;
-mod namespaces;
+pub mod namespaces;
 pub mod ports;
 pub mod routing;
 pub mod service;

@@ -1,7 +1,8 @@
 //! The checks of namespaces, and of what their quotas require of services.
 
-use swarmr_spec::ServiceSpec;
+use swarmr_spec::namespace::NamespaceSpec;
 use swarmr_spec::validate::validate_namespace;
+use swarmr_spec::{Mode, ServiceSpec};
 use swarmr_state::command::{ServiceAction, ServiceChange};
 use swarmr_state::{Op, State};
 
@@ -12,6 +13,15 @@ pub(super) fn check(op: &Op, state: &State) -> Result<(), AdmissionError> {
         Op::WriteNamespace { spec, .. } => require_none("namespace", validate_namespace(spec)),
         _ => next_spec(op, state).map_or(Ok(()), |spec| check_resources(spec, state)),
     }
+}
+
+/// Fills in the default limits and reservations of the service's namespace, and requires those
+/// that its quota counts.
+pub fn apply_defaults(spec: &mut ServiceSpec, state: &State) -> Result<(), AdmissionError> {
+    if let Some(namespace) = governing(spec, state) {
+        namespace.apply_defaults(spec);
+    }
+    check_resources(spec, state)
 }
 
 /// Returns the spec that an operation gives a service, also by a rollback.
@@ -32,7 +42,31 @@ fn next_spec<'a>(op: &'a Op, state: &'a State) -> Option<&'a ServiceSpec> {
 
 /// Refuses containers that would not count against a quota. A revision may be older than the quota.
 fn check_resources(spec: &ServiceSpec, state: &State) -> Result<(), AdmissionError> {
-    let namespace = state.namespace(state.namespace_of(&spec.name));
-    let missing = namespace.map(|it| it.spec.missing_resources(spec));
+    let missing = governing(spec, state).map(|it| it.missing_resources(spec));
     require_none("service", missing.unwrap_or_default())
+}
+
+/// Returns the namespace whose defaults and quota apply to a new spec. A service that is older than
+/// those rules can shrink without restarting its tasks.
+fn governing<'a>(spec: &ServiceSpec, state: &'a State) -> Option<&'a NamespaceSpec> {
+    let shrinks = || {
+        let stored = state.find_service_named(&spec.name);
+        stored.is_some_and(|stored| only_scales_down(&stored.spec, spec))
+    };
+    if !state.has_namespaces() || shrinks() {
+        return None;
+    }
+    Some(&state.namespace(state.namespace_of(&spec.name))?.spec)
+}
+
+fn only_scales_down(stored: &ServiceSpec, spec: &ServiceSpec) -> bool {
+    let is_replicated = matches!(
+        (&stored.mode, &spec.mode),
+        (Mode::Replicated(_), Mode::Replicated(_))
+    );
+    let unscaled = || ServiceSpec {
+        mode: stored.mode.clone(),
+        ..spec.clone()
+    };
+    is_replicated && spec.replicas() < stored.replicas() && unscaled() == *stored
 }

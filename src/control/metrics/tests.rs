@@ -295,11 +295,19 @@ fn namespace_page() -> String {
         apply(&mut state, op);
     }
     let (task, node) = (TaskId::of(service, 1), state.nodes().next().unwrap().id);
+    let spec_version = state.index();
+    let ready = NodeObservation {
+        node,
+        state: Some((NodeState::Ready, String::new())),
+        description: None,
+        addr: None,
+    };
+    apply(&mut state, Op::ObserveNodes(vec![ready]));
     let created = Change::CreateTask(NewTask {
         id: task,
         service,
         slot: Slot::Replica(1),
-        spec_version: state.index(),
+        spec_version,
         node: Some(node),
         desired: DesiredState::Running,
         gate: DefaultBox::default(),

@@ -193,6 +193,10 @@ impl From<Rejected> for ApiError {
             | Rejected::RouteConflict { .. }
             | Rejected::Conflict { .. }
             | Rejected::QuotaExceeded(_)
+            | Rejected::InUse {
+                kind: Kind::Namespace,
+                ..
+            }
             | Rejected::ManagerTooOld { .. } => StatusCode::CONFLICT,
             Rejected::InUse {
                 kind: Kind::Network,

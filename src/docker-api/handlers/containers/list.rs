@@ -147,7 +147,10 @@ fn keep_listed(list: &mut Value, limit: Option<usize>, is_listed: impl Fn(&Value
     };
     let sent = containers.len();
     containers.retain(is_listed);
-    containers.truncate(limit.unwrap_or(usize::MAX));
+    if let Some(limit) = limit {
+        containers.sort_by_key(|container| std::cmp::Reverse(created(container)));
+        containers.truncate(limit);
+    }
     limit == Some(sent) && containers.len() < sent
 }
 

@@ -83,7 +83,7 @@ async fn new_service(
     let mut spec = admit::service(body, None)?;
     if state.has_namespaces() {
         // A change of the namespace that another manager has just acknowledged must apply.
-        namespace::admit(&*api.read().await?, &mut spec, None)?;
+        admission::namespaces::apply_defaults(&mut spec, &*api.read().await?)?;
     }
     admission::autoscale::scale_new(&mut spec)?;
     resolve_networks(api, &mut spec).await?;
@@ -217,7 +217,7 @@ async fn change(
         spec.swarmr = Some(own);
     }
     admission::autoscale::scale_changed(&mut spec, service, knows_ours)?;
-    namespace::admit(&api.local_state(), &mut spec, Some(&service.spec))?;
+    admission::namespaces::apply_defaults(&mut spec, &api.local_state())?;
     Ok(ServiceChange::Spec(spec))
 }
 

@@ -1,9 +1,8 @@
-//! The part of a service's admission that depends on its namespace. Performs no I/O.
+//! The namespace of a service that is created without a name.
 
 use swarmr_control::request::caller::Caller;
 use swarmr_spec::namespace::{DEFAULT, qualify};
 use swarmr_spec::remote::ClientRole;
-use swarmr_spec::{Mode, ServiceSpec};
 use swarmr_state::State;
 
 use super::names;
@@ -36,37 +35,4 @@ pub(super) fn generated_name(
         true => name,
         false => name.replace('_', "-"),
     })
-}
-
-/// Fills in the default limits and reservations of the service's namespace, and requires those
-/// that its quota counts. `stored` is the spec that it replaces.
-pub(super) fn admit(
-    state: &State,
-    spec: &mut ServiceSpec,
-    stored: Option<&ServiceSpec>,
-) -> Result<(), ApiError> {
-    let Some(namespace) = state.namespace(state.namespace_of(&spec.name)) else {
-        return Ok(());
-    };
-    // A service that is older than the namespace's rules can shrink without restarting its tasks.
-    if !state.has_namespaces() || stored.is_some_and(|stored| only_scales_down(stored, spec)) {
-        return Ok(());
-    }
-    namespace.spec.apply_defaults(spec);
-    match namespace.spec.missing_resources(spec) {
-        problems if problems.is_empty() => Ok(()),
-        problems => Err(ApiError::invalid("service", problems)),
-    }
-}
-
-fn only_scales_down(stored: &ServiceSpec, spec: &ServiceSpec) -> bool {
-    let is_replicated = matches!(
-        (&stored.mode, &spec.mode),
-        (Mode::Replicated(_), Mode::Replicated(_))
-    );
-    let unscaled = || ServiceSpec {
-        mode: stored.mode.clone(),
-        ..spec.clone()
-    };
-    is_replicated && spec.replicas() < stored.replicas() && unscaled() == *stored
 }
