@@ -55,7 +55,7 @@ fn run(stage: &Stage) -> Result<()> {
     stage.swarmr(&format!(
         "service create --name etcd --replicas 3 --ordered --ordered-parallel-start {common} \
          --slot-volume data:/data --min-available 2 --readiness-probe {HEALTH} --update-monitor 1s \
-         --restart-delay 1s tools:latest /shared/member"
+         --startup-probe grpc=2379,period=1s,failures=120 --restart-delay 1s tools:latest /shared/member"
     ))?;
     stage.spread("etcd", [1, 1, 1])?;
     stage.create(

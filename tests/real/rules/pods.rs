@@ -54,7 +54,8 @@ fn sharing(stage: &Stage) -> Result<String> {
         "pod",
         "--network app --hostname box --env WHO=main --scratch work:/work --limit-memory 64m \
          --sidecar side=tools:latest --container-opt side:env=WHO=side --container-opt side:user=33 \
-         --container-opt side:scratch=work:/data --container-opt side:limit-memory=32m web:1",
+         --container-opt side:scratch=work:/data --container-opt side:limit-memory=32m \
+         --container-opt side:scratch=fast:/fast,memory,size=1m web:1",
     )?;
     let (main, side) = (stage.member("pod", "main")?, stage.member("pod", "side")?);
     stage.prints(&side, "wget -qO- 127.0.0.1 | cut -d' ' -f2", "host=box")?;
@@ -69,6 +70,8 @@ fn sharing(stage: &Stage) -> Result<String> {
     )?;
     stage.exec(&side, "echo written >/data/file")?;
     stage.prints(&main, "echo $WHO $(cat /work/file)", "main written")?;
+    let fill = "head -c 2000000 /dev/zero 2>/dev/null >/fast/big; wc -c </fast/big";
+    stage.prints(&side, fill, "1048576")?;
     for (container, limit) in [(&main, 64 << 20), (&side, 32 << 20)] {
         let memory = &stage.inspect(container)?["HostConfig"]["Memory"];
         ensure!(
@@ -106,7 +109,7 @@ fn order(stage: &Stage) -> Result<String> {
     journal.script("hook", "sleep 1; note $*")?;
     journal.script(
         "serve",
-        "trap 'sleep 0.3; note $1 stops; exit' TERM; note $1 starts; idle",
+        "name=$1; trap 'sleep 0.3; note $name stops; exit' TERM; note $name starts; idle",
     )?;
     let mount = journal.mount();
     let mut flags = format!("--network app --mount {mount} --stop-grace-period 20s");
@@ -296,7 +299,7 @@ fn without_quorum(stage: &Stage) -> Result<String> {
         stage.prints(&main, secrets, "hush hush")?;
         // An agent that starts without a leader adopts the task from the engine.
         stage.hosts[0].kill_daemon()?;
-        stage.hosts[0].start_daemon_alone(&[])?;
+        stage.hosts[0].start_daemon(&[])?;
         kill(stage, &side)?;
         successor(stage, "pod", &side)?;
         ensure!(stage.member("pod", "main")?.id == main.id, "main restarted");

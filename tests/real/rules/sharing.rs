@@ -8,9 +8,10 @@ use testhosts::Output;
 use super::Rule;
 use super::stage::Stage;
 
-pub(super) const RULES: [Rule; 4] = [
+pub(super) const RULES: [Rule; 5] = [
     ("a client reaches only its own containers", isolation),
     ("quotas and default limits", quota),
+    ("a stack is deployed into a namespace", stack),
     ("namespaces get shares by weight", shares),
     ("a higher priority preempts a lower one", preemption),
 ];
@@ -44,7 +45,8 @@ fn isolation(stage: &Stage) -> Result<String> {
     let manager = &stage.hosts[0];
     let as_rita = |command: &str| -> Result<Output> {
         manager.sh(&format!(
-            "DOCKER_HOST=tcp://{}:2376 DOCKER_TLS_VERIFY=1 DOCKER_CERT_PATH=/run/rita timeout 60 {command}",
+            "export DOCKER_HOST=tcp://{}:2376 DOCKER_TLS_VERIFY=1 DOCKER_CERT_PATH=/run/rita; \
+             timeout 60 {command}",
             manager.address()
         ))
     };
@@ -55,7 +57,8 @@ fn isolation(stage: &Stage) -> Result<String> {
          deploy: {placement: {constraints: [node.hostname==h2]}}\nvolumes: {data: {}}\n",
     )?;
     as_rita(&format!("docker stack deploy -d -c {} red", file.display()))?.ok()?;
-    as_rita("swarmr service create -d --name peer --network default tools:latest")?.ok()?;
+    as_rita("swarmr -H $DOCKER_HOST service create -d --name peer --network default tools:latest")?
+        .ok()?;
     for (name, node) in [("blue_near", "h1"), ("blue_far", "h2")] {
         let flags = format!("--constraint node.hostname=={node} --mount src={name},dst=/data");
         stage.create(name, &format!("{flags} tools:latest"))?;
@@ -90,7 +93,7 @@ fn isolation(stage: &Stage) -> Result<String> {
             .to_owned(),
         "docker service logs blue_far".to_owned(),
         "docker volume inspect blue_near".to_owned(),
-        "swarmr -n blue service exec far hostname".to_owned(),
+        "swarmr -H $DOCKER_HOST service exec blue_far hostname".to_owned(),
     ];
     for service in ["blue_near", "blue_far"] {
         let other = stage.only(service)?;
@@ -134,6 +137,62 @@ fn quota(stage: &Stage) -> Result<String> {
     stage.swarmr("namespace update small --quota limit-memory=96m")?;
     stage.all_of_image("small_app", "web:1", 3)?;
     Ok(reason)
+}
+
+const STACK: &str = r#"
+services:
+  web:
+    image: web:1
+    labels: {app: web}
+    x-swarmr:
+      config_dirs: ["/etc/site,config=motd:motd.txt"]
+  client:
+    image: tools:latest
+configs:
+  motd: {content: "$MOTD"}
+x-swarmr:
+  selector_services:
+    front: {selector: app=web, ports: ["81:80"]}
+  network_policies:
+    web: {selector: app=web, ingress: ["port=80"]}
+"#;
+
+fn stack(stage: &Stage) -> Result<String> {
+    stage.swarmr("namespace create team --default-limit-memory 32m")?;
+    let manager = &stage.hosts[0];
+    let file = manager.folder().join("site.yml");
+    fs::write(&file, STACK)?;
+    let with_file = |motd: &str, command: &str| {
+        let file = file.display();
+        let line = format!("MOTD={motd} timeout 90 swarmr -n team stack {command} -c {file} site");
+        manager.sh(&line)?.ok()
+    };
+    with_file("one", "deploy")?;
+    let (web, client) = (
+        stage.only("team_site_web")?,
+        stage.only("team_site_client")?,
+    );
+    stage.prints(
+        &client,
+        "wget -qO- site_front:81 | cut -d' ' -f1",
+        "version=1",
+    )?;
+    stage.prints(&web, "cat /etc/site/motd.txt", "one")?;
+    let version = || stage.field("team_site_client", "{{.Version.Index}}");
+    let before = version()?;
+    with_file("two", "deploy")?;
+    stage.prints(&web, "cat /etc/site/motd.txt", "two")?;
+    ensure!(stage.only("team_site_web")?.id == web.id, "it was replaced");
+    ensure!(
+        version()? == before,
+        "the default limit counted as a change"
+    );
+    stage.swarmr("-n team stack rm site")?;
+    // Only an empty namespace can be removed.
+    stage.until("the stack leaves nothing", || {
+        stage.swarmr("namespace rm team")
+    })?;
+    Ok("its selector service answered, and its config changed in place".to_owned())
 }
 
 fn shares(stage: &Stage) -> Result<String> {

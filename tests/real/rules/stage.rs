@@ -145,10 +145,11 @@ impl Stage {
         Ok(found)
     }
 
-    /// Waits for a service's only running container and returns it.
+    /// Waits for a service's only running container, apart from a sandbox, and returns it.
     pub(super) fn only(&self, service: &str) -> Result<Container> {
         self.until(&format!("one container of {service} runs"), || {
-            let running = self.running(service)?;
+            let mut running = self.running(service)?;
+            running.retain(|it| !it.name.ends_with(".sandbox"));
             ensure!(running.len() == 1, "{running:?} do");
             running.into_iter().next().context("none does")
         })

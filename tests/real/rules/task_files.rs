@@ -105,8 +105,9 @@ fn sub_path(stage: &Stage) -> Result<String> {
     for link in ["absolute", "relative"] {
         stage.create(link, &mount(link))?;
         stage.says(link, "Rejected")?;
+        let created = stage.containers(link)?;
         ensure!(
-            stage.running(link)?.is_empty(),
+            created.iter().all(|it| it.name.ends_with(".sandbox")),
             "the {link} link was followed"
         );
     }
