@@ -4,6 +4,8 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::path::Path;
 
+use rustix::fs::{AtFlags, StatxFlags, statx};
+
 use crate::error::{Context as _, Result};
 use crate::inode::Inode;
 use crate::path::TreePath;
@@ -15,18 +17,30 @@ const FILE_BITS: u32 = 0o660;
 const DIRECTORY_BITS: u32 = 0o2770;
 
 /// Gives everything in the volume to `group`. Does nothing if the root is already set up, so that a
-/// large volume is walked only once.
+/// large volume is walked only once. Leaves other mounts inside the volume unchanged.
 pub fn set_group(root: &Path, group: u32) -> Result<()> {
     let root = Inode::root(root)?;
     if root.stat.gid() == group && root.stat.mode() & DIRECTORY_BITS == DIRECTORY_BITS {
         return Ok(());
     }
-    walk(&root, &mut |visit| match visit.path.is_root() {
-        true => Ok(()),
-        false => change(visit.inode, visit.path, group),
-    })?;
+    let mount = mount_of(&root);
+    walk(
+        &root,
+        &mut |visit| match visit.path.is_root() || mount_of(visit.inode) != mount {
+            true => Ok(()),
+            false => change(visit.inode, visit.path, group),
+        },
+    )?;
     // The root is last, so that an interrupted walk is repeated.
     change(&root, &TreePath::default(), group)
+}
+
+/// Identifies the mount of an inode, or before Linux 5.8 its file system.
+fn mount_of(inode: &Inode) -> u64 {
+    match statx(inode, c"", AtFlags::EMPTY_PATH, StatxFlags::MNT_ID) {
+        Ok(found) if found.stx_mask & StatxFlags::MNT_ID.bits() != 0 => found.stx_mnt_id,
+        _ => inode.stat.dev(),
+    }
 }
 
 fn change(inode: &Inode, path: &TreePath, group: u32) -> Result<()> {

@@ -1,4 +1,4 @@
-//! Opens a path inside a volume so that no symbolic link can lead out of it.
+//! Opens a path inside a volume so that no symbolic link or mount can lead out of it.
 
 use std::fs::{File, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
@@ -29,7 +29,9 @@ pub fn open_sub_path(root: &Path, path: &str, creates: bool) -> Result<File> {
         }
         found = match next {
             Err(Errno::XDEV) => {
-                let why = format!("{reached} is a symbolic link that leads out of the volume");
+                let why = format!(
+                    "{reached} is a symbolic link or a mount point that leads out of the volume"
+                );
                 return Err(Error::Invalid(why));
             }
             Err(Errno::NOSYS) => {
@@ -43,7 +45,7 @@ pub fn open_sub_path(root: &Path, path: &str, creates: bool) -> Result<File> {
 }
 
 fn beneath(directory: &File, path: &[u8], flags: OFlags) -> rustix::io::Result<File> {
-    let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
+    let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS | ResolveFlags::NO_XDEV;
     let open = |_| {
         openat2(
             directory,

@@ -4,6 +4,7 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown, symlink};
 use std::path::Path;
 
+use rustix::mount::{UnmountFlags, mount_bind, unmount};
 use swarmr_volume::{open_sub_path, set_group};
 
 fn owner_and_mode(path: &Path) -> (u32, u32, u32) {
@@ -67,4 +68,24 @@ fn a_group_gets_access_to_everything_but_the_targets_of_links() {
     chown(root.join("a/file"), None, Some(5)).unwrap();
     set_group(&root, 2000).unwrap();
     assert_eq!(owner_and_mode(&root.join("a/file")).1, 5);
+}
+
+#[test]
+fn a_mount_inside_the_volume_is_no_sub_path_and_keeps_its_group() {
+    let folder = tempfile::tempdir().unwrap();
+    let (root, outside) = (folder.path().join("volume"), folder.path().join("outside"));
+    let mounted = root.join("mounted");
+    fs::create_dir_all(&mounted).unwrap();
+    fs::create_dir(&outside).unwrap();
+    fs::write(outside.join("file"), "").unwrap();
+    let look = || [outside.clone(), outside.join("file")].map(|it| owner_and_mode(&it));
+    let before = look();
+    mount_bind(&outside, &mounted).unwrap();
+    let opened = open_sub_path(&root, "mounted/new", true);
+    let grouped = set_group(&root, 2000);
+    unmount(&mounted, UnmountFlags::DETACH).unwrap();
+    grouped.unwrap();
+    let error = opened.unwrap_err().to_string();
+    assert!(error.contains("leads out of the volume"), "{error}");
+    assert_eq!((owner_and_mode(&root).1, look()), (2000, before));
 }

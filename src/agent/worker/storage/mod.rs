@@ -4,6 +4,7 @@
 //! recursive deletion ever runs above a mounted volume. An engine that does not see the daemon's
 //! mounts finds no source there and fails, instead of mounting an empty directory.
 
+mod delete;
 pub(crate) mod directory;
 
 use std::fs::{self, DirBuilder, File, Permissions};
@@ -17,7 +18,8 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use swarmr_runtime::confinement::{Confinement, SELINUX_LABEL};
 use swarmr_spec::TaskId;
 
-use super::memory::{remove, set_owner, tasks_in};
+use self::delete::delete_tree;
+use super::memory::{set_owner, tasks_in};
 
 /// The extension of a task's scratch directory while it is being deleted.
 const REMOVED: &str = "removed";
@@ -160,7 +162,7 @@ fn detach(path: &Path) -> io::Result<()> {
 /// Deletes a directory without blocking the caller, because it may be large.
 fn remove_in_background(path: PathBuf) {
     let removing = std::thread::Builder::new().spawn(move || {
-        if let Err(error) = remove(&path) {
+        if let Err(error) = delete_tree(&path) {
             tracing::error!(path = %path.display(), %error, "cannot delete scratch volumes");
         }
     });
