@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use swarmr_runtime::container::DesiredContainer;
-use swarmr_spec::container::Mount;
 use swarmr_spec::extension::TaskVolume;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -96,20 +95,39 @@ impl PodWorker {
         let Some(group) = group.filter(|_| self.base.shared.storage.is_some()) else {
             return Ok(());
         };
-        let member = &self.members[position];
-        let want = desired_member(&self.config, &self.machine(), member, (position, 0), None)?;
-        let is_written = |mount: &&Mount| mount.is_named_volume() && !mount.read_only;
-        for mount in want.spec.mounts.iter().filter(is_written) {
+        let mut used = Vec::new();
+        for (other, record) in self.pod.members.iter().enumerate() {
+            if record.has_run() {
+                used.extend(self.written_volumes(other)?);
+            }
+        }
+        for name in self.written_volumes(position)? {
             let owner = self.shared_confinement().await?.owner(0, group);
-            let volume = self.held(&mount.source).await?;
-            let action = format!("set the group of volume {}", mount.source);
+            let volume = self.held(&name).await?;
+            let action = format!("set the group of volume {name}");
+            let was_used = used.contains(&name);
             self.blocking(&action, move || {
                 let (_, group) = owner.ok_or("it is outside the engine's range of ids")?;
-                Ok(swarmr_volume::set_group(volume.root()?, group)?)
+                let root = volume.root()?;
+                // Keep the modes that the task's own containers have set, because a database may
+                // insist on them. A copy of an image's files shows as a change of the group.
+                if was_used && fs::metadata(root)?.gid() == group {
+                    return Ok(());
+                }
+                Ok(swarmr_volume::set_group(root, group)?)
             })
             .await?;
         }
         Ok(())
+    }
+
+    /// Returns the named volumes that a container can write.
+    fn written_volumes(&self, position: usize) -> Result<Vec<String>, Obstacle> {
+        let member = &self.members[position];
+        let want = desired_member(&self.config, &self.machine(), member, (position, 0), None)?;
+        let mounts = want.spec.mounts.into_iter();
+        let written = mounts.filter(|mount| mount.is_named_volume() && !mount.read_only);
+        Ok(written.map(|mount| mount.source).collect())
     }
 
     async fn scratch(&mut self, volume: &TaskVolume) -> Result<Option<PathBuf>, Obstacle> {

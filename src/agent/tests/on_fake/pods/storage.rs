@@ -1,7 +1,7 @@
 //! Tests of variables from secrets, directories, scratch volumes and subpaths.
 
 use std::fs;
-use std::os::unix::fs::{MetadataExt as _, symlink};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -152,4 +152,22 @@ async fn a_sub_path_stays_in_its_volume_which_counts_as_in_use() {
             state == TaskState::Running
         );
     }
+}
+
+#[tokio::test]
+async fn the_group_does_not_undo_the_modes_that_the_task_has_set() {
+    let main = json!({"Image": "web:1", "Mounts": [{"Source": "data", "Target": "/data"}]});
+    let (mut node, task) = with_pod(main, json!({"FsGroup": 2000, "Restart": {"InPlace": true}}));
+    let (folder, data) = (tempfile::tempdir().unwrap(), EngineVolume::local("data"));
+    let root = node.engine.create_volume(&data).await.unwrap().mountpoint;
+    let agent = start(&node, folder.path());
+    agent.assign(node.fixture.assignment());
+    main_spec(&node, &agent, task, 0).await;
+    assert_eq!(fs::metadata(&root).unwrap().mode() & 0o2770, 0o2770);
+    fs::set_permissions(&root, fs::Permissions::from_mode(0o700)).unwrap();
+    node.engine.exit_container(task, "main", 1);
+    main_spec(&node, &agent, task, 1).await;
+    let found = fs::metadata(&root).unwrap();
+    assert_eq!((found.gid(), found.mode() & 0o7777), (2000, 0o700));
+    remove(&mut node, agent, task).await;
 }
