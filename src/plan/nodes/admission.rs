@@ -74,8 +74,14 @@ impl<'a> Admission<'a> {
         self.untolerated(node).map(|_| TAINT_PENALTY).sum()
     }
 
+    /// Returns whether taints have any effect. Below level 3 they are ordinary labels, because an
+    /// older manager could not decode the reason why a task waits.
+    pub(crate) fn honours_taints(self) -> bool {
+        self.state.level() >= ClusterVersion::THIRD
+    }
+
     fn untolerated(self, node: &Node) -> impl Iterator<Item = Taint> {
-        let taints = node.spec.taints();
+        let taints = node.spec.taints().filter(move |_| self.honours_taints());
         taints.filter(move |taint| !self.spec.tolerations().iter().any(|it| it.tolerates(taint)))
     }
 }

@@ -31,6 +31,7 @@ pub(crate) struct RankingKey {
     reserved: Reserved,
     strategy: Strategy,
     tolerations: Vec<Toleration>,
+    honours_taints: bool,
     needs_third_level: bool,
 }
 
@@ -41,6 +42,7 @@ impl RankingKey {
             reserved: needs.reserved.clone(),
             strategy: strategy_of(spec),
             tolerations: spec.tolerations().to_vec(),
+            honours_taints: needs.admission.honours_taints(),
             needs_third_level: needs.admission.needs_third_level(),
         }
     }

@@ -160,6 +160,9 @@ impl Op {
             Self::CreateClient { namespaces, .. } if !namespaces.is_cluster_wide() => {
                 ClusterVersion::THIRD
             }
+            Self::UpdateNode { spec, .. } if spec.taints().next().is_some() => {
+                ClusterVersion::THIRD
+            }
             Self::SteerService { steer, .. } => steer.needs(),
             Self::CreateService { spec, .. } => needs_of(spec),
             Self::UpdateService { change, .. } => match &**change {

@@ -116,6 +116,22 @@ fn new_features_wait_for_the_last_manager_and_name_it() {
 }
 
 #[test]
+fn a_taint_needs_the_third_level() {
+    let update = |label: &str| Op::UpdateNode {
+        id: node(1),
+        version: 1,
+        spec: NodeSpec {
+            labels: [(label.to_owned(), String::new())].into(),
+            ..NodeSpec::default()
+        },
+        drain_limit: None,
+    };
+    assert_eq!(update("gpu").needs(), ClusterVersion::FIRST);
+    let taint = update("swarmr.taint.NoSchedule.gpu");
+    assert_eq!(taint.needs(), ClusterVersion::THIRD);
+}
+
+#[test]
 fn a_demoted_manager_is_waited_for_until_it_has_no_vote() {
     let mut log = older_managers(2);
     let vote = |raft_id| Op::SetMember {

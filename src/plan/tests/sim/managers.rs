@@ -13,6 +13,7 @@ use swarmr_state::{ClusterVersion, Node, Op, Reply};
 use crate::nodes::Machine;
 use crate::rounds::rounds;
 use crate::show::clock;
+use crate::specs::{Words, spec};
 use crate::world::World;
 
 /// More role changes than any cluster in these tests needs to converge.
@@ -316,5 +317,23 @@ proptest! {
         let rests = world.watch_managers(Nanos::from_secs(3_600));
         assert_eq!(rests.lines().count(), 1, "{rests}");
         judge(&world);
+    }
+}
+
+/// A manager of an older release could not decode the reason why the task would wait.
+#[test]
+fn a_taint_is_an_ordinary_label_below_the_third_level() {
+    for (level, is_placed) in [
+        (ClusterVersion::SECOND, true),
+        (ClusterVersion::THIRD, false),
+    ] {
+        let mut world = World::at_level(1, level);
+        let node = world.state.nodes().next().expect("a node").id;
+        world.taint_node(node, "gpu:NoSchedule", true);
+        world.create_service(spec("web", &Words::new()));
+        world.plan();
+        let id = world.task_named("web.1").expect("a desired task");
+        let task = world.state.task(id).expect("the task");
+        assert_eq!(task.node.is_some(), is_placed);
     }
 }
