@@ -116,6 +116,7 @@ goldens! {
     a_node_without_its_daemon_keeps_its_running_tasks: "daemon_stop",
     a_release_never_leads_to_an_outdated_copy: "volume_release",
     a_move_checks_its_target_again_and_a_rollback_checks_the_binding: "volume_move_checks",
+    a_move_respects_taints_and_disruption_budgets: "volume_move_limits",
     a_drained_nodes_tasks_move: "drain",
     a_drain_keeps_parallelism_and_delay: "drain_order",
     a_drain_starts_first_where_the_service_does: "drain_start_first",

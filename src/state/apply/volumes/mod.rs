@@ -1,6 +1,7 @@
 //! Volume bindings, which tie a volume name to the node that has its data. They are created when
 //! tasks are placed, and updated as nodes report their volumes.
 
+mod budgets;
 mod moves;
 mod specs;
 

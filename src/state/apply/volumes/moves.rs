@@ -78,6 +78,7 @@ impl State {
             self.check_not_moving(member)?;
             self.check_move_source(member, from)?;
         }
+        self.check_move_budgets(name, group.iter())?;
         for member in &group {
             if self.volume_node(member).is_none() {
                 self.bind(index, at, member, from, BindCause::User, BindProgress::Used);
@@ -252,13 +253,23 @@ impl State {
                 self.abandon_move(index, at, moving.id, error);
             }
             _ => {
-                moving.volumes.insert(report.volume, Some(report.status));
+                moving
+                    .volumes
+                    .insert(report.volume.clone(), Some(report.status));
                 let is_done = moving
                     .volumes
                     .values()
                     .all(|it| *it == Some(TransferStatus::Done));
                 if is_done && let Err(refusal) = self.check_target_still_fits(&moving) {
                     self.abandon_move(index, at, moving.id, &refusal);
+                    return Reply::Done;
+                }
+                if is_done
+                    && report.pass == Pass::Live
+                    && let Err(refusal) =
+                        self.check_move_budgets(&report.volume, moving.volumes.keys())
+                {
+                    self.abandon_move(index, at, moving.id, &refusal.to_string());
                     return Reply::Done;
                 }
                 match (is_done, report.pass) {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use swarmr_spec::taint::TaintEffect;
 use swarmr_spec::{NodeId, ServiceId, ServiceSpec, Timestamp};
 
 use super::refused;
@@ -122,6 +123,17 @@ impl State {
                          volume keeps the task on its node"
                     ),
                 ));
+            }
+            let repelling = node.spec.taints().find(|taint| {
+                taint.effect != TaintEffect::PreferNoSchedule
+                    && !spec.tolerations().iter().any(|it| it.tolerates(taint))
+            });
+            if let Some(taint) = repelling {
+                let problem = format!(
+                    "service {service} mounts it, and does not tolerate the taint {taint} of node \
+                     {hostname}. Add a toleration, or choose another node"
+                );
+                return Err(refused(name, problem));
             }
             if !node.runs_platform_of(spec) {
                 let problem = format!(
