@@ -5,6 +5,10 @@ use swarmr_spec::{ServiceSpec, image};
 
 use crate::{Denied, Policy};
 
+/// The repository of the image that agents generate for sandbox containers. A sandbox owns its
+/// task's network and mounts its volumes, and no digest pins its image.
+const SANDBOX_REPOSITORY: &str = "swarmr.invalid/sandbox";
+
 /// Authorizes the sources of an image import. The engine downloads anything other than `-`.
 pub fn import_source<'a>(sources: impl IntoIterator<Item = &'a str>) -> Result<(), Denied> {
     match sources.into_iter().all(|it| matches!(it, "" | "-")) {
@@ -18,6 +22,12 @@ pub fn import_source<'a>(sources: impl IntoIterator<Item = &'a str>) -> Result<(
 impl Policy<'_> {
     /// Authorizes giving an image this name, or removing the image with this name or ID.
     pub fn change_image(&self, reference: &str) -> Result<(), Denied> {
+        // Engines ignore a prefix such as `docker.io/` here.
+        if reference.contains(SANDBOX_REPOSITORY) {
+            return Err(Denied::unless_admin(format!(
+                "image {reference} is reserved for the sandbox containers of tasks"
+            )));
+        }
         self.image_users(|used| is_same(used, reference), "is used by a service")
     }
 
@@ -45,7 +55,16 @@ impl Policy<'_> {
 fn images(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
     let init = spec.swarmr.iter().flat_map(|it| &it.init_containers);
     let others = spec.containers().map(|it| it.spec.image.as_str());
-    init.map(|it| it.image.as_str()).chain(others)
+    let sandbox = may_have_sandbox(spec).then_some(SANDBOX_REPOSITORY);
+    let own = init.map(|it| it.image.as_str()).chain(others);
+    own.chain(sandbox)
+}
+
+/// A sandbox also holds the volumes that have a subpath or get the task's group.
+fn may_have_sandbox(spec: &ServiceSpec) -> bool {
+    let has_group = spec.swarmr.as_ref().is_some_and(|it| it.fs_group.is_some());
+    let mut volumes = spec.named_volumes();
+    spec.needs_sandbox() || volumes.any(|it| has_group || it.sub_path().is_some())
 }
 
 /// Returns whether `reference` is the tag of the image `used`, its digest or a prefix of its digest.

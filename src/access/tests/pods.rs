@@ -61,3 +61,24 @@ fn the_files_and_image_of_a_privileged_sidecar_are_reserved() {
     );
     assert_denied(cluster.policy().change_image("helper:1"), "image helper:1");
 }
+
+#[test]
+fn the_sandbox_image_cannot_be_replaced() {
+    let empty = Cluster::new();
+    for name in [
+        "swarmr.invalid/sandbox:1",
+        "docker.io/swarmr.invalid/sandbox:1",
+    ] {
+        assert_denied(empty.policy().change_image(name), "sandbox containers");
+    }
+    let pinned = format!("web@sha256:{}", "ab".repeat(32));
+    let mut spec = with_sidecar(
+        json!({"HostConfig": {"Privileged": true}, "ContainerSpec": {"Image": pinned}}),
+    );
+    spec.task_template.container_spec.image = pinned;
+    let cluster = Cluster::with(&[spec]);
+    assert_denied(
+        cluster.policy().load_images(),
+        "image swarmr.invalid/sandbox could be replaced",
+    );
+}
