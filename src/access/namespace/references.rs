@@ -13,6 +13,8 @@ use crate::Denied;
 use crate::allow_list::{Reasons, Verdict};
 use crate::host_config::capability_name;
 
+const ANONYMOUS_NAME_BYTES: usize = 64;
+
 /// The checks for an object of one namespace. A verdict on a name does not depend on whether an
 /// object has that name, so it reveals nothing about other namespaces.
 #[derive(Debug, Clone, Copy)]
@@ -105,16 +107,26 @@ impl<'a> References<'a> {
     /// Checks every name that a mount's source can expand to.
     fn volume(self, mount: &Mount, spec: &ServiceSpec) -> Verdict {
         let source = &mount.source;
-        let prefix = match NamePattern::of(mount, spec) {
+        if let Some(start) = up_to_task_name(source, spec) {
+            return self.verdict(self.contains(&start), "volume", source);
+        }
+        let (prefix, suffix) = match NamePattern::of(mount, spec) {
             NamePattern::Exact(name) => {
                 let is_inside = self.contains(&name) && !is_anonymous_volume(&name);
                 return self.verdict(is_inside, "volume", source);
             }
-            NamePattern::Between { prefix, .. } => prefix,
+            NamePattern::Between { prefix, suffix } => (prefix, suffix),
         };
+        // Placeholders could complete the name of an anonymous volume.
+        let is_hexadecimal = |text: &str| text.bytes().all(|byte| byte.is_ascii_hexdigit());
+        let may_be_anonymous = is_hexadecimal(&prefix)
+            && is_hexadecimal(&suffix)
+            && source.len() + spec.name.len() >= ANONYMOUS_NAME_BYTES;
         // The first underscore ends a namespace's name, and none has a dot.
         let is_decided = prefix.contains(['_', '.'])
-            || (self.namespace == DEFAULT && expands_without_underscore(source, spec));
+            || (self.namespace == DEFAULT
+                && !may_be_anonymous
+                && expands_without_underscore(source, spec));
         match is_decided {
             true => self.verdict(self.contains(&prefix), "volume", source),
             false => Err(format!(
@@ -170,7 +182,15 @@ fn raw_sockets(added: &[String]) -> Verdict {
 /// Returns whether a name has the form that engines generate. Such a volume has no prefix, although
 /// it can belong to a task of any namespace.
 pub(crate) fn is_anonymous_volume(name: &str) -> bool {
-    name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
+    name.len() == ANONYMOUS_NAME_BYTES && name.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+/// Returns the start of every expansion of a template whose first placeholder is the task's name,
+/// which a [`NamePattern`] does not spell out. It ends with a dot, and so decides the namespace.
+fn up_to_task_name(template: &str, spec: &ServiceSpec) -> Option<String> {
+    let (literal, rest) = template.split_once("{{")?;
+    let (action, _) = rest.split_once("}}")?;
+    (action.trim() == ".Task.Name").then(|| format!("{literal}{}.", spec.name))
 }
 
 /// Returns whether no expansion of a template has an underscore, and so a namespace's prefix.

@@ -160,6 +160,11 @@ fn no_expansion_of_a_volume_name_leaves_the_namespace() {
         ("web", "team{{.Task.Slot}}_data", false),
         ("other", "{{.Service.Name}}_data", false),
         ("web", &"ab".repeat(32), false),
+        ("web", &("a".repeat(63) + "{{.Task.Slot}}"), false),
+        ("web", "db{{.Task.Slot}}", true),
+        ("team_web", "{{.Task.Name}}-data", true),
+        ("web", "{{ .Task.Name }}_data", true),
+        ("er_web", "oth{{.Task.Name}}", false),
     ] {
         let op = create(WEB, mounting(service, source));
         let result = namespaced_proposal(&both, &op, &cluster.0);
