@@ -79,7 +79,15 @@ pub(crate) fn check(op: &Op, state: &State) -> Result<(), AdmissionError> {
         Op::CreateNetwork { spec, .. } => require_none("network", validate_network(spec)),
         Op::CreateConfig { spec, .. } => require_none("config", validate_config(spec)),
         Op::CreateSecret { spec, .. } => require_none("secret", validate_secret(spec)),
-        Op::RenewSecret { spec, .. } => {
+        Op::RenewSecret { former, spec, .. } => {
+            // `apply` rejects a change of the name. The caller was authorized for the former name,
+            // and must not learn what uses another.
+            if state
+                .secret(*former)
+                .is_some_and(|it| it.spec.name != spec.name)
+            {
+                return Ok(());
+            }
             routing::check_renewal(spec, state)?;
             webhook::check_renewal(spec, state)
         }

@@ -119,6 +119,20 @@ fn a_new_version_of_a_secret_must_suit_its_routes() {
 }
 
 #[test]
+fn a_renewal_under_another_name_reveals_nothing_about_that_secret() {
+    let mut state = with_secrets();
+    set_routes(&mut state, &["a.test=80,tls=secret:tls"]);
+    let former = state.find_secret("plain").unwrap();
+    let renamed = Op::RenewSecret {
+        former: former.id,
+        version: former.meta.version,
+        id: SecretId::from_bits(999),
+        spec: secret("tls", "no certificate"),
+    };
+    assert_eq!(check(&renamed, &state), Ok(()));
+}
+
+#[test]
 fn the_authorization_secret_of_a_webhook_must_be_one_line() {
     let mut state = cluster();
     create_secret(&mut state, "good", "Bearer hunter2\n");
