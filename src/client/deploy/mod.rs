@@ -1,8 +1,7 @@
 //! Deploys a stack through the API. Used by the CLI and the web UI.
 //!
 //! Networks come first, then secrets and configs, network policies, services and selector services.
-//! Objects that already match are left
-//! unchanged, so deploying is idempotent.
+//! Objects that already match are left unchanged, so deploying is idempotent.
 
 mod change;
 mod error;
@@ -108,6 +107,15 @@ pub async fn deploy(
     order::volume_owners_first(&mut stack.services);
     let is_gone =
         |service: &&Service| !stack.services.iter().any(|it| it.name == service.spec.name);
+    for service in existing.iter().filter(is_gone).filter(|_| !order.prunes) {
+        let name = &service.spec.name;
+        if let Some(owner) = joined_service(&stack, name) {
+            journal.say(&format!(
+                "warning: service {name} is now a container of {owner}, but also still runs on its own: \
+                 remove it, or deploy with --prune"
+            ));
+        }
+    }
     let gone = existing.iter().filter(is_gone).filter(|_| order.prunes);
     let gone: Vec<Service> = gone.cloned().collect();
     let mut specs = Vec::new();
@@ -135,4 +143,31 @@ pub async fn deploy(
         previous: existing,
         previous_objects: objects,
     })
+}
+
+/// Returns the service in whose tasks the service `name` has become a container.
+fn joined_service<'a>(stack: &'a Stack, name: &str) -> Option<&'a str> {
+    let short = name.strip_prefix(stack.name.as_str())?.strip_prefix('_')?;
+    let mut services = stack.services.iter();
+    let owner = services.find(|spec| spec.other_containers().iter().any(|it| it.name == short))?;
+    Some(owner.name.as_str())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_service_that_became_a_container_is_recognized() {
+        let vpn = json!({"Name": "s_vpn", "Swarmr": {"Containers": [{"Name": "app"}]}});
+        let stack = Stack {
+            name: "s".to_owned(),
+            services: vec![serde_json::from_value(vpn).unwrap()],
+            ..Stack::default()
+        };
+        assert_eq!(joined_service(&stack, "s_app"), Some("s_vpn"));
+        assert_eq!(joined_service(&stack, "s_other"), None);
+    }
 }

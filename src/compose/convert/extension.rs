@@ -233,6 +233,9 @@ const DURATIONS: [&str; 7] = [
 ];
 /// Keys whose nested values are always strings.
 const TEXTS: [&str; 6] = ["labels", "steps", "args", "command", "env", "user"];
+/// Keys whose values are numbers or booleans even in quotes, which `stack config` puts around a
+/// negative number and users put around a variable.
+const TYPED: [&str; 5] = ["fs_group", "in_place", "preempt", "priority", "recreate"];
 
 /// Parses `x-swarmr`: the API's `Swarmr` object with snake_case keys.
 fn parse_extension(scope: &Scope<'_>, service: &Fields<'_>, mut node: Node) -> Extension {
@@ -304,7 +307,7 @@ fn to_api_json(node: &Node, key: &str) -> Json {
             {
                 return length.0.into();
             }
-            let is_text = *quoted || TEXTS.contains(&key);
+            let is_text = (*quoted && !TYPED.contains(&key)) || TEXTS.contains(&key);
             let typed = (!is_text)
                 .then(|| serde_json::from_str::<Json>(text).ok())
                 .flatten();

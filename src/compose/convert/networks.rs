@@ -126,9 +126,14 @@ pub(super) fn attachments(
 fn mode(scope: &Scope<'_>, fields: &mut Fields<'_>, is_alone: bool) -> Option<String> {
     let mode = fields.unless_empty("network_mode").text("network_mode")?;
     if !matches!(mode.as_str(), "host" | "none") {
-        let message = format!(
+        let mut message = format!(
             "network_mode {mode} is limited to one host: using the stack's networks instead"
         );
+        if mode.starts_with("container:") {
+            message.push_str(
+                ", so its traffic bypasses that container; to join a service of this stack, use service:NAME",
+            );
+        }
         scope.findings.warn(fields.place(), fields.at(), message);
         return None;
     }

@@ -28,8 +28,8 @@ pub(crate) struct DeployArgs {
     pub(super) stack: String,
     #[command(flatten)]
     source: SourceFlags,
-    /// Remove the stack's services that are no longer in the Compose files, and its unused secrets
-    /// and configs
+    /// Remove the stack's services, selector services and network policies that are no longer in the
+    /// Compose files, and its unused secrets and configs
     #[arg(long)]
     prune: bool,
     /// Show the changes without applying them

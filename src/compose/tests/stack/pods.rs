@@ -26,7 +26,7 @@ services:
       restart: {in_place: true}
       min_available: 50%
       tolerations: ['gpu:NoSchedule']
-      priority: 5
+      priority: -5
   shipper:
     image: shipper
     network_mode: service:proxy
@@ -147,7 +147,7 @@ fn services_that_share_a_network_namespace_become_one_task() {
         ),
         (1, 2)
     );
-    assert!(web.restarts_in_place() && web.priority() == 5 && web.tolerations().len() == 1);
+    assert!(web.restarts_in_place() && web.priority() == -5 && web.tolerations().len() == 1);
 }
 
 #[test]
@@ -160,6 +160,26 @@ fn a_later_file_overrides_variables_and_directories() {
             .map(|it| (it.name.as_str(), it.key.as_str())),
     );
     assert_eq!(references, [("token", "b"), ("s_site", "")]);
+}
+
+#[test]
+fn numbers_and_switches_may_be_quoted() {
+    let file = |quote: &str| {
+        "services: {a: {image: a, x-swarmr: {priority: '-5', fs_group: '1000', preempt: 'false', \
+         restart: {in_place: 'true'}, update: {recreate: 'true'}}}}"
+            .replace('\'', quote)
+    };
+    assert_eq!(convert(&[&file("'")]), convert(&[&file("")]));
+}
+
+#[test]
+fn joining_a_container_by_name_points_to_the_supported_form() {
+    let file = "services: {a: {image: a, network_mode: 'container:vpn'}}";
+    let (services, findings) = load(&[("c.yml", file)], &[]);
+    assert!(
+        services.is_array() && findings.contains("use service:NAME"),
+        "{findings}"
+    );
 }
 
 #[test]
