@@ -21,3 +21,9 @@ pub struct TaskConnection {
 pub fn task_socket_directory(socket: &Path) -> PathBuf {
     socket.with_added_extension("tasks")
 }
+
+/// Returns the directory of the tasks' mount points. Users' volumes are mounted below it, so it must
+/// never be deleted recursively.
+pub fn task_mount_directory(socket: &Path) -> PathBuf {
+    socket.with_added_extension("mounts")
+}

@@ -89,7 +89,7 @@ impl Engine {
         let storage = || {
             Arc::new(TaskStorage::new(
                 disk.scratch(),
-                socket.with_added_extension("mounts"),
+                swarmr_io::task_socket::task_mount_directory(&socket),
             ))
         };
         Ok(Self {

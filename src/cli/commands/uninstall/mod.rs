@@ -9,7 +9,7 @@ use std::time::Duration;
 use clap::Args;
 use serde::Deserialize;
 use swarmr_client::{Client, ClientError, target};
-use swarmr_io::task_socket::task_socket_directory;
+use swarmr_io::task_socket::{task_mount_directory, task_socket_directory};
 use tokio::time::Instant;
 
 use crate::connect::context::Context;
@@ -69,6 +69,7 @@ pub(crate) async fn run(
             done(outcome);
         }
     }
+    done(remove_mount_points(context.client.socket()));
     done(remove_state(state_dir));
     done(remove_socket(context.client.socket()));
     done(docker_context::remove(context.client.socket()));
@@ -186,6 +187,31 @@ async fn empty_engine(context: &Context, socket: &Path) -> Result<String, Failur
     ))
 }
 
+/// Detaches a file system and everything that is mounted below it, unless it is already unmounted.
+fn detach(mount_point: &Path) {
+    drop(
+        Command::new("umount")
+            .arg("--lazy")
+            .arg(mount_point)
+            .output(),
+    );
+}
+
+/// Removes the mount points that remain if the daemon could not stop its tasks.
+fn remove_mount_points(socket: &Path) -> Result<String, Failure> {
+    let directory = task_mount_directory(socket);
+    let Ok(tasks) = std::fs::read_dir(&directory) else {
+        return Ok(String::new());
+    };
+    let tasks: Vec<_> = tasks.flatten().map(|entry| entry.path()).collect();
+    tasks.iter().for_each(|task| detach(task));
+    for path in tasks.iter().chain([&directory]) {
+        std::fs::remove_dir(path)
+            .map_err(|error| Failure::error(format!("{}: {error}", path.display())))?;
+    }
+    Ok(String::new())
+}
+
 fn remove_state(state_dir: &Path) -> Result<String, Failure> {
     if !state_dir.exists() {
         return Ok(String::new());
@@ -201,8 +227,8 @@ fn remove_state(state_dir: &Path) -> Result<String, Failure> {
     }
     let memory = state_dir.join("memory");
     if memory.exists() {
-        // This tmpfs holds the containers' secrets and configs. It may already be unmounted.
-        drop(Command::new("umount").arg("--lazy").arg(&memory).output());
+        // This tmpfs holds the containers' secrets and configs.
+        detach(&memory);
     }
     std::fs::remove_dir_all(state_dir)
         .map_err(|error| Failure::error(format!("{}: {error}", state_dir.display())))?;
