@@ -169,7 +169,8 @@ impl State {
             for (kind, amount) in node.generic_resources.iter().map(generic_amount) {
                 total.add_generic(kind, amount);
             }
-            for device in &node.devices {
+            // A shared device is never used up, so it is no part of anyone's share.
+            for device in node.devices.iter().filter(|device| !device.shared) {
                 total.add_generic(&device.kind, 1);
             }
         }

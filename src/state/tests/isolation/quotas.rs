@@ -74,6 +74,20 @@ fn a_lowered_quota_stops_nothing_and_blocks_only_what_it_limits() {
 }
 
 #[test]
+fn a_shared_device_is_no_capacity_to_compete_for() {
+    let mut node = add_node(1, Role::Manager);
+    let devices = serde_json::json!([{"Kind": "gpu"}, {"Kind": "tun", "Shared": true}]);
+    node.description.devices = serde_json::from_value(devices).unwrap();
+    let mut state = State::default();
+    let init = Op::InitCluster(Box::new(begun_by(node)));
+    state.apply(1, Command::new(state.clock(), init));
+    assert_eq!(
+        Vec::from_iter(state.cluster_capacity().generic.keys()),
+        ["gpu"]
+    );
+}
+
+#[test]
 fn writes_over_a_count_quota_are_refused() {
     let mut log = cluster();
     log.namespace("team", "services=1,secrets=1,networks=0,ports=1,volumes=2");
