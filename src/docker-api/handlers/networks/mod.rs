@@ -167,8 +167,10 @@ pub(crate) async fn remove(api: &Api, req: &BufferedRequest, name: &str) -> Hand
 fn release_limit(state: &State, id: NetworkId) -> Option<Duration> {
     let mut services = state.services();
     let is_named = services.any(|service| state.all_networks_of(&service.spec).contains(&id));
+    let mut selectors = state.selector_services();
+    let has_selector = selectors.any(|it| it.spec.network == id.to_string());
     let tasks = state.tasks_on_network(id);
-    if is_named || tasks.iter().any(|task| task.is_wanted()) {
+    if is_named || has_selector || tasks.iter().any(|task| task.is_wanted()) {
         return None;
     }
     Some(match tasks.is_empty() {
