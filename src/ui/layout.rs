@@ -110,7 +110,13 @@ impl<'a> Layout<'a> {
                             Some(name) => { (name) " (" (visitor.insider.role()) ")" }
                             None => (visitor.insider.role()),
                         }
-                        @if let Some(roles) = visitor.insider.namespaces() { " in " (grants(roles)) }
+                        @if let Some(roles) = visitor.insider.namespaces() {
+                            " in "
+                            @match roles.0.first_key_value() {
+                                Some((only, _)) if roles.0.len() == 1 => (only),
+                                _ => (grants(roles)),
+                            }
+                        }
                     }
                     @if visitor.has_session {
                         form method="post" action=(path(&["logout"])) {
