@@ -19,7 +19,7 @@ services:
     command:
       - sh
       - -c
-      - while echo "Written by the sidecar at $$(date)" >/site/new; do mv /site/new /site/index.html; sleep 5; done
+      - while echo "Written by the sidecar at $$(date)" >/site/new; do busybox mv /site/new /site/index.html; sleep 5; done
     stop_signal: SIGKILL
     x-swarmr:
       scratch: ["site:/site"]

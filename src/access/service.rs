@@ -220,6 +220,7 @@ fn task_container(own: &TaskContainer, policy: &Policy<'_>) -> Reasons {
         other,
         name: _,
         role: _,
+        wait_for: _,
         resources: _,
     } = own;
     let mut reasons = Reasons::default();

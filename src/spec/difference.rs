@@ -105,6 +105,7 @@ fn containers(old: &[TaskContainer], new: &[TaskContainer], found: &mut Vec<Stri
         options(&before.options, &after.options, &mut changes);
         for (name, differs) in [
             ("role", before.role != after.role),
+            ("start order", before.wait_for != after.wait_for),
             ("resources", before.resources != after.resources),
             ("host settings", before.host_config != after.host_config),
         ] {

@@ -43,6 +43,7 @@ pub(super) fn merge<'a>(scope: &Scope<'_>, services: Vec<Converted<'a>>) -> Vec<
             add_task_settings(&mut owner, member);
             add_container(&mut owner.spec, member, *role);
         }
+        add_waits(&mut owner.spec, &members);
         tasks.push((owner, members));
     }
     let finished = tasks.into_iter().map(|(mut owner, members)| {
@@ -150,7 +151,7 @@ fn check_order(
         } = dependency;
         if !is_peer {
             member.fields.error(format!("depends_on: as {role} container it starts before {service}, so it cannot wait for it"));
-        } else if *condition != Condition::Started {
+        } else if *condition == Condition::Completed {
             member.fields.warn(format!(
                 "depends_on: it does not wait until {service} is {condition}, because both start together in the tasks of {main}"
             ));
@@ -308,6 +309,24 @@ fn add_container(spec: &mut ServiceSpec, member: &Converted<'_>, role: Container
     if member.name == ContainerOptions::MAIN {
         // The main container gives up its default name.
         extension.container.get_or_insert_default().name = spec.name.clone();
+    }
+}
+
+/// Makes each peer wait for the main container and the peers that it needs to be healthy.
+fn add_waits(spec: &mut ServiceSpec, members: &[(Converted<'_>, ContainerRole)]) {
+    let peers = members.iter().filter(|it| it.1 == ContainerRole::Peer);
+    let peers = peers.map(|(member, _)| member);
+    // By full service name, the name of its container.
+    let mut names = BTreeMap::from([(spec.name.clone(), spec.main_container().name.to_owned())]);
+    for peer in peers {
+        let awaited = dependencies(peer).iter();
+        let awaited = awaited.filter(|it| it.condition == Condition::Healthy);
+        let mut containers = spec.swarmr.iter_mut().flat_map(|it| &mut it.containers);
+        if let Some(container) = containers.find(|it| it.name == peer.name) {
+            container.wait_for =
+                Vec::from_iter(awaited.filter_map(|it| names.get(&it.service).cloned()));
+        }
+        names.insert(peer.spec.name.clone(), peer.name.clone());
     }
 }
 

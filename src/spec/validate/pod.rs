@@ -9,6 +9,7 @@ use super::task_volumes::{check_task_volumes, check_value_ref, check_volume_moun
 use super::{Findings, MAX_LABEL_LENGTH, is_name_char, quoted};
 use crate::ServiceSpec;
 use crate::extension::{ContainerRef, ContainerRole, Extension, NamedPort, PortRef};
+use crate::file::FileKind;
 use crate::nullable::is_default;
 use crate::service::ContainerFields;
 
@@ -27,6 +28,8 @@ pub(super) fn check_pod(spec: &ServiceSpec, extension: &Extension, found: &mut F
         return;
     }
     check_names(spec, extension, found);
+    check_start_order(spec, extension, found);
+    check_log_options(spec, found);
     check_task_volumes(spec, found);
     let mut ports = BTreeSet::new();
     for (index, (container, fields)) in spec.containers_with_fields().enumerate() {
@@ -114,6 +117,52 @@ fn check_names(spec: &ServiceSpec, extension: &Extension, found: &mut Findings) 
                 "it names only the main container",
             );
             found.add(format!("{at}.Options.Name"), got, allowed, "use Name");
+        }
+    }
+}
+
+/// A peer may wait only for containers that start before it, so there can be no cycle.
+fn check_start_order(spec: &ServiceSpec, extension: &Extension, found: &mut Findings) {
+    let mut earlier = BTreeSet::from([spec.main_container().name]);
+    for (index, container) in extension.containers.iter().enumerate() {
+        let is_peer = container.role == ContainerRole::Peer;
+        let (allowed, fix) = match is_peer {
+            true => ("expected the main container or an earlier peer", ""),
+            false => (
+                "only a peer can wait for another container",
+                "init containers and sidecars start in their listed order",
+            ),
+        };
+        let mut names = container.wait_for.iter();
+        if let Some(name) = names.find(|name| !is_peer || !earlier.contains(name.as_str())) {
+            let at = format!("Swarmr.Containers[{index}].WaitFor");
+            found.add(at, quoted(name), allowed, fix);
+        }
+        earlier.extend(is_peer.then_some(container.name.as_str()));
+    }
+}
+
+/// Log drivers attach these variables to every line, where viewers could read them.
+fn check_log_options(spec: &ServiceSpec, found: &mut Findings) {
+    let Some(driver) = &spec.task_template.log_driver else {
+        return;
+    };
+    let sources = spec.containers().flat_map(|it| &it.options.env_from);
+    let secret = sources.filter(|it| it.from.kind == FileKind::Secret);
+    let secret: BTreeSet<&str> = secret.map(|it| it.name.as_str()).collect();
+    for (key, value) in &driver.options {
+        let may_expose = match key.as_str() {
+            "env" => value.split(',').any(|name| secret.contains(name.trim())),
+            "env-regex" => !secret.is_empty(),
+            _ => false,
+        };
+        if may_expose {
+            found.add(
+                format!("TaskTemplate.LogDriver.Options.{key}"),
+                quoted(value),
+                "the logs could show a variable that comes from a secret",
+                "list only other variables, in the log option env",
+            );
         }
     }
 }

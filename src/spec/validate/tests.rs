@@ -51,6 +51,45 @@ fn a_complete_pod_is_valid() {
 }
 
 #[test]
+fn a_peer_waits_only_for_what_starts_before_it() {
+    let check = |role: &str, first: &[&str], second: &[&str]| {
+        let container =
+            |name, wait_for| sidecar(json!({"Name": name, "Role": role, "WaitFor": wait_for}));
+        let containers = [container("a", first), container("b", second)];
+        fields(validate(&service(json!({"Containers": containers}))))
+    };
+    assert_eq!(check("peer", &["main"], &["main", "a"]), "");
+    for (role, first) in [
+        ("peer", "b"),
+        ("peer", "a"),
+        ("peer", "c"),
+        ("sidecar", "main"),
+    ] {
+        assert_eq!(check(role, &[first], &[]), "Swarmr.Containers[0].WaitFor");
+    }
+}
+
+#[test]
+fn log_options_cannot_show_a_secret_variable() {
+    let check = |kind: &str, key: &str, value: &str| {
+        let variable = json!({"Name": "B", "From": {"Kind": kind, "Name": "db"}});
+        let mut spec =
+            service(json!({"Containers": [sidecar(json!({"Options": {"EnvFrom": [variable]}}))]}));
+        let driver = json!({"Name": "json-file", "Options": {key: value}});
+        spec.task_template.log_driver = serde_json::from_value(driver).unwrap();
+        fields(validate(&spec))
+    };
+    assert_eq!(check("secret", "env", "A,C"), "");
+    assert_eq!(check("config", "env-regex", ".*"), "");
+    for (key, value) in [("env", "A,B"), ("env-regex", ".*")] {
+        assert_eq!(
+            check("secret", key, value),
+            format!("TaskTemplate.LogDriver.Options.{key}")
+        );
+    }
+}
+
+#[test]
 fn every_container_gets_the_checks_of_the_main_one() {
     let spec = |changes| json!({"ContainerSpec": with(json!({"Image": "side:1"}), changes)});
     let subpath = json!({"Source": "v", "Target": "/v", "VolumeOptions": {"Subpath": "a/../../b"}});

@@ -219,13 +219,17 @@ fn compose(stage: &Stage) -> Result<String> {
     let file = stage.hosts[0].folder().join("pod.yml");
     fs::write(
         &file,
-        "services:\n  web:\n    image: web:1\n    ports: ['8090:80']\n  \
+        "services:\n  web:\n    image: web:1\n    ports: ['8090:80']\n    \
+         command: sh -c 'sleep 2; exec nginx -c /etc/nginx/nginx.conf'\n    \
+         healthcheck: {test: 'wget -qO- 127.0.0.1', interval: 500ms, retries: 100}\n  \
          helper:\n    image: tools:latest\n    network_mode: service:web\n    \
+         depends_on: {web: {condition: service_healthy}}\n    \
+         command: sh -c 'wget -qO /tmp/first 127.0.0.1; exec idle'\n    \
          post_start:\n      - command: sh -c 'echo hooked >/tmp/hook'\n",
     )?;
     stage.swarmr(&format!("stack deploy -c {} shop", file.display()))?;
     let helper = stage.member("shop_web", "helper")?;
-    stage.prints(&helper, "wget -qO- 127.0.0.1 | cut -d' ' -f1", "version=1")?;
+    stage.prints(&helper, "cut -d' ' -f1 /tmp/first", "version=1")?;
     stage.prints(&helper, "cat /tmp/hook", "hooked")?;
     stage.until("the published port answers", || {
         let target = (stage.hosts[2].address(), 8090);
@@ -240,7 +244,7 @@ fn compose(stage: &Stage) -> Result<String> {
         stage.ids("shop_web")? == before,
         "deploying again restarted it"
     );
-    Ok("the helper reaches the server on loopback".to_owned())
+    Ok("the helper waited for the server, and reached it on loopback".to_owned())
 }
 
 fn fencing(stage: &Stage) -> Result<String> {

@@ -125,10 +125,11 @@ fn liveness(stage: &Stage) -> Result<String> {
 
 fn update(stage: &Stage) -> Result<String> {
     let flags = "--replicas 2 --update-max-surge 1 --update-max-unavailable 0";
-    stage.create(
-        "web",
-        &format!("{flags} --readiness-probe tcp=80,period=1s --update-monitor 500ms web:1"),
-    )?;
+    // This waits until the tasks are ready. Otherwise the update could replace one at no cost.
+    stage.swarmr(&format!(
+        "service create --name web {flags} --readiness-probe tcp=80,period=1s --update-monitor 500ms \
+         --stop-grace-period 1s web:1"
+    ))?;
     stage.all_of_image("web", "web:1", 2)?;
     let before = stage.ids("web")?;
     stage.swarmr("service update -d --image tools:latest web")?;

@@ -100,6 +100,8 @@ pub(crate) fn has_secrets(spec: &ServiceSpec) -> bool {
 pub(crate) struct Member {
     pub(crate) name: String,
     pub(crate) role: ContainerRole,
+    /// The names of the containers that must be ready before it starts.
+    pub(crate) wait_for: Vec<String>,
     pub(crate) spec: ContainerSpec,
     pub(crate) resources: ResourceRequirements,
     pub(crate) host_config: HostConfig,
@@ -111,8 +113,14 @@ pub(crate) struct Member {
 
 /// Returns a task's containers in start order.
 pub(crate) fn members(config: &TaskConfig) -> Vec<Member> {
+    let wait_for = |name: &str| {
+        let mut others = config.spec.swarmr.iter().flat_map(|it| &it.containers);
+        let found = others.find(|it| it.name == name);
+        found.map(|it| it.wait_for.clone()).unwrap_or_default()
+    };
     let listed = config.spec.containers().map(|container| Member {
         name: container.name.to_owned(),
+        wait_for: wait_for(container.name),
         role: container.role,
         spec: container.spec.clone(),
         resources: container.resources.cloned().unwrap_or_default(),

@@ -36,6 +36,7 @@ impl PodWorker {
             MemberState {
                 name: &member.name,
                 role: member.role,
+                wait_for: &member.wait_for,
                 status,
                 has_run: record.has_run(),
                 reason: reason(member.role, status, record, live),

@@ -173,6 +173,21 @@ fn numbers_and_switches_may_be_quoted() {
 }
 
 #[test]
+fn applications_wait_for_a_healthy_vpn_container() {
+    let file = "
+services:
+  vpn: {image: vpn}
+  a: {image: a, network_mode: 'service:vpn', depends_on: {b: {condition: service_healthy}, vpn: {condition: service_started}}}
+  b: {image: b, network_mode: 'service:vpn', depends_on: {vpn: {condition: service_healthy}}}
+";
+    let containers = convert(&[file]).services[0].extension().containers;
+    let waits = containers
+        .iter()
+        .map(|it| format!("{}: {}", it.name, it.wait_for.join(",")));
+    assert_eq!(Vec::from_iter(waits), ["b: main", "a: b"]);
+}
+
+#[test]
 fn joining_a_container_by_name_points_to_the_supported_form() {
     let file = "services: {a: {image: a, network_mode: 'container:vpn'}}";
     let (services, findings) = load(&[("c.yml", file)], &[]);

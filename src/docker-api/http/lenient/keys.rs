@@ -348,6 +348,7 @@ const KEYS: &[&str] = &[
     "VolumeMounts",
     "VolumeOptions",
     "Volumes",
+    "WaitFor",
     "Weight",
     "WeightLabel",
     "Window",

@@ -23,6 +23,9 @@ pub struct TaskContainer {
     pub name: String,
     #[serde(deserialize_with = "nullable")]
     pub role: ContainerRole,
+    /// For a peer: the main container or earlier peers that must be ready before it starts.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub wait_for: Vec<String>,
     #[serde(deserialize_with = "nullable")]
     pub container_spec: ContainerSpec,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -45,6 +45,7 @@ pub(crate) enum SandboxState {
 pub(crate) struct MemberState<'a> {
     pub(crate) name: &'a str,
     pub(crate) role: ContainerRole,
+    pub(crate) wait_for: &'a [String],
     pub(crate) status: Status,
     pub(crate) has_run: bool,
     /// Why it is not ready, or why it failed.
@@ -191,6 +192,14 @@ impl<'a> PodInput<'a> {
         self.active().find(|(_, member)| member.status == status)
     }
 
+    /// Returns whether a container that `member` waits for is neither ready nor complete.
+    fn keeps_waiting(&self, member: &MemberState<'_>) -> bool {
+        self.members.iter().any(|other| {
+            member.wait_for.iter().any(|name| name == other.name)
+                && !matches!(other.status, Status::Ready | Status::Succeeded)
+        })
+    }
+
     /// Returns `step` if the engine has the task's networks.
     fn creating(&self, step: PodStep) -> PodStep {
         match self.networks {
@@ -307,6 +316,7 @@ fn launch(input: &PodInput<'_>) -> Option<PodStep> {
     for (position, member) in input.active() {
         let is_unannounced = member.role == ContainerRole::Main && !input.record.was_started();
         let step = match member.status {
+            Status::Absent | Status::Created if input.keeps_waiting(member) => None,
             Status::Absent => Some(input.creating(PodStep::Create(position))),
             Status::Created if is_unannounced => {
                 Some(input.starting(report(TaskState::Starting, "starting")))

@@ -27,6 +27,7 @@ struct Pod {
     sandbox: SandboxState,
     statuses: [Status; 5],
     listens: bool,
+    peer_waits_for: Vec<String>,
 }
 
 impl Pod {
@@ -42,6 +43,7 @@ impl Pod {
             sandbox: SandboxState::Running,
             statuses,
             listens: true,
+            peer_waits_for: Vec::new(),
         }
     }
 
@@ -50,6 +52,10 @@ impl Pod {
         let members = members.map(|((name, role), status)| MemberState {
             name,
             role,
+            wait_for: match role {
+                Peer => &self.peer_waits_for,
+                _ => &[],
+            },
             status,
             has_run: !matches!(status, NeedsImage | Blocked | Absent | Created),
             reason: "why".into(),
@@ -90,6 +96,21 @@ fn new_pod(statuses: [Status; 5]) -> Pod {
 
 fn waits_for(reason: &str) -> PodStep {
     Wait(Some(reason.to_owned()))
+}
+
+#[test]
+fn a_peer_starts_only_once_what_it_waits_for_is_ready() {
+    let step = |main, waits_for: &[&str]| {
+        let mut pod = Pod::new(TaskState::Starting, [Ready, Succeeded, Ready, main, Absent]);
+        pod.peer_waits_for = waits_for.iter().map(|name| (*name).to_owned()).collect();
+        pod.act()
+    };
+    assert_eq!(step(Starting, &[]), Create(4));
+    for main in [Starting, Unready, BackingOff] {
+        assert_eq!(step(main, &["main"]), Wait(Some("why".to_owned())));
+    }
+    assert_eq!(step(Ready, &["main"]), Create(4));
+    assert_eq!(step(Succeeded, &["main"]), Create(4));
 }
 
 #[test]

@@ -34,6 +34,9 @@ pub(crate) struct ContainerOption {
 struct ContainerFlags {
     #[arg(long, value_parser = values::container_role())]
     role: Option<ContainerRole>,
+    /// Replaces the list, which is separated by commas. An empty value clears it.
+    #[arg(long)]
+    wait_for: Option<String>,
     #[arg(long)]
     image: Option<String>,
     /// Appends one argument.
@@ -88,7 +91,7 @@ impl FromStr for ContainerOption {
         };
         let long = spellings.into_iter().find(is_known).ok_or_else(|| {
             format!(
-                "unknown flag {flag:?}: expected role, image, arg, args, or a flag for the main container, \
+                "unknown flag {flag:?}: expected role, wait-for, image, arg, args, or a flag for the main container, \
                  such as entrypoint, env, user, mount, secret, limit-memory, readiness-probe or scratch"
             )
         })?;
@@ -141,6 +144,10 @@ impl ContainerOption {
         };
         let (container, flags) = (&mut containers[place], &self.flags);
         container.role = flags.role.unwrap_or(container.role);
+        if let Some(names) = &flags.wait_for {
+            let names = names.split(',').filter(|name| !name.is_empty());
+            container.wait_for = names.map(str::to_owned).collect();
+        }
         let own = &mut container.container_spec;
         if let Some(image) = &flags.image {
             own.image.clone_from(image);
