@@ -165,7 +165,7 @@ async fn a_user_of_one_namespace_sees_and_changes_only_that() {
     let server = with_team().await;
     let visitor = of_team(&server, "operator").await;
     let start = page(&visitor, "").await;
-    assert_shows(&start, &["in team=operator"]);
+    assert_shows(&start, &["as operator in team<"]);
     assert!(!start.contains("/page/images"), "{start}");
     let state = server.control.state();
     let node = format!("/nodes/{}", state.nodes().next().unwrap().id);
