@@ -37,7 +37,7 @@ async fn a_team_switches_its_selector_service() {
         let browser = inspect_views(
             &link,
             &[
-                ("team", "", "team=operator"),
+                ("team", "", "as operator in team"),
                 ("namespaces", "/namespaces", "1 namespace"),
                 ("namespace", "/namespaces/team", "Usage and quota"),
                 ("policies", "/network-policies", "denied"),
