@@ -59,6 +59,8 @@ def services(session: Session) -> None:
     for flags in ["--pretty", "--format '{{json .Spec.Mode}}'"]:
         docker("service inspect", f"{flags} talker")
     task_table(session, "service ps", "talker")
+    # Docker Swarm lists the tasks of removed services for a while.
+    until("removed tasks are gone", lambda: all(it["DesiredState"] != "remove" for it in session.api.get("/tasks")))
     task_table(session, "node ps", "self")
     docker("service rollback", "--detach talker", when="never updated")
     docker("service update", "--detach --label-add b=2 talker")
