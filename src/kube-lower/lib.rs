@@ -1,0 +1,1 @@
+//! Translation of Kubernetes objects to native specs.

@@ -1,0 +1,1 @@
+//! Kubernetes' schemas, encodings, defaults, validation and patches.

@@ -1,0 +1,1 @@
+//! Kubernetes objects and their status, computed from the state.
