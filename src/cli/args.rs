@@ -7,6 +7,7 @@ use clap::{Parser, Subcommand};
 use crate::commands::audit::AuditArgs;
 use crate::commands::backup::{BackupCommand, RestoreArgs};
 use crate::commands::client::ClientCommand;
+use crate::commands::client::kubeconfig::KubeconfigArgs;
 use crate::commands::cluster::ca::CaArgs;
 use crate::commands::cluster::init::InitArgs;
 use crate::commands::cluster::join::JoinArgs;
@@ -177,6 +178,8 @@ pub(crate) enum Command {
         #[command(subcommand)]
         command: ClientCommand,
     },
+    /// Turn on the Kubernetes API, and give kubectl, Helm and k9s access to it
+    Kubeconfig(KubeconfigArgs),
     /// Manage named volumes on all nodes
     Volume {
         #[command(subcommand)]

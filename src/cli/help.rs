@@ -42,6 +42,7 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
             "join-token",
             "token",
             "client",
+            "kubeconfig",
             "user",
             "ca",
             "unlock",

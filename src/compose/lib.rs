@@ -28,6 +28,7 @@ pub use forms::Folder;
 pub use load::Request;
 pub use same::{filled, same};
 pub use variables::Variables;
+pub use yaml::to_yaml;
 
 use swarmr_spec::validate::quoted_with;
 

@@ -1,15 +1,15 @@
 //! The context of Docker's client that `init` and `join` create and `uninstall` removes.
 
 use std::fs::{self, DirBuilder};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
-use std::{env, io};
 
-use nix::unistd::{Uid, User, geteuid, setfsgid, setfsuid};
 use serde_json::{Value, json};
 
 use super::context::Context;
 use super::endpoint::context_id;
+use super::user_path::{UserPath, variable};
 use crate::output::failure::Failure;
 use crate::output::safe_format;
 
@@ -24,11 +24,11 @@ pub(crate) fn create(context: &Context, socket: &Path, is_quiet: bool) {
     let stores = stores();
     let mut is_usable = !stores.is_empty();
     for store in &stores {
-        if let Err(error) = store.as_owner(|| store.create(&host)) {
+        if let Err(error) = store.0.as_owner(|| store.create(&host)) {
             is_usable = false;
             context.say(&format!(
                 "Warning: cannot create the Docker context \"{NAME}\" in {}: {error}",
-                store.directory.display()
+                store.0.path.display()
             ));
         }
     }
@@ -47,7 +47,7 @@ pub(crate) fn create(context: &Context, socket: &Path, is_quiet: bool) {
             host
         ),
     });
-    if let Some(user) = stores.iter().find_map(|store| store.owner.as_ref()) {
+    if let Some(user) = stores.iter().find_map(|store| store.0.owner.as_ref()) {
         context.say(&safe_format!(
             "\nWithout sudo, {} must be in the group swarmr, which is equivalent to root access.",
             user.name
@@ -62,9 +62,9 @@ pub(crate) fn remove(socket: &Path) -> Result<String, Failure> {
     for store in stores() {
         let what = format!(
             "the Docker context \"{NAME}\" from {}",
-            store.directory.display()
+            store.0.path.display()
         );
-        match store.as_owner(|| store.remove(&host)) {
+        match store.0.as_owner(|| store.remove(&host)) {
             Ok(true) => lines.push(format!("Removed {what}")),
             Ok(false) => {}
             Err(error) => return Err(Failure::error(format!("cannot remove {what}: {error}"))),
@@ -78,63 +78,19 @@ fn host(socket: &Path) -> String {
     format!("unix://{}", socket.display())
 }
 
+fn stores() -> Vec<Store> {
+    let chosen = variable("DOCKER_CONFIG").map(PathBuf::from);
+    let paths = UserPath::all(chosen, ".docker");
+    paths.into_iter().map(Store).collect()
+}
+
 /// One user's configuration directory of Docker's client.
 #[derive(Debug)]
-struct Store {
-    directory: PathBuf,
-    /// The user who ran sudo, if the directory is theirs.
-    owner: Option<User>,
-}
-
-/// Returns the Docker configuration directories to write to. Under sudo these are root's and the
-/// calling user's, so that both `docker` and `sudo docker` find the context.
-fn stores() -> Vec<Store> {
-    let variable = |name| env::var_os(name).filter(|value| !value.is_empty());
-    let invoker = env::var("SUDO_UID").ok().and_then(|uid| uid.parse().ok());
-    let invoker = invoker
-        .map(Uid::from_raw)
-        .filter(|uid| geteuid().is_root() && !uid.is_root())
-        .and_then(|uid| User::from_uid(uid).ok().flatten());
-    let mut directories: Vec<PathBuf> = match variable("DOCKER_CONFIG") {
-        Some(directory) => vec![directory.into()],
-        None => {
-            let homes = variable("HOME").map(PathBuf::from).into_iter();
-            let theirs = invoker.as_ref().map(|user| user.dir.clone());
-            let homes = homes.chain(theirs.filter(|home| home.is_dir()));
-            homes.map(|home| home.join(".docker")).collect()
-        }
-    };
-    directories.dedup();
-    let stores = directories.into_iter().map(|directory| {
-        let owner = invoker.clone().filter(|user| controls(user, &directory));
-        Store { directory, owner }
-    });
-    stores.collect()
-}
-
-/// Whether `user` owns `path` or a directory above it.
-fn controls(user: &User, path: &Path) -> bool {
-    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-    let mut ancestors = path.ancestors();
-    ancestors.any(|it| fs::symlink_metadata(it).is_ok_and(|it| it.uid() == user.uid.as_raw()))
-}
+struct Store(UserPath);
 
 impl Store {
-    /// Runs `work` with the owner's file access, so that new files are theirs and their symbolic
-    /// links cannot redirect a write by root. The IDs belong to the calling thread alone.
-    fn as_owner<T>(&self, work: impl FnOnce() -> T) -> T {
-        let Some(owner) = &self.owner else {
-            return work();
-        };
-        let (gid, uid) = (setfsgid(owner.gid), setfsuid(owner.uid));
-        let result = work();
-        setfsuid(uid);
-        setfsgid(gid);
-        result
-    }
-
     fn metadata_directory(&self) -> PathBuf {
-        self.directory.join("contexts/meta").join(context_id(NAME))
+        self.0.path.join("contexts/meta").join(context_id(NAME))
     }
 
     fn create(&self, host: &str) -> io::Result<()> {
@@ -168,7 +124,7 @@ impl Store {
             return Ok(false);
         }
         // Docker's client refuses to run if its current context is missing.
-        let file = self.directory.join("config.json");
+        let file = self.0.path.join("config.json");
         if let Ok(Some(Value::Object(mut config))) = read_json(&file)
             && config.remove("currentContext").is_some_and(|it| it == NAME)
         {

@@ -8,3 +8,4 @@ pub(crate) mod input;
 pub(crate) mod login;
 pub(crate) mod options;
 pub(crate) mod scope;
+pub(crate) mod user_path;

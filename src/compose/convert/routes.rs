@@ -52,6 +52,7 @@ fn long_form(mut fields: Fields<'_>) -> HttpRoute {
     let route = HttpRoute {
         host: fields.text("host").unwrap_or_default(),
         path: fields.text("path").unwrap_or_default(),
+        exact: fields.truth("exact").unwrap_or(false),
         port: fields.number("port", "a port number").unwrap_or(0),
         protocol: protocol.unwrap_or_default(),
         weight: fields.number("weight", "a whole number"),

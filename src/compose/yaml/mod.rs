@@ -1,8 +1,10 @@
 //! YAML parsing and serialization.
 
+mod json;
 mod read;
 mod write;
 
+pub use json::to_yaml;
 pub(crate) use read::documents;
 #[cfg(test)]
 pub(crate) use read::read;

@@ -1,5 +1,5 @@
 //! A remote client's credentials: the PEM files that `docker` and `swarmr` read from a directory,
-//! and an archive of them for `docker context import`.
+//! an archive of them for `docker context import`, and a kubeconfig.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
@@ -10,10 +10,12 @@ use serde_json::json;
 use swarmr_api_types::client::ClientCreated;
 use tar::{Builder, Header};
 
+use super::kubeconfig::Kubeconfig;
 use crate::output::failure::Failure;
 use crate::output::{SafeText, safe_format};
 
 const CONTEXT: &str = "client.dockercontext";
+const KUBECONFIG: &str = "kubeconfig";
 
 /// An existing, empty directory that receives a client's files.
 pub(super) struct Bundle {
@@ -35,15 +37,27 @@ impl Bundle {
         Ok(Self { folder })
     }
 
-    pub(super) fn write(&self, client: &ClientCreated, address: &str) -> Result<(), Failure> {
+    /// `address` is that of the Docker API, if it is on.
+    pub(super) fn write(
+        &self,
+        client: &ClientCreated,
+        address: Option<&str>,
+        kubeconfig: &Kubeconfig,
+    ) -> Result<(), Failure> {
         let parts = [
             ("ca.pem", client.ca.as_bytes()),
             ("cert.pem", client.certificate.as_bytes()),
             ("key.pem", client.key.as_bytes()),
         ];
-        let context = context(&client.client.name, address, &parts)
+        let context = address
+            .map(|address| context(&client.client.name, address, &parts))
+            .transpose()
             .map_err(|error| cannot_write(&self.folder, &error))?;
-        for (name, bytes) in parts.into_iter().chain([(CONTEXT, &context[..])]) {
+        let kubeconfig = kubeconfig.to_yaml();
+        let files = parts
+            .into_iter()
+            .chain([(KUBECONFIG, kubeconfig.as_bytes())]);
+        for (name, bytes) in files.chain(context.as_deref().map(|bytes| (CONTEXT, bytes))) {
             let path = self.folder.join(name);
             let written = OpenOptions::new()
                 .write(true)
@@ -56,9 +70,17 @@ impl Bundle {
         Ok(())
     }
 
-    /// Returns usage instructions for the files.
-    pub(super) fn instructions(&self, name: &str, address: &str) -> SafeText {
-        let folder = std::path::absolute(&self.folder).unwrap_or_else(|_| self.folder.clone());
+    fn absolute(&self) -> PathBuf {
+        std::path::absolute(&self.folder).unwrap_or_else(|_| self.folder.clone())
+    }
+
+    pub(super) fn kubectl_instructions(&self) -> SafeText {
+        let file = self.absolute().join(KUBECONFIG);
+        safe_format!("export KUBECONFIG={}\n", file.display())
+    }
+
+    pub(super) fn docker_instructions(&self, name: &str, address: &str) -> SafeText {
+        let folder = self.absolute();
         let folder = folder.display();
         safe_format!(
             "docker context import {} {}/{}\n\

@@ -1,18 +1,20 @@
 //! `swarmr client …`: manages remote clients and their certificates.
 
 mod bundle;
+pub(crate) mod kubeconfig;
 
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
-use swarmr_api_types::Swarm;
 use swarmr_api_types::client::{Client, ClientCreate, ClientCreated};
 use swarmr_api_types::format::{age, natural};
+use swarmr_api_types::{Swarm, host_of};
 use swarmr_client::target;
 use swarmr_spec::remote::{ClientRole, RemoteApi, validate_client_name};
 use swarmr_spec::{Nanos, Timestamp, parse};
 
 use self::bundle::Bundle;
+use self::kubeconfig::Kubeconfig;
 use super::grants::{GrantFlags, role_text};
 use crate::connect::context::{Context, ListArgs};
 use crate::output::data::Data;
@@ -36,7 +38,7 @@ const COLUMNS: Columns = Columns {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClientCommand {
-    /// Create a client, and write its certificate and a Docker context
+    /// Create a client, and write its certificate, a Docker context and a kubeconfig
     Create(CreateArgs),
     /// List clients
     #[command(visible_alias = "list")]
@@ -58,7 +60,7 @@ pub(crate) struct CreateArgs {
     /// Validity period of the certificate, such as 720h or 90d
     #[arg(long, value_name = "DURATION", value_parser = lifetime, default_value = "365d")]
     expires: Nanos,
-    /// Manager address to write into the client's Docker context [default: the cluster's first
+    /// Manager address to write into the client's files [default: the cluster's first
     /// --api-name, or this manager's address]
     #[arg(long, value_name = "HOST[:PORT]")]
     address: Option<String>,
@@ -105,7 +107,9 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
     }
     let (role, namespaces) = args.grants.required_roles(args.role)?;
     let swarm: Swarm = context.get(&["swarm"], &[]).await?;
-    let Some(remote) = swarm.spec.remote_api() else {
+    let remote = swarm.spec.remote_api();
+    let has_kubernetes = swarm.spec.kubernetes_api().is_some();
+    if remote.is_none() && !has_kubernetes {
         return Err(Failure::new(
             Exit::Conflict,
             "the remote API is not enabled on the managers",
@@ -114,8 +118,14 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
             "Enable it with \"swarmr swarm update --api-port {}\", then try again.",
             RemoteApi::USUAL_PORT
         )));
-    };
-    let port = remote.port;
+    }
+    // A port in --address is that of the Docker API, if that is on.
+    let host = args.address.as_deref().map(|address| match remote {
+        Some(_) => host_of(&with_port(address, 0)).to_owned(),
+        None => address.to_owned(),
+    });
+    let host = host.or_else(|| remote?.names.first().cloned().filter(|_| !has_kubernetes));
+    let server = kubeconfig::server(context, &swarm, host.as_deref()).await?;
     // Prepare the directory first, because the daemon returns the private key only once.
     let folder = args.output.unwrap_or_else(|| PathBuf::from(&args.name));
     let bundle = Bundle::prepare(folder)?;
@@ -126,15 +136,17 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
         lifetime: args.expires,
     };
     let created: ClientCreated = context.client.post(&target(&PATH, &[]), &request).await?;
-    let address = match args.address {
-        Some(address) => Some(with_port(&address, port)),
-        None => created.address.clone(),
-    };
-    let address = address.ok_or_else(|| {
-        Failure::error("the daemon did not return a manager address")
-            .next("Specify one with --address.")
-    })?;
-    bundle.write(&created, &address)?;
+    let address = remote.map(|remote| {
+        let chosen = args.address.map(|address| with_port(&address, remote.port));
+        chosen.or_else(|| created.address.clone()).ok_or_else(|| {
+            Failure::error("the daemon did not return a manager address")
+                .next("Specify one with --address.")
+        })
+    });
+    let address = address.transpose()?;
+    let mut config = Kubeconfig::default();
+    config.merge(kubeconfig::CONTEXT, &server, Some(&created));
+    bundle.write(&created, address.as_deref(), &config)?;
     let Client {
         name,
         role,
@@ -146,7 +158,12 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
         false => format!("access to {}", role_text(*role, namespaces)),
     };
     let lifetime = age::in_words(request.lifetime).to_lowercase();
-    context.print(&bundle.instructions(name, &address))?;
+    if let Some(address) = &address {
+        context.print(&bundle.docker_instructions(name, address))?;
+    }
+    if has_kubernetes {
+        context.print(&bundle.kubectl_instructions())?;
+    }
     context.print(&safe_format!(
         "\n{} has {} for {}. Anyone with these files can authenticate as {}.\n",
         name,

@@ -148,6 +148,13 @@ pub(crate) struct SettingFlags {
     /// that of a load balancer or NAT; may be repeated, and replaces the existing list
     #[arg(long, value_name = "ADDRESS|NAME")]
     api_name: Vec<String>,
+    /// Serve the Kubernetes API on this TCP port of the managers, as "swarmr kubeconfig" does; 0
+    /// closes the port [default: closed]
+    #[arg(long, value_name = "PORT")]
+    kubernetes_port: Option<u16>,
+    /// Like --api-name, for the Kubernetes API
+    #[arg(long, value_name = "ADDRESS|NAME")]
+    kubernetes_name: Vec<String>,
     /// Host directory that remote clients with the operator role may bind-mount; may be repeated,
     /// and replaces the existing list [default: none]
     #[arg(long, value_name = "PATH")]
@@ -174,6 +181,8 @@ impl SettingFlags {
             || self.replace_manager_after.is_some()
             || self.api_port.is_some()
             || !self.api_name.is_empty()
+            || self.kubernetes_port.is_some()
+            || !self.kubernetes_name.is_empty()
             || !self.operator_mount.is_empty()
             || !self.operator_log_destination.is_empty()
             || !self.external_ca.is_empty()
@@ -207,6 +216,7 @@ impl SettingFlags {
         }
         self.apply_autopilot(spec)?;
         self.apply_access(spec)?;
+        self.apply_kubernetes(spec)?;
         self.routing.apply(spec)?;
         for (name, value) in [
             ("KeepOldSnapshots", self.max_snapshots),
@@ -238,6 +248,26 @@ impl SettingFlags {
                     .next("Enable it with --managers.")
             })?;
             autopilot.replace_after = Some(length);
+        }
+        Ok(())
+    }
+
+    fn apply_kubernetes(&self, spec: &mut ClusterSpec) -> Result<(), Failure> {
+        if self.kubernetes_port.is_none() && self.kubernetes_name.is_empty() {
+            return Ok(());
+        }
+        let api = &mut spec.swarmr.get_or_insert_default().kubernetes_api;
+        match self.kubernetes_port {
+            None => {}
+            Some(0) => *api = None,
+            Some(port) => api.get_or_insert_default().port = port,
+        }
+        if !self.kubernetes_name.is_empty() {
+            let api = api.as_mut().ok_or_else(|| {
+                Failure::usage("--kubernetes-name requires the Kubernetes API, which is disabled")
+                    .next("Enable it with --kubernetes-port.")
+            })?;
+            api.names.clone_from(&self.kubernetes_name);
         }
         Ok(())
     }
@@ -325,6 +355,12 @@ fn request(args: &InitArgs) -> Result<SwarmInit, Failure> {
             "--managers 0 and --api-port 0 cannot be used with --force-new-cluster",
         )
         .next("Recover the cluster first, then use \"swarmr update\"."));
+    }
+    if args.force_new_cluster && args.settings.kubernetes_port.is_some() {
+        return Err(
+            Failure::usage("--kubernetes-port cannot be used with --force-new-cluster")
+                .next("Recover the cluster first, then use \"swarmr update\"."),
+        );
     }
     if args.force_new_cluster && args.settings.routing.any() {
         return Err(Failure::usage(
