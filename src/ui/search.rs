@@ -89,7 +89,10 @@ fn hits(state: &State, text: &str, is_namespaced: bool) -> Vec<Hit> {
         consider("network", name, &|| path(&["networks", name]));
     }
     let routes = state.routed_services().flat_map(|it| it.spec.routes());
-    for host in routes.map(|route| route.host()).collect::<BTreeSet<_>>() {
+    let selected = state.routed_selectors().flat_map(|it| &it.spec.routes);
+    let hosts = routes.map(|route| route.host());
+    let hosts = hosts.chain(selected.map(|route| route.host()));
+    for host in hosts.collect::<BTreeSet<_>>() {
         consider("route", &host, &|| path(&["routes", &host]));
     }
     for name in state.volume_names() {

@@ -4,6 +4,7 @@
 pub mod alerts;
 mod certificates;
 pub mod conditions;
+mod documents;
 mod engines;
 mod loops;
 mod namespaces;
@@ -155,6 +156,7 @@ fn examine_in(
     volumes::describe_volumes(state, &mut report);
     namespaces::describe_quotas(state, &mut report);
     namespaces::describe_selectors(state, &mut report);
+    documents::describe(state, &mut report);
     warnings::of_services(state, &mut report);
     if scope == Scope::Cluster {
         warnings::of_cluster(state, consensus, &mut report);

@@ -33,6 +33,10 @@ pub(super) fn describe_quotas(state: &State, report: &mut StatusReport) {
 
 pub(super) fn describe_selectors(state: &State, report: &mut StatusReport) {
     let empty = state.selector_services().filter_map(|selector| {
+        // In Kubernetes a Service without ready pods is usual, such as that of an optional component.
+        if selector.spec.kubernetes {
+            return None;
+        }
         let members = state.assigned_selector(selector)?.members;
         let is_empty = !members.iter().any(|member| member.serving);
         is_empty.then_some((&selector.spec, members.len()))

@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_api_types::status::StatusReport;
 use swarmr_api_types::task_detail::CRASH_LOOP_RESTARTS;
+use swarmr_spec::file::FileKind;
 use swarmr_spec::{Nanos, ServiceSpec, Timestamp};
 use swarmr_state::objects::task::{ContainerPhase, ContainerReport, DesiredState, TaskState};
-use swarmr_state::{Service, State, Task};
+use swarmr_state::{DocumentKey, Service, State, Task};
 
 use super::MAX_PROBLEMS;
 use super::alerts::{CRASH_LOOP, Kind, REFERENCE_MISSING, TASKS_NOT_READY};
@@ -19,12 +20,26 @@ const SLOW_START: Nanos = Nanos::from_secs(60);
 const RECOVERY: Nanos = Nanos::from_secs(10);
 
 /// Returns the secrets and configs that a spec requires by name but that do not exist, each as
-/// `secret NAME` or `config NAME`.
+/// `secret NAME` or `config NAME`, or as `Secret NAME` or `ConfigMap NAME` if Kubernetes owns them.
 pub fn missing_references(state: &State, spec: &ServiceSpec) -> BTreeSet<String> {
     let required = spec.value_refs().filter(|it| !it.optional);
-    let missing = required.filter(|it| state.file_named(it.kind, &it.name).is_none());
-    let described = missing.map(|it| format!("{} {}", it.kind.word(), it.name));
-    described.collect()
+    let namespace = state.namespace_of(&spec.name);
+    let missing = required.filter_map(|it| {
+        let (kind, resource) = match (it.kubernetes, it.kind) {
+            (false, kind) => (kind.word(), None),
+            (true, FileKind::Secret) => ("Secret", Some("secrets")),
+            (true, FileKind::Config) => ("ConfigMap", Some("configmaps")),
+        };
+        let exists = match resource {
+            Some(resource) => {
+                let key = DocumentKey::new(resource, namespace, &it.name);
+                state.document(&key).is_some()
+            }
+            None => state.file_named(it.kind, &it.name).is_some(),
+        };
+        (!exists).then(|| format!("{kind} {}", it.name))
+    });
+    missing.collect()
 }
 
 pub(super) fn describe(state: &State, service: &Service, report: &mut StatusReport) {
@@ -40,7 +55,10 @@ pub(super) fn describe(state: &State, service: &Service, report: &mut StatusRepo
             "new tasks of {name} cannot start without {}",
             Vec::from_iter(missing).join(", ")
         );
-        let next = "create what is missing with swarmr secret create or swarmr config create";
+        let next = match service.spec.workload() {
+            Some(_) => "create what is missing with kubectl",
+            None => "create what is missing with swarmr secret create or swarmr config create",
+        };
         report.problem(REFERENCE_MISSING, (name, None), what, next.to_owned());
     }
     let mut findings: BTreeMap<String, (&Kind, u64)> = BTreeMap::new();

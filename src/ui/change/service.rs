@@ -5,6 +5,7 @@ use swarmr_api_types as wire;
 use swarmr_client::target;
 use swarmr_docker_api::Query;
 use swarmr_spec::difference::differences;
+use swarmr_spec::kubernetes::WorkloadKind;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{Mode, ServiceSpec};
 use swarmr_state::Service;
@@ -92,6 +93,16 @@ impl ServiceChange {
 
     /// Returns the actions that apply to the service in its current state, except rollbacks.
     pub(crate) fn that_fit(service: &Service) -> Vec<Self> {
+        if let Some(workload) = service.spec.workload() {
+            // Everything else is changed with kubectl.
+            return match workload.kind {
+                WorkloadKind::Deployment | WorkloadKind::StatefulSet => {
+                    vec![Self::Scale, Self::Restart]
+                }
+                WorkloadKind::CronJob => vec![Self::Run],
+                WorkloadKind::DaemonSet | WorkloadKind::Job | WorkloadKind::Pod => Vec::new(),
+            };
+        }
         let mut fit = Vec::new();
         if service.spec.mode.scaled(0).is_some() {
             fit.push(Self::Scale);

@@ -17,7 +17,8 @@ const ROWS: usize = 50;
 
 /// Returns the secrets and configs that a spec's containers use, as files or as values.
 pub(super) fn files_of(spec: &ServiceSpec) -> BTreeSet<(FileKind, String)> {
-    let values = spec.value_refs().map(|it| (it.kind, it.name.clone()));
+    let values = spec.value_refs().filter(|it| !it.kubernetes);
+    let values = values.map(|it| (it.kind, it.name.clone()));
     spec.files()
         .map(|it| (it.kind, it.name))
         .chain(values)

@@ -7,12 +7,12 @@ use swarmr_api_types::http_route::{BackendInfo, CertificateInfo, RouteInfo, Rout
 use swarmr_spec::Timestamp;
 use swarmr_spec::routing::CertificateSource;
 
-use super::routes::{certificate_state, traffic_error, url};
+use super::routes::{certificate_state, is_selector, target_link, traffic_error, url};
 use super::{NotFound, traffic};
 use crate::change::edit_button;
 use crate::context::ViewContext;
 use crate::parts::{
-    Part, RenderedView, Tone, facts, head, paginate, path, service_link, short_list, state, until,
+    Part, RenderedView, Tone, facts, head, paginate, path, short_list, state, until,
 };
 
 /// Routes per page.
@@ -58,8 +58,10 @@ fn row(ctx: &ViewContext, target: &RouteTarget) -> Markup {
     html! {
         tr {
             th scope="row" {
-                (service_link(&target.service_name))
-                p.detail { (edit_button(ctx.role_for(&target.service_name), &target.service_name)) }
+                (target_link(target))
+                @if !is_selector(target) {
+                    p.detail { (edit_button(ctx.role_for(&target.service_name), &target.service_name)) }
+                }
             }
             td { "port " (settings.replace(',', ", ")) }
             td {

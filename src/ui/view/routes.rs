@@ -1,9 +1,11 @@
 //! The list of HTTP routes, and the table that a service's view shares with it.
 
 use maud::{Markup, html};
-use swarmr_api_types::http_route::{CertificateInfo, CertificateState, RouteInfo};
+use swarmr_api_types::http_route::{CertificateInfo, CertificateState, RouteInfo, RouteTarget};
+use swarmr_api_types::route::object::ObjectKind;
 use swarmr_protocol::load::Traffic;
 use swarmr_spec::ServiceId;
+use swarmr_state::objects::selector::route_id;
 
 use super::traffic;
 use crate::context::ViewContext;
@@ -42,6 +44,18 @@ pub(super) fn table(routes: &[RouteInfo], service: Option<ServiceId>) -> Markup 
     }
 }
 
+pub(super) fn is_selector(target: &RouteTarget) -> bool {
+    target.service_id == route_id(&target.service_name)
+}
+
+pub(super) fn target_link(target: &RouteTarget) -> Markup {
+    let kind = match is_selector(target) {
+        true => ObjectKind::SelectorService.path(),
+        false => "services",
+    };
+    links([target.service_name.as_str()], kind)
+}
+
 fn row(route: &RouteInfo, service: Option<ServiceId>) -> Markup {
     let mut targets = route.targets.iter();
     let own = targets.find(|target| Some(target.service_id) == service);
@@ -56,7 +70,10 @@ fn row(route: &RouteInfo, service: Option<ServiceId>) -> Markup {
             td {
                 @match own {
                     Some(own) => (own.route.port),
-                    None => (links(route.targets.iter().map(|it| it.service_name.as_str()), "services")),
+                    None => @for (place, target) in route.targets.iter().enumerate() {
+                        @if place > 0 { ", " }
+                        (target_link(target))
+                    },
                 }
             }
             td { (certificate_state(route.certificate.as_ref())) }

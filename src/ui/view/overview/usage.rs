@@ -107,6 +107,6 @@ pub(super) fn requests(ctx: &ViewContext) -> Part {
         (load::requests(ctx))
         p { a href=(path(&["routes"])) { "Show all routes" } }
     };
-    let has_routes = ctx.state.routed_services().next().is_some();
+    let has_routes = ctx.state.has_routes();
     Part::section("requests", "Requests", has_routes.then_some(body))
 }

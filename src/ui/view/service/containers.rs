@@ -3,7 +3,9 @@
 use maud::{Markup, html};
 use swarmr_api_types::format::{familiar_image, size, word};
 use swarmr_spec::ServiceSpec;
-use swarmr_spec::extension::{ContainerRef, ContainerRole, TaskVolume, ValueRef};
+use swarmr_spec::extension::{
+    ContainerRef, ContainerRole, TaskVolume, ValueRef, Variable, VariableValue,
+};
 
 use super::settings::{amounts, joined};
 use crate::parts::{Part, facts, short_list};
@@ -26,6 +28,7 @@ fn container(container: ContainerRef<'_>) -> Markup {
     let (spec, options) = (container.spec, container.options);
     let variables = options.env_from.iter();
     let variables = variables.map(|it| format!("{} from {}", it.name, source(&it.from)));
+    let variables = variables.chain(options.variables.iter().map(variable));
     let mounts = options.volume_mounts.iter().map(|it| {
         let access = if it.read_only { " (read-only)" } else { "" };
         let below = if it.sub_path.is_empty() { "" } else { "/" };
@@ -57,6 +60,15 @@ fn container(container: ContainerRef<'_>) -> Markup {
     }
 }
 
+fn variable(Variable { name, value }: &Variable) -> String {
+    match value {
+        VariableValue::Literal(text) => format!("{name}={text}"),
+        VariableValue::Key(from) => format!("{name} from {}", source(from)),
+        VariableValue::AllKeys(from) => format!("{name}* from {}", source(from)),
+        VariableValue::Field(_) => format!("{name} from the downward API"),
+    }
+}
+
 /// Names where a value comes from, never the value.
 fn source(from: &ValueRef) -> String {
     let key = match from.key.as_str() {
@@ -74,6 +86,7 @@ fn task_volume(volume: &TaskVolume) -> Markup {
     html! {
         code { (volume.name) } ": "
         @if !volume.files.is_empty() { (joined(files)) }
+        @else if !volume.fields.is_empty() { (joined(volume.fields.iter().map(|it| &it.path))) }
         @else if volume.memory { "scratch space in memory" }
         @else { "scratch space on disk" }
         @if let Some(limit) = limit { ", at most " (size(limit)) }

@@ -68,12 +68,16 @@ pub(super) fn render(ctx: &ViewContext, service: &Service) -> RenderedView {
 
 fn actions(ctx: &ViewContext, service: &Service) -> Part {
     let role = ctx.role_for(service.name());
+    let workload = service.spec.workload();
     let body = html! {
+        @if let Some(workload) = workload {
+            p.next { "This is the Kubernetes " (workload.kind) " " (workload.name) ". Edit or delete it with kubectl or Helm." }
+        }
         p.buttons {
-            (edit_button(role, service.name()))
+            @if workload.is_none() { (edit_button(role, service.name())) }
             a.button href={ (path(&["logs"])) "?of=" (encode(service.name())) } { "Logs" }
             (buttons(role, &ServiceChange::that_fit(service), service.name()))
-            (button(role, &Removal::Service, service.name()))
+            @if workload.is_none() { (button(role, &Removal::Service, service.name())) }
         }
     };
     Part::plain("actions", body)
@@ -283,7 +287,7 @@ fn revisions(ctx: &ViewContext, service: &Service) -> Part {
 fn way_back(ctx: &ViewContext, service: &Service, revision: &Revision) -> Markup {
     html! {
         @if revision.current { (state(Tone::Good, "current")) }
-        @else {
+        @else if service.spec.workload().is_none() {
             (button(ctx.role_for(service.name()), &ServiceChange::Rollback(revision.revision), service.name()))
         }
     }

@@ -50,6 +50,10 @@ fn volume(ctx: &ViewContext, name: &str) -> Markup {
 
 pub(super) fn environment(spec: &ServiceSpec) -> Part {
     let env = &spec.task_template.container_spec.env;
+    // A pod's variables are listed with its containers.
+    if spec.workload().is_some() {
+        return Part::section("environment", "Environment", None);
+    }
     let body = html! {
         @if env.is_empty() { p.next { "No variables beyond those of the image." } } @else {
             pre tabindex="0" { @for entry in env { (escape_controls(entry)) "\n" } }

@@ -25,6 +25,9 @@ fn write_service(text: &mut SafeText, service: &Service, networks: &[Network], n
     let spec = &service.spec;
     safe_writeln!(text, "\nID:\t\t{}", service.id);
     safe_writeln!(text, "Name:\t\t{}", spec.name);
+    if let Some(workload) = spec.workload() {
+        safe_writeln!(text, "Kubernetes:\t{} {}", workload.kind, workload.name);
+    }
     if !spec.labels.is_empty() {
         safe_writeln!(text, "Labels:");
         for (key, value) in &spec.labels {
