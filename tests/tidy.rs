@@ -8,7 +8,17 @@ use std::process::Command;
 
 /// The crates without I/O, clock, randomness or async code.
 const PURE_CRATES: &[&str] = &[
-    "template", "spec", "state", "compose", "plan", "protocol", "access", "metrics",
+    "template",
+    "spec",
+    "state",
+    "compose",
+    "plan",
+    "protocol",
+    "access",
+    "metrics",
+    "kube-model",
+    "kube-lower",
+    "kube-view",
 ];
 
 /// The crates that serve or call the HTTP API.
@@ -17,6 +27,7 @@ const HTTP_API: &[&str] = &[
     "swarmr-client",
     "swarmr-control",
     "swarmr-docker-api",
+    "swarmr-kube-api",
     "swarmr-ui",
 ];
 
@@ -160,6 +171,7 @@ fn crates_do_not_depend_on_higher_layers() {
                 "swarmr-control",
             ],
         ),
+        ("kube-api", &["swarmr-plan", "swarmr-raft", "swarmr-agent"]),
         ("volume", &["tokio"]),
     ];
     for (name, banned) in pure.chain(others) {
@@ -179,7 +191,7 @@ fn pure_code_has_no_io_clock_or_random_order() {
 
 #[test]
 fn front_ends_write_only_through_the_request_context() {
-    let found = ["src/docker-api", "src/ui"]
+    let found = ["src/docker-api", "src/kube-api", "src/ui"]
         .map(|it| uses(it, &["control.propose("]))
         .concat();
     assert!(found.is_empty(), "{}", found.join("\n"));

@@ -7,6 +7,7 @@ mod doctor;
 mod encryption;
 mod image_sources;
 mod import;
+mod kubernetes;
 mod leaks;
 mod mounts;
 mod narrow;

@@ -1,0 +1,103 @@
+//! Unmodified kubectl, Helm and k9s against one manager and two workers.
+//!
+//! Each file in `cases/` is a shell session of a user on the manager, in a namespace of its own. The
+//! ignored tests are run by `scripts/test-kubernetes-clients`.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Instant;
+
+use anyhow::{Result, ensure};
+use testhosts::{Hosts, Output, Setup};
+
+use super::{init, join_as};
+
+/// Timeout of one case.
+const LIMIT_SECONDS: &str = "1200";
+
+#[test]
+fn the_kubernetes_basics_tutorial_and_the_streams_work() {
+    on_engines(&["basics", "streams", "helm"]).unwrap();
+}
+
+#[test]
+fn pods_find_their_settings_data_and_peers() {
+    on_engines(&["pods", "network", "controllers", "swarm"]).unwrap();
+}
+
+#[test]
+#[ignore = "long: run scripts/test-kubernetes-clients"]
+fn k9s_and_prometheus_work() {
+    on_engines(&["k9s", "prometheus"]).unwrap();
+}
+
+#[test]
+#[ignore = "needs charts: run scripts/test-kubernetes-clients"]
+fn published_charts_keep_their_data() {
+    on_engines(&["charts-with-data"]).unwrap();
+}
+
+#[test]
+#[ignore = "needs charts: run scripts/test-kubernetes-clients"]
+fn published_charts_install_on_the_fake_engine() {
+    let hosts = Hosts::new(&setup()).unwrap();
+    hosts.each(|host| host.start_daemon_alone(&[])).unwrap();
+    for (index, host) in hosts.iter().enumerate() {
+        match index {
+            0 => init(host).unwrap(),
+            _ => join_as(&hosts[0], host, "worker").unwrap(),
+        }
+    }
+    hosts.explain(run(&hosts, &["charts"])).unwrap();
+}
+
+fn setup() -> Setup {
+    Setup::swarmr(3, env!("CARGO_BIN_EXE_swarmr"))
+}
+
+fn root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+}
+
+fn directory() -> PathBuf {
+    root().join("tests/real/kubernetes")
+}
+
+fn on_engines(cases: &[&str]) -> Result<()> {
+    let hosts = Hosts::with_engines(&setup())?;
+    hosts.each(|host| host.start_daemon(&[]))?;
+    init(&hosts[0])?;
+    for host in hosts.iter().skip(1) {
+        join_as(&hosts[0], host, "worker")?;
+    }
+    hosts.explain(run(&hosts, cases))
+}
+
+/// Runs all cases, and reports every one that failed.
+fn run(hosts: &Hosts, cases: &[&str]) -> Result<()> {
+    // The hosts cannot download anything, so programs and images are fetched first.
+    let mut prepare = Command::new(directory().join("prepare"));
+    let variables = Output::of(prepare.args(cases))?.ok()?;
+    let variables: Vec<_> = variables
+        .lines()
+        .filter_map(|it| it.split_once('='))
+        .collect();
+    hosts[0].swarmr(&["kubeconfig"])?.ok()?;
+    let mut failed = Vec::new();
+    for case in cases {
+        let mut command = hosts[0].command()?;
+        command.args(["timeout", "--kill-after=10", LIMIT_SECONDS]);
+        command.arg(directory().join("run-case")).arg(case);
+        command.envs(variables.iter().copied());
+        for host in hosts.iter() {
+            command.env(host.name().to_uppercase(), host.address().to_string());
+        }
+        let began = Instant::now();
+        match Output::of(&mut command)?.ok() {
+            Ok(output) => println!("{case} passed in {:.0?}\n{output}", began.elapsed()),
+            Err(error) => failed.push(format!("{case}: {error:#}")),
+        }
+    }
+    ensure!(failed.is_empty(), "{}", failed.join("\n\n"));
+    Ok(())
+}
