@@ -1,5 +1,5 @@
 //! Small I/O facilities that nodes and clients share: the clock, outbound HTTP, health checks,
-//! credential helpers, rate limits and byte streams.
+//! credential helpers, rate limits, byte streams and WebSockets.
 
 pub mod clock;
 pub mod credential;
@@ -14,3 +14,4 @@ pub mod rate_limit;
 pub mod retry_after;
 pub mod task_socket;
 pub mod unverified_tls;
+pub mod websocket;

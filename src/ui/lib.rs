@@ -28,7 +28,6 @@ mod sign_in;
 #[cfg(test)]
 mod tests;
 mod view;
-mod websocket;
 
 use std::sync::Arc;
 

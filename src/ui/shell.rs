@@ -17,6 +17,7 @@ use serde_json::json;
 use swarmr_api_types::uri::encode;
 use swarmr_client::{Client, ClientError, Upgraded, target};
 use swarmr_docker_api::{Body, Query, UiRequest, is_of_another_page, whole};
+use swarmr_io::websocket::{accept, wrap};
 use swarmr_state::Task;
 use swarmr_state::objects::container::ContainerId;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf, split};
@@ -29,7 +30,6 @@ use crate::asset::{SHELL, TERMINAL, TERMINAL_STYLE};
 use crate::auth::{Authenticator, UiUser};
 use crate::layout::Layout;
 use crate::parts::{path, task_name};
-use crate::websocket::{accept, wrap};
 
 /// Maximum number of concurrent shells.
 pub(crate) const SHELLS_MAX: usize = 64;

@@ -19,7 +19,7 @@ pub(super) async fn couple(
 ) {
     let copied = async {
         let (client, engine) = tokio::try_join!(client, engine).map_err(std::io::Error::other)?;
-        tokio::io::copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(engine)).await
+        swarmr_io::pipe::couple(TokioIo::new(client), TokioIo::new(engine)).await
     };
     tokio::select! {
         ended = copied => {
@@ -36,7 +36,7 @@ pub(crate) fn wants_upgrade(headers: &HeaderMap) -> bool {
 }
 
 /// Removes hop-by-hop headers. If `upgrades` is set, the headers that request the upgrade are kept.
-pub(super) fn end_to_end(mut headers: HeaderMap, upgrades: bool) -> HeaderMap {
+pub fn end_to_end(mut headers: HeaderMap, upgrades: bool) -> HeaderMap {
     const CONNECTION_ONLY: [HeaderName; 6] = [
         header::TE,
         header::TRAILER,

@@ -3,7 +3,7 @@
 //! the containers of tasks.
 
 pub(crate) mod connect;
-mod hop;
+pub(crate) mod hop;
 pub(crate) mod proxy;
 mod translate;
 mod transport;

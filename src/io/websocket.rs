@@ -17,7 +17,7 @@ const WRITE_BUFFER_BYTES_MAX: usize = 1 << 20;
 
 /// Returns the response headers that accept a WebSocket handshake, or `None` if the request is not
 /// one.
-pub(crate) fn accept(request: &HeaderMap) -> Option<HeaderMap> {
+pub fn accept(request: &HeaderMap) -> Option<HeaderMap> {
     let header = |name: HeaderName| request.get(name).and_then(|value| value.to_str().ok());
     let is_handshake = header(UPGRADE)?.eq_ignore_ascii_case("websocket")
         && header(SEC_WEBSOCKET_VERSION) == Some("13");
@@ -31,7 +31,7 @@ pub(crate) fn accept(request: &HeaderMap) -> Option<HeaderMap> {
 }
 
 /// Wraps an upgraded connection. Reading from the result also answers pings.
-pub(crate) async fn wrap<S: AsyncRead + AsyncWrite + Unpin>(stream: S) -> WebSocketStream<S> {
+pub async fn wrap<S: AsyncRead + AsyncWrite + Unpin>(stream: S) -> WebSocketStream<S> {
     let config = WebSocketConfig::default()
         .max_message_size(Some(MESSAGE_BYTES_MAX))
         .max_frame_size(Some(MESSAGE_BYTES_MAX))
