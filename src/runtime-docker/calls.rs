@@ -19,6 +19,7 @@ use swarmr_runtime::confinement::Confinement;
 use swarmr_runtime::container::DesiredContainer;
 use swarmr_runtime::counters::Counters;
 use swarmr_runtime::counters::kernel::Kernel;
+use swarmr_runtime::images::ImageConfig;
 use swarmr_runtime::listening::listened_ports;
 use swarmr_runtime::probe::{Exec, ExecOutcome, NetworkProbe};
 use swarmr_runtime::{
@@ -35,7 +36,7 @@ use swarmr_state::objects::task::ContainerStatus;
 
 use crate::create_body::create_request;
 use crate::error::{Call, runtime_error};
-use crate::{Client, Docker, exit, observe, probe, sandbox, standalone, volumes};
+use crate::{Client, Docker, exit, images, observe, probe, sandbox, standalone, volumes};
 
 /// Deadline for connecting to a container's metrics port.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(1);
@@ -92,6 +93,10 @@ impl Runtime for Docker {
             .try_for_each(|_progress| async { Ok(()) })
             .await
             .map_err(|error| runtime_error(Call::Pull, error))
+    }
+
+    async fn inspect_image(&self, image: &str) -> Result<Option<ImageConfig>, RuntimeError> {
+        Ok(self.find_image(image).await?.map(images::config))
     }
 
     async fn ensure_sandbox_image(&self) -> Result<(), RuntimeError> {

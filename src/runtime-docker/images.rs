@@ -13,7 +13,7 @@ use serde_json::{Map, Value};
 use swarmr_io::fetch::fetch;
 use swarmr_protocol::image::{HeldImage, ImagePlatform};
 use swarmr_runtime::RuntimeError;
-use swarmr_runtime::images::{Archive, ImageEngine, ImageView};
+use swarmr_runtime::images::{Archive, ImageConfig, ImageEngine, ImageView};
 use swarmr_spec::image::{self, check_reference};
 use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::{Digest, Timestamp};
@@ -28,23 +28,7 @@ const NAMELESS: &str = "<none>:<none>";
 #[async_trait]
 impl ImageEngine for Docker {
     async fn find(&self, reference: &str) -> Result<Option<ImageView>, RuntimeError> {
-        // Validate the reference, because it becomes part of a URL path and may come from another
-        // node.
-        if check_reference(reference).is_err() {
-            return Ok(None);
-        }
-        let client = self.client().await?;
-        let found = match client.bollard.inspect_image(reference).await {
-            Err(Error::JsonDataError { .. }) => {
-                return self.find_incomplete(reference).await.map(Some);
-            }
-            found => found,
-        };
-        match found.map_err(|error| runtime_error(Call::Image, error)) {
-            Ok(found) => view(found).map(Some),
-            Err(RuntimeError::NoSuchImage(_)) => Ok(None),
-            Err(error) => Err(error),
-        }
+        self.find_image(reference).await?.map(view).transpose()
     }
 
     async fn images(&self) -> Result<Vec<HeldImage>, RuntimeError> {
@@ -165,10 +149,32 @@ impl ImageEngine for Docker {
 }
 
 impl Docker {
+    pub(crate) async fn find_image(
+        &self,
+        reference: &str,
+    ) -> Result<Option<ImageInspect>, RuntimeError> {
+        // Validate the reference, because it becomes part of a URL path and may come from another
+        // node.
+        if check_reference(reference).is_err() {
+            return Ok(None);
+        }
+        let client = self.client().await?;
+        let found = match client.bollard.inspect_image(reference).await {
+            Err(Error::JsonDataError { .. }) => {
+                return self.find_incomplete(reference).await.map(Some);
+            }
+            found => found,
+        };
+        match found.map_err(|error| runtime_error(Call::Image, error)) {
+            Err(RuntimeError::NoSuchImage(_)) => Ok(None),
+            found => found.map(Some),
+        }
+    }
+
     /// Inspects an incomplete image without bollard. A pull into the containerd store skips layers
     /// that are already unpacked. The resulting image runs, but the engine describes it without a
     /// platform and with an empty `RootFS`, which bollard cannot parse.
-    async fn find_incomplete(&self, reference: &str) -> Result<ImageView, RuntimeError> {
+    async fn find_incomplete(&self, reference: &str) -> Result<ImageInspect, RuntimeError> {
         const BYTES_MAX: usize = 16 << 20;
         let inspect = async {
             let stream = tokio::net::UnixStream::connect(&self.socket).await;
@@ -177,17 +183,25 @@ impl Docker {
             let body = fetch(Box::new(stream), &target, BYTES_MAX).await?;
             serde_json::from_slice(&body).map_err(|error| error.to_string())
         };
-        incomplete_view(inspect.await.map_err(RuntimeError::Refused)?)
+        incomplete(inspect.await.map_err(RuntimeError::Refused)?)
     }
 }
 
-fn incomplete_view(mut inspected: Map<String, Value>) -> Result<ImageView, RuntimeError> {
+fn incomplete(mut inspected: Map<String, Value>) -> Result<ImageInspect, RuntimeError> {
     inspected.remove("RootFS");
-    view(serde_json::from_value(inspected.into()).map_err(|error| {
+    serde_json::from_value(inspected.into()).map_err(|error| {
         RuntimeError::Refused(format!(
             "cannot read the engine's description of an image: {error}"
         ))
-    })?)
+    })
+}
+
+pub(crate) fn config(image: ImageInspect) -> ImageConfig {
+    let reference = image.repo_digests.into_iter().flatten().next();
+    ImageConfig {
+        id: reference.or(image.id).unwrap_or_default(),
+        user: image.config.map(|config| config.user.unwrap_or_default()),
+    }
 }
 
 fn view(image: ImageInspect) -> Result<ImageView, RuntimeError> {
@@ -257,7 +271,7 @@ mod tests {
         let id = Digest::from_bytes([1; 32]);
         let inspected = json!({"Id": id, "RepoTags": ["app:1"], "Architecture": "", "Os": "",
             "RootFS": {}, "Descriptor": {"digest": id}});
-        let view = incomplete_view(serde_json::from_value(inspected).unwrap()).unwrap();
+        let view = view(incomplete(serde_json::from_value(inspected).unwrap()).unwrap()).unwrap();
         assert_eq!((view.id, view.is_manifest), (id, true));
         assert_eq!(view.platform, ImagePlatform::default());
     }

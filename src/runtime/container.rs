@@ -33,6 +33,12 @@ pub struct DesiredContainer {
     pub devices: Vec<DeviceMapping>,
     /// Devices requested from the engine's device drivers.
     pub device_requests: Vec<DeviceRequest>,
+    /// The domain that makes its host name fully qualified.
+    pub domain_name: String,
+    /// Whether its standard input is closed when the first attached client closes it.
+    pub stdin_once: bool,
+    /// Whether it is expected to exit by itself. Only the fake engine acts on this.
+    pub completes: bool,
 }
 
 /// A container's swap settings.

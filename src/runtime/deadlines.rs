@@ -20,6 +20,7 @@ use tokio::time::timeout;
 
 use crate::container::DesiredContainer;
 use crate::counters::Counters;
+use crate::images::ImageConfig;
 use crate::probe::{Exec, ExecOutcome, NetworkProbe};
 use crate::{
     ContainerView, DesiredEngineNetwork, EngineNetwork, EngineVolume, ExitRecord, ListedContainer,
@@ -112,6 +113,11 @@ impl Runtime for Bounded {
     ) -> Result<(), RuntimeError> {
         let pulling = self.inner.pull(image, policy, login);
         within("pull", self.deadlines.pull, pulling).await
+    }
+
+    async fn inspect_image(&self, image: &str) -> Result<Option<ImageConfig>, RuntimeError> {
+        let call = self.inner.inspect_image(image);
+        within("inspect image", self.deadlines.look, call).await
     }
 
     async fn ensure_sandbox_image(&self) -> Result<(), RuntimeError> {

@@ -85,6 +85,15 @@ pub struct ImageView {
     pub tagged_at: Option<Timestamp>,
 }
 
+/// The settings of an image that decide whether and how a container may run.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ImageConfig {
+    /// `REPOSITORY@DIGEST` if the engine knows one, or else the image's ID.
+    pub id: String,
+    /// `USER[:GROUP]`, which is empty for root. `None` if the engine does not report it.
+    pub user: Option<String>,
+}
+
 /// Deadline for inspecting, listing, tagging or removing images.
 const INSPECT: Duration = Duration::from_secs(30);
 /// Deadline for a registry lookup. It is short because the lookup delays the start of a task whose

@@ -36,6 +36,7 @@ use swarmr_state::objects::task::ContainerStatus;
 
 use self::container::DesiredContainer;
 use self::counters::Counters;
+use self::images::ImageConfig;
 use self::probe::{Exec, ExecOutcome, NetworkProbe};
 pub use self::volume::{EngineVolume, VolumeUsers};
 
@@ -73,6 +74,13 @@ pub trait Runtime: Send + Sync + fmt::Debug {
         policy: PullPolicy,
         login: Option<&SecretPayload>,
     ) -> Result<(), RuntimeError>;
+
+    /// Inspects an image by name or ID. Returns `None` if the engine does not have it.
+    async fn inspect_image(&self, image: &str) -> Result<Option<ImageConfig>, RuntimeError> {
+        Err(RuntimeError::Refused(format!(
+            "this engine cannot inspect the image {image}"
+        )))
+    }
 
     /// Provides [`SANDBOX_IMAGE`] without a registry, unless the engine has it.
     async fn ensure_sandbox_image(&self) -> Result<(), RuntimeError> {

@@ -16,6 +16,8 @@ pub const LABEL_CONTAINER: &str = "io.swarmr.container";
 pub const LABEL_SANDBOX: &str = "io.swarmr.sandbox";
 /// The label that lists, separated by commas, the variables whose values came from secrets.
 pub const LABEL_SECRET_ENV: &str = "io.swarmr.secret-env";
+/// The label of a container whose command or arguments contain the value of a secret.
+pub const LABEL_SECRET_ARGS: &str = "io.swarmr.secret-args";
 /// The container labels that only the agent sets.
 pub const RESERVED_LABELS: [&str; 3] = [LABEL_CONTAINER, LABEL_SANDBOX, LABEL_SECRET_ENV];
 

@@ -191,8 +191,8 @@ impl Store {
     }
 }
 
-/// Strips secret and config payloads and registry credentials, which must never reach a worker's
-/// disk. The references stay, so that tasks know what to wait for.
+/// Strips secret and config payloads, registry credentials and tokens, which must never reach a
+/// worker's disk. The references stay, so that tasks know what to wait for.
 fn without_payloads(assignment: &Assignment) -> Assignment {
     let mut kept = assignment.clone();
     for file in &mut kept.files {
@@ -200,6 +200,9 @@ fn without_payloads(assignment: &Assignment) -> Assignment {
     }
     for login in &mut kept.logins {
         login.auth = None;
+    }
+    for pod in kept.tasks.iter_mut().filter_map(|task| task.pod.as_mut()) {
+        Arc::make_mut(pod).token = None;
     }
     kept
 }

@@ -16,6 +16,8 @@ use swarmr_state::assignment::{
 use swarmr_state::objects::task::{PreparationDelay, Slot};
 use swarmr_state::{ClusterVersion, LocalNetwork};
 
+use super::workload::PodIdentity;
+
 /// Separates the task name from the number in an init container's name.
 const INIT: &str = ".init-";
 /// Follows the task name in the name of its sandbox container.
@@ -91,6 +93,8 @@ pub(crate) struct TaskConfig {
     /// The stamp of the assignment that introduced the task. The task does not start until the
     /// node's load balancing and DNS reflect that assignment or a newer one.
     pub(crate) since: Stamp,
+    /// Set for a task of a Kubernetes workload.
+    pub(crate) pod: Option<PodIdentity>,
 }
 
 /// A task's attachment to one overlay on this node.
@@ -203,7 +207,7 @@ pub(crate) fn task_configs(
                     }
                 })
                 .collect();
-            let named_files = named_files_of(assignment, &spec.spec);
+            let named_files = named_files_of(assignment, spec);
             let config = TaskConfig {
                 cluster: assignment.cluster,
                 node: assignment.node,
@@ -230,6 +234,7 @@ pub(crate) fn task_configs(
                     .cloned()
                     .collect(),
                 since: since(task.id),
+                pod: PodIdentity::of(assignment, task),
             };
             Some((task.id, config))
         })
@@ -248,10 +253,13 @@ pub(crate) fn local_networks_of(
     named.cloned().collect()
 }
 
-fn named_files_of(assignment: &Assignment, spec: &ServiceSpec) -> Vec<NamedFile> {
+fn named_files_of(assignment: &Assignment, assigned: &AssignedSpec) -> Vec<NamedFile> {
+    let references = assigned.spec.value_refs();
+    let references = references.map(|it| (it.kind, it.assigned_name(&assigned.namespace)));
+    let references: Vec<_> = references.collect();
     let is_used = |file: &&NamedFile| {
-        let mut references = spec.value_refs();
-        references.any(|it| it.kind == file.kind && it.name == file.name)
+        let mut references = references.iter();
+        references.any(|(kind, name)| *kind == file.kind && *name == file.name)
     };
     assignment
         .named_files

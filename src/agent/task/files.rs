@@ -33,6 +33,11 @@ pub(crate) enum FileError {
         name: String,
         why: String,
     },
+    /// Like `Missing`, in the kubelet's words.
+    #[error("{0}")]
+    Unresolved(String),
+    #[error("the container's variables and arguments exceed the kernel's limit of 6 MiB")]
+    TooLong,
     #[error("{kind} {name} cannot be the value of {variable}: it must be UTF-8 without NUL bytes")]
     NoVariable {
         kind: &'static str,

@@ -8,3 +8,4 @@ pub(crate) mod pod;
 pub(crate) mod status_table;
 pub(crate) mod step;
 pub(crate) mod values;
+pub(crate) mod workload;

@@ -1,13 +1,16 @@
 //! Resolves references to secrets and configs by name, for variables and for directories.
 
+use std::collections::BTreeMap;
+
 use swarmr_runtime::container::DesiredContainer;
 use swarmr_spec::ContainerSpec;
 use swarmr_spec::container::LABEL_SECRET_ENV;
-use swarmr_spec::extension::{EnvSource, TaskVolume, ValueRef};
+use swarmr_spec::extension::{EnvSource, PodField, TaskVolume, ValueRef};
 use swarmr_spec::file::FileKind;
 use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::template::TemplateFields;
 use swarmr_state::assignment::AssignedFile;
+use swarmr_state::objects::node::NodeDescription;
 
 use super::config::TaskConfig;
 use super::files::{ContainerFile, FileError, filled_in};
@@ -17,6 +20,7 @@ use super::pod::fs_group;
 pub(crate) struct Values<'a> {
     pub(crate) config: &'a TaskConfig,
     pub(crate) fields: &'a TemplateFields,
+    pub(crate) machine: &'a NodeDescription,
 }
 
 impl Values<'_> {
@@ -31,13 +35,7 @@ impl Values<'_> {
             let Some(value) = self.resolve(from, &want.spec)? else {
                 continue;
             };
-            let text = String::from_utf8(value).ok();
-            let text = text.filter(|text| !text.contains('\0'));
-            let text = text.ok_or_else(|| FileError::NoVariable {
-                kind: from.kind.word(),
-                name: from.name.clone(),
-                variable: name.clone(),
-            })?;
+            let text = variable_text(value, from, name)?;
             let env = &mut want.spec.env;
             env.retain(|entry| entry.split('=').next() != Some(name));
             env.push(format!("{name}={text}"));
@@ -60,28 +58,97 @@ impl Values<'_> {
         main: &ContainerSpec,
     ) -> Result<Vec<ContainerFile>, FileError> {
         let group = fs_group(&self.config.spec);
-        let mut files = Vec::new();
-        for file in &volume.files {
-            let value = self.resolve(&file.from, main)?;
-            files.extend(value.map(|value| ContainerFile {
-                path: file.path.clone(),
-                uid: 0,
+        // Of two sources with the same path, the later one counts.
+        let mut files = BTreeMap::new();
+        let mut add = |path: String, (uid, mode): (u32, u32), value: Vec<u8>| {
+            let file = ContainerFile {
+                path: path.clone(),
+                uid,
                 gid: group.unwrap_or(0),
-                mode: file.mode() | group.map_or(0, |_| 0o440),
+                mode: mode | group.map_or(0, |_| 0o440),
                 data: SecretPayload::new(value),
-            }));
+            };
+            files.insert(path, file);
+        };
+        for file in &volume.files {
+            if file.is_all_keys() {
+                for (key, value) in self.document_values(&file.from)? {
+                    let path = match file.path.as_str() {
+                        "" => key,
+                        directory => format!("{directory}/{key}"),
+                    };
+                    add(path, (0, file.mode()), value);
+                }
+            } else if let Some(value) = self.resolve(&file.from, main)? {
+                add(file.path.clone(), (0, file.mode()), value);
+            }
         }
-        Ok(files)
+        for file in &volume.fields {
+            let owner = self.common_user().filter(|_| file.field == PodField::Token);
+            let access = (owner.unwrap_or(0), file.mode());
+            add(file.path.clone(), access, self.field(&file.field)?);
+        }
+        Ok(files.into_values().collect())
+    }
+
+    /// Returns the user ID that all containers request, if they do.
+    fn common_user(&self) -> Option<u32> {
+        let specs = self.config.spec.container_specs();
+        let mut users = specs.map(|it| it.user.split(':').next()?.parse().ok());
+        let first = users.next()?;
+        first.filter(|_| users.all(|other| other == first))
+    }
+
+    pub(crate) fn field(&self, field: &PodField) -> Result<Vec<u8>, FileError> {
+        match self.config.pod.as_ref().zip(self.config.spec.workload()) {
+            Some((pod, workload)) => pod.field(field, workload, self.machine),
+            None => Err(FileError::Unresolved(
+                "waiting for a manager to send the pod's identity".to_owned(),
+            )),
+        }
+    }
+
+    /// Returns all keys of a ConfigMap or Secret, or none if it is optional and does not exist.
+    pub(crate) fn document_values(
+        &self,
+        from: &ValueRef,
+    ) -> Result<Vec<(String, Vec<u8>)>, FileError> {
+        let (kind, name) = (from.resource().trim_end_matches('s'), from.name.clone());
+        match self.file(from).map(|file| &file.data) {
+            None if from.optional => Ok(Vec::new()),
+            None => Err(FileError::Unresolved(format!("{kind} {name:?} not found"))),
+            Some(None) => Err(FileError::Awaited { kind, name }),
+            Some(Some(data)) => from
+                .extract_all(data.expose())
+                .map_err(FileError::Unresolved),
+        }
+    }
+
+    /// Returns one key of a ConfigMap or Secret, or `None` if it is optional and does not exist.
+    pub(crate) fn document_value(&self, from: &ValueRef) -> Result<Option<Vec<u8>>, FileError> {
+        let mut values = self.document_values(from)?.into_iter();
+        match values.find(|(key, _)| *key == from.key) {
+            None if !from.optional => Err(FileError::Unresolved(format!(
+                "couldn't find key {} in {}",
+                from.key,
+                from.subject()
+            ))),
+            found => Ok(found.map(|(_, value)| value)),
+        }
     }
 
     fn file(&self, from: &ValueRef) -> Option<&AssignedFile> {
+        let name = from.assigned_name(&self.config.namespace);
         let mut named = self.config.named_files.iter();
-        let named = named.find(|it| it.kind == from.kind && it.name == from.name)?;
+        let named = named.find(|it| it.kind == from.kind && it.name == name)?;
         self.config.files.iter().find(|file| file.id == named.id)
     }
 
     /// Returns the value, or `None` if it is optional and does not exist.
     fn resolve(&self, from: &ValueRef, spec: &ContainerSpec) -> Result<Option<Vec<u8>>, FileError> {
+        if from.kubernetes {
+            return self.document_value(from);
+        }
         let (kind, name) = (from.kind.word(), from.name.clone());
         let value = match self.file(from) {
             None => Err("it does not exist".to_owned()),
@@ -105,4 +172,19 @@ impl Values<'_> {
             Err(why) => Err(FileError::Missing { kind, name, why }),
         }
     }
+}
+
+/// Checks that a value can be that of an environment variable.
+pub(super) fn variable_text(
+    value: Vec<u8>,
+    from: &ValueRef,
+    variable: &str,
+) -> Result<String, FileError> {
+    let text = String::from_utf8(value).ok();
+    let text = text.filter(|text| !text.contains('\0'));
+    text.ok_or_else(|| FileError::NoVariable {
+        kind: from.kind.word(),
+        name: from.name.clone(),
+        variable: variable.to_owned(),
+    })
 }

@@ -256,6 +256,7 @@ impl Fixture {
             resources: Vec::new(),
             devices: Vec::new(),
             delay: None,
+            pod: None,
         });
         id
     }
@@ -333,6 +334,7 @@ impl Fixture {
             local_networks: Vec::new(),
             attachments: None,
             routing: AssignedRouting::default(),
+            kubernetes_api: Vec::new(),
         }
     }
 
@@ -380,6 +382,7 @@ fn add_endpoint(network: &mut AssignedNetwork, service: ServiceId, endpoint: Net
                 sticky: false,
                 prefer_local: false,
                 wakes: false,
+                is_workload: false,
                 stack: None,
                 namespace: String::new(),
             });

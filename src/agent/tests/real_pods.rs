@@ -1,4 +1,4 @@
-//! Tests of a task of several containers on a real engine.
+//! Tests of pods on a real engine.
 
 mod real {
     use std::sync::Arc;
@@ -8,6 +8,7 @@ mod real {
     use swarmr_runtime::Runtime as _;
     use swarmr_runtime_docker::Docker;
     use swarmr_spec::file::FileKind;
+    use swarmr_state::assignment::AssignedPod;
     use swarmr_state::objects::task::TaskState;
 
     use crate::engine;
@@ -16,9 +17,7 @@ mod real {
     #[tokio::test]
     async fn containers_share_namespaces_and_volumes_across_a_restart() {
         let engine = engine::engine().await;
-        let (mut fixture, dir) = (Fixture::new(), tempfile::tempdir().unwrap());
-        // The engine has its own mount namespace, and sees only mounts that existed before it started.
-        let memory = tempfile::tempdir_in("/dev/shm").unwrap();
+        let mut fixture = Fixture::new();
         let namespaces =
             "$(busybox readlink /proc/self/ns/net; busybox readlink /proc/self/ns/ipc)";
         let setup = format!("echo {namespaces} > /work/namespaces; : > /dev/shm/shared");
@@ -64,6 +63,65 @@ mod real {
         fixture.set_mode(service, serde_json::from_value(job).unwrap());
         fixture.set_named(FileKind::Secret, "token", "hush");
         let task = fixture.task(service, &[network]);
+        let restarts = run_to_completion(&engine, fixture, task).await;
+        assert_eq!(restarts, [0, 0, 1]);
+    }
+
+    #[tokio::test]
+    async fn a_kubernetes_pod_has_its_names_its_user_and_nested_mounts() {
+        let (engine, mut fixture) = (engine::engine().await, Fixture::new());
+        let host = tempfile::tempdir().unwrap();
+        // The domain is longer than the kernel's limit for one.
+        let subdomain = "s".repeat(60);
+        let script = format!(
+            "set -ex; test $(busybox hostname) = $(POD)
+             busybox grep -q '^10.91.78.10.web-0.{subdomain}.team.svc.cluster.local web-0' /etc/hosts
+             busybox grep -q '^search team.svc.cluster.local svc.cluster.local' /etc/resolv.conf
+             test \"$(busybox grep ^options /etc/resolv.conf | busybox grep -o 'ndots:.')\" = ndots:5
+             test $(busybox id -u):$(busybox id -g) = 0:7
+             test $(busybox cat /etc/app/name /etc/app/a/b/name) = web-0web-0
+             : > /etc/app/host/written"
+        );
+        let path = host.path().join("new");
+        let main = json!({
+            "Image": engine::TOOLS, "Command": ["/bin/sh", "-c", script], "User": ":7",
+            "Mounts": [{"Type": "bind", "Source": path, "Target": "/etc/app/host",
+                        "BindOptions": {"CreateMountpoint": true}}],
+        });
+        let fields = json!([{"Path": "name", "Field": "Name"}]);
+        let extension = json!({
+            "Kubernetes": {"Subdomain": subdomain, "ClusterDns": true},
+            "TaskVolumes": [{"Name": "outer", "Fields": fields}, {"Name": "inner", "Fields": fields}],
+            "Container": {
+                "PullPolicy": "Never",
+                "Variables": [{"Name": "POD", "Value": {"Field": "Name"}}],
+                "VolumeMounts": [
+                    {"Name": "outer", "Target": "/etc/app"},
+                    {"Name": "inner", "Target": "/etc/app/a/b"},
+                ],
+            },
+        });
+        let (network, service) = (fixture.network(78), fixture.pod(main, extension));
+        let task = fixture.task(service, &[network]);
+        fixture.tasks[0].pod = Some(Arc::new(AssignedPod {
+            name: "web-0".to_owned(),
+            hostname: "web-0".to_owned(),
+            namespace: "team".to_owned(),
+            ..AssignedPod::default()
+        }));
+        assert_eq!(run_to_completion(&engine, fixture, task).await, [0]);
+        assert!(path.join("written").exists());
+    }
+
+    /// Runs and removes a task. Returns how often each of its containers was restarted.
+    async fn run_to_completion(
+        engine: &engine::Engine,
+        mut fixture: Fixture,
+        task: swarmr_spec::TaskId,
+    ) -> Vec<u32> {
+        let dir = tempfile::tempdir().unwrap();
+        // The engine has its own mount namespace, and sees only mounts that existed before it started.
+        let memory = tempfile::tempdir_in("/dev/shm").unwrap();
         let mut config = fixture.config(dir.path());
         config.memory_dir = Some(memory.path().join("files"));
         let storage = TaskStorage::new(dir.path().join("scratch"), dir.path().join("mounts"));
@@ -74,7 +132,6 @@ mod real {
         agent.assign(fixture.assignment());
         let done = reaches(&agent, task, TaskState::Complete).await;
         let containers = done.container.unwrap().detail.unwrap().containers;
-        assert!(containers.iter().map(|it| it.restarts).eq([0, 0, 1]));
         fixture.forget(task);
         agent.assign(fixture.assignment());
         eventually("nothing is left", async || {
@@ -83,5 +140,6 @@ mod real {
         })
         .await;
         agent.close().await;
+        containers.iter().map(|it| it.restarts).collect()
     }
 }

@@ -120,6 +120,9 @@ fn container(name: &str) -> DesiredContainer {
         host_ports: Vec::new(),
         devices: Vec::new(),
         device_requests: Vec::new(),
+        domain_name: String::new(),
+        stdin_once: false,
+        completes: false,
         local_networks: Vec::new(),
     }
 }

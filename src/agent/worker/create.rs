@@ -22,6 +22,7 @@ pub(super) enum Creation {
     /// An earlier request has created it.
     Existing(ContainerView),
     NoImage(RuntimeError),
+    Refused(String),
     /// The task has been failed, or the delay before the next attempt has passed.
     Failed,
 }
@@ -65,6 +66,7 @@ impl Worker {
             Creation::Existing(view) => self.see(Some(view)),
             Creation::NoImage(_) if self.image == Image::Unknown => self.image = Image::Missing,
             Creation::NoImage(error) => self.fail(error.to_string()),
+            Creation::Refused(error) => self.fail(error),
             Creation::Failed => {}
         }
     }
@@ -91,6 +93,7 @@ impl Worker {
         match result {
             Ok(id) => Creation::Created(id),
             Err(error @ RuntimeError::NoSuchImage(_)) => Creation::NoImage(error),
+            Err(RuntimeError::Refused(error)) => Creation::Refused(error),
             Err(RuntimeError::NameInUse(message)) => self.name_in_use(&want.name, message).await,
             Err(error) => {
                 self.create_failed(error).await;

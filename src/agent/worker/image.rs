@@ -1,6 +1,7 @@
 //! Obtains a task's image from this node's engine, from other nodes or from a registry.
 
-use swarmr_runtime::{PullPolicy, RuntimeError};
+use swarmr_runtime::{Runtime, RuntimeError};
+use swarmr_spec::extension::PullPolicy;
 use swarmr_spec::image::familiar;
 use swarmr_state::assignment::{AssignedLogin, DesiredPhase};
 use swarmr_state::objects::task::TaskState;
@@ -43,7 +44,13 @@ impl Worker {
         }
     }
 
-    pub(super) async fn pull(&mut self, config: &TaskConfig, reference: String) {
+    /// Tries to obtain an image. Returns only the errors that an immediate retry would not fix.
+    pub(super) async fn pull(
+        &mut self,
+        config: &TaskConfig,
+        reference: String,
+        policy: Option<PullPolicy>,
+    ) -> Result<(), String> {
         // Check for a usable local image first. That needs no registry credentials, so the task
         // need not wait for a manager to send them.
         if let Some(images) = self.shared.images.clone()
@@ -67,24 +74,22 @@ impl Worker {
                     "waiting for a manager to send the credentials for registry {registry}, which workers do not \
                      store on disk"
                 ));
-                return self.changed(None).await;
+                self.changed(None).await;
+                return Ok(());
             }
         };
         let wanted = DesiredImage {
             service: config.service,
             reference,
             login,
+            policy,
         };
         let (runtime, images) = (self.shared.runtime.clone(), self.shared.images.clone());
         let (progress, mut updates) = watch::channel(String::new());
         let obtaining = async {
             match images {
                 Some(images) => images.obtain(&*runtime, &wanted, &progress).await,
-                None => {
-                    let (reference, login) = (&wanted.reference, wanted.login.as_ref());
-                    let pulling = registry::pull(&*runtime, reference, PullPolicy::Missing, login);
-                    pulling.await.map(|()| ObtainedImage::default())
-                }
+                None => pull_only(&*runtime, &wanted).await,
             }
         };
         tokio::pin!(obtaining);
@@ -96,13 +101,17 @@ impl Worker {
                     self.explain(reason);
                 }
                 // A pull can be slow, so abandon it if the task should no longer run.
-                () = unwanted(&mut self.wanted, self.record.was_started()) => return,
+                () = unwanted(&mut self.wanted, self.record.was_started()) => return Ok(()),
             }
         };
-        self.finish_pull(&wanted.reference, result).await;
+        self.finish_pull(&wanted.reference, result).await
     }
 
-    async fn finish_pull(&mut self, reference: &str, result: Result<ObtainedImage, RuntimeError>) {
+    async fn finish_pull(
+        &mut self,
+        reference: &str,
+        result: Result<ObtainedImage, RuntimeError>,
+    ) -> Result<(), String> {
         match result {
             Ok(ObtainedImage { name, warning }) => {
                 if let Some(warning) = warning {
@@ -115,9 +124,33 @@ impl Worker {
             Err(error @ RuntimeError::Deadline { .. }) if self.may_retry() => {
                 self.retry_later(&error).await;
             }
-            Err(error) => self.fail(pull_error(reference, &error)),
+            Err(error) => return Err(pull_error(reference, &error)),
         }
+        Ok(())
     }
+}
+
+/// Obtains an image on a node that exchanges none with other nodes.
+async fn pull_only(
+    runtime: &dyn Runtime,
+    wanted: &DesiredImage,
+) -> Result<ObtainedImage, RuntimeError> {
+    let (reference, login) = (&wanted.reference, wanted.login.as_ref());
+    let may_skip = wanted.policy.is_some_and(|it| it != PullPolicy::Always);
+    if may_skip && runtime.inspect_image(reference).await?.is_some() {
+        return Ok(ObtainedImage::default());
+    }
+    let policy = match wanted.policy {
+        Some(PullPolicy::Always) => swarmr_runtime::PullPolicy::Always,
+        None | Some(PullPolicy::IfNotPresent) => swarmr_runtime::PullPolicy::Missing,
+        Some(PullPolicy::Never) => {
+            return Err(RuntimeError::NoSuchImage(
+                "this node does not have it".to_owned(),
+            ));
+        }
+    };
+    registry::pull(runtime, reference, policy, login).await?;
+    Ok(ObtainedImage::default())
 }
 
 /// Returns the error of a task whose image could not be obtained. It names the image unless the

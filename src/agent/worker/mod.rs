@@ -225,8 +225,10 @@ impl Worker {
             (Step::Report(update), _) => self.report(update),
             (Step::Delay, Some(config)) => self.delay(config).await,
             (Step::Pull, Some(config)) => {
-                self.pull(config, config.container_at(self.record.stage).image)
-                    .await;
+                let image = config.container_at(self.record.stage).image;
+                if let Err(error) = self.pull(config, image, None).await {
+                    self.fail(error);
+                }
             }
             (Step::Create, Some(config)) => self.create(config).await,
             (Step::Start, _) => self.start(wanted.is_strict()).await,

@@ -48,11 +48,13 @@ pub(crate) fn create_request(
         cmd: list(&spec.args),
         env: list(&spec.env),
         hostname: text(&spec.hostname),
+        domainname: text(&want.domain_name),
         working_dir: text(&spec.dir),
         user: text(&spec.user),
         labels: Some(want.labels.clone().into_iter().collect()),
         tty: flag(spec.tty),
         open_stdin: flag(spec.open_stdin),
+        stdin_once: flag(want.stdin_once),
         stop_signal: text(&spec.stop_signal),
         // This applies to a manual `docker stop`. The agent passes the timeout with each stop.
         stop_timeout: Some(whole_seconds(spec.stop_grace_period().0)),

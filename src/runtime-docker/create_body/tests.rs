@@ -24,6 +24,9 @@ fn want(spec: Value) -> DesiredContainer {
         host_ports: Vec::new(),
         devices: Vec::new(),
         device_requests: Vec::new(),
+        domain_name: String::new(),
+        stdin_once: false,
+        completes: false,
         local_networks: Vec::new(),
     }
 }

@@ -23,6 +23,7 @@ use super::{FakeRuntime, Listened, exited, lock, no_such};
 use crate::container::DesiredContainer;
 use crate::counters::Counters;
 use crate::counters::kernel::Kernel;
+use crate::images::ImageConfig;
 use crate::probe::{Exec, ExecOutcome, NetworkProbe};
 use crate::{
     ContainerView, DesiredEngineNetwork, EngineNetwork, EngineVolume, EventKind, ExitRecord,
@@ -91,8 +92,24 @@ impl Runtime for FakeRuntime {
                 "manifest for {image} not found"
             )));
         }
-        self.change(|state| state.pulled.insert(image.to_owned()));
+        if !lock(&self.inner.state).pulled.contains(image) {
+            self.change(|state| state.pulled.insert(image.to_owned()));
+        }
         Ok(())
+    }
+
+    async fn inspect_image(&self, image: &str) -> Result<Option<ImageConfig>, RuntimeError> {
+        self.check_up()?;
+        let user = match image {
+            _ if image.contains("as-root") => "",
+            _ if image.contains("as-nobody") => "nobody",
+            _ => "65532",
+        };
+        let found = lock(&self.inner.state).has_image(image);
+        Ok(found.then(|| ImageConfig {
+            id: format!("fake://{image}"),
+            user: Some(user.to_owned()),
+        }))
     }
 
     async fn ensure_sandbox_image(&self) -> Result<(), RuntimeError> {

@@ -9,6 +9,8 @@
 //! | `broken` | exits with 1 as soon as it is started |
 //! | `once` | exits with 0 as soon as it is started |
 //! | `fleeting` | exits with 1 after three seconds |
+//! | `forever` | keeps running, even where Kubernetes expects it to complete |
+//! | `as-root`, `as-nobody` | uses an image with that user, instead of 65532 |
 //! | `unstartable` | cannot be started |
 //! | `unhealthy`, `starting` | has that health, if its spec has a health check |
 //! | `stubborn` | ignores its stop signal |
@@ -25,6 +27,9 @@
 //! Any other container is healthy and runs until it is stopped. Each container of a task has its
 //! own image, so a `fleeting` sidecar keeps crashing beside a healthy main container. Commands
 //! succeed at once, except for `false` and `sleep SECONDS`.
+//!
+//! In a Kubernetes pod, init containers exit with 0 at once. So do the containers of Jobs, and of
+//! Pods that are not always restarted. Every host path exists.
 //!
 //! Volumes are real directories: `fake-volumes/NAME/_data`, next to the engine's file.
 

@@ -44,6 +44,9 @@ pub(super) struct FakeContainer {
     pid: i64,
     addresses: BTreeMap<String, Ipv4Addr>,
     has_healthcheck: bool,
+    /// Whether it is expected to exit by itself.
+    #[serde(default)]
+    completes: bool,
     /// The named volumes that it mounts.
     #[serde(default)]
     pub(super) volumes: BTreeSet<String>,
@@ -120,9 +123,10 @@ impl FakeContainer {
 
     /// Returns the phase that the container enters when it is started.
     fn first_phase(&self) -> Phase {
+        let keeps_running = self.image.contains("forever") || self.image.contains("fleeting");
         if self.image.contains("broken") {
             exited(1)
-        } else if self.image.contains("once") {
+        } else if self.image.contains("once") || (self.completes && !keeps_running) {
             exited(0)
         } else if !self.has_healthcheck {
             Phase::Running(Health::Unchecked)
@@ -161,11 +165,15 @@ impl FakeState {
             .or_else(|| self.containers.values().find(|it| it.name == container))
     }
 
-    pub(super) fn create(&mut self, want: &DesiredContainer) -> Result<String, RuntimeError> {
-        let image = &want.spec.image;
+    pub(super) fn has_image(&self, image: &str) -> bool {
         let must_be_pulled =
             image.contains("missing") || image.contains("private") || image == SANDBOX_IMAGE;
-        if must_be_pulled && !self.pulled.contains(image) {
+        !must_be_pulled || self.pulled.contains(image)
+    }
+
+    pub(super) fn create(&mut self, want: &DesiredContainer) -> Result<String, RuntimeError> {
+        let image = &want.spec.image;
+        if !self.has_image(image) {
             return Err(RuntimeError::NoSuchImage(format!("No such image: {image}")));
         }
         if self.find(&want.name).is_some() {
@@ -195,6 +203,7 @@ impl FakeState {
                 pid: 0,
                 addresses,
                 has_healthcheck,
+                completes: want.completes,
                 paused: false,
                 volumes: named.map(|mount| mount.source.clone()).collect(),
                 exit: ExitRecord::default(),
@@ -334,6 +343,7 @@ fn joined_container(want: &DesiredContainer) -> Result<Option<String>, RuntimeEr
         return Ok(None);
     };
     let has_own_settings = !want.spec.hostname.is_empty()
+        || !want.domain_name.is_empty()
         || !want.spec.hosts.is_empty()
         || !want.name_servers.is_empty()
         || !want.host_ports.is_empty();

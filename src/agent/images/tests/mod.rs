@@ -41,10 +41,19 @@ impl Node {
 
     /// The registry has every image whose name does not contain `missing`.
     async fn obtain_image(&self, reference: &str) -> Result<ObtainedImage, RuntimeError> {
+        self.obtain_under(reference, None).await
+    }
+
+    async fn obtain_under(
+        &self,
+        reference: &str,
+        policy: Option<swarmr_spec::extension::PullPolicy>,
+    ) -> Result<ObtainedImage, RuntimeError> {
         let wanted = DesiredImage {
             service: ServiceId::from_bits(1),
             reference: reference.to_owned(),
             login: None,
+            policy,
         };
         let say = watch::Sender::new(String::new());
         let runtime = FakeRuntime::default();
@@ -131,6 +140,7 @@ fn node(cluster: ClusterId, id: NodeId, door: Endpoint, members: &[ClusterMember
         local_networks: Vec::new(),
         attachments: None,
         routing: AssignedRouting::default(),
+        kubernetes_api: Vec::new(),
     };
     let engine = Arc::new(Engine::default());
     let sharing = ImageSharing {

@@ -159,3 +159,19 @@ async fn a_failed_pull_of_a_registrys_image_falls_back_with_a_warning() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_build_on_another_node_is_found_under_every_pull_policy() {
+    use swarmr_spec::extension::PullPolicy::{Always, IfNotPresent, Never};
+    for policy in [Always, IfNotPresent, Never] {
+        let nodes = nodes(2);
+        // Only the registry has this one.
+        let public = nodes[1].obtain_under(PUBLIC, Some(policy)).await;
+        assert_eq!(public.is_err(), policy == Never);
+        nodes[0].engine.add(build(2), NAME);
+        let obtained = nodes[1].obtain_under(NAME, Some(policy)).await.unwrap();
+        assert_eq!(obtained.warning, None);
+        let copy = nodes[1].engine.find(NAME).await.unwrap().unwrap();
+        assert_eq!(copy.layers, build(2).digests());
+    }
+}

@@ -34,6 +34,9 @@ pub(crate) struct MemberRecord {
     pub(crate) name: String,
     /// The image's name in the engine, if that differs from the spec's reference.
     pub(crate) image: Option<String>,
+    /// Identifies the image of a Kubernetes container.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(crate) image_id: String,
     pub(crate) restarts: u32,
     pub(crate) attempts: Attempts,
     /// The last dead container, which is kept for its logs.
@@ -67,6 +70,44 @@ pub(crate) struct Exit {
     pub(crate) at: Timestamp,
     /// When it is restarted in place, if it is.
     pub(crate) restart_at: Option<Timestamp>,
+    #[serde(default, skip_serializing_if = "ExitKind::is_plain")]
+    pub(crate) kind: ExitKind,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum ExitKind {
+    #[default]
+    Exited,
+    OutOfMemory,
+    NeverStarted,
+}
+
+impl ExitKind {
+    fn is_plain(&self) -> bool {
+        *self == Self::Exited
+    }
+
+    pub(crate) const fn of(phase: &Phase) -> Self {
+        match phase {
+            Phase::Exited {
+                out_of_memory: true,
+                ..
+            } => Self::OutOfMemory,
+            _ => Self::Exited,
+        }
+    }
+}
+
+impl Exit {
+    /// Returns Kubernetes' word for it.
+    pub(crate) const fn word(&self) -> &'static str {
+        match self.kind {
+            ExitKind::NeverStarted => "StartError",
+            _ if self.code == 0 => "Completed",
+            ExitKind::OutOfMemory => "OOMKilled",
+            ExitKind::Exited => "Error",
+        }
+    }
 }
 
 impl PodRecord {
@@ -144,6 +185,8 @@ impl MemberRecord {
             exit_code: exit.code,
             reason: exit.error.clone().unwrap_or_else(|| "completed".to_owned()),
             finished_at: exit.at,
+            started_at: self.started_at,
+            code: exit.word().to_owned(),
         })
     }
 

@@ -7,6 +7,13 @@ use swarmr_spec::{Nanos, ServiceSpec, Timestamp};
 
 /// Maximum number of restarts that are remembered for a policy with a window.
 const RECENT_MAX: usize = 1_000;
+/// How long a container of a Kubernetes pod must run for its backoff to be reset.
+const KUBELET_RESET: Nanos = Nanos::from_secs(600);
+
+/// Returns the kubelet's delay after this many earlier delays: 10 s, doubling up to 5 minutes.
+pub(crate) fn kubelet_backoff(earlier: u64) -> Nanos {
+    Nanos::from_secs((10_i64 << earlier.min(5)).min(300))
+}
 
 /// The earlier restarts in one position of a pod.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +43,9 @@ impl Attempts {
         if run.role != ContainerRole::Sidecar && !self.is_allowed(spec, run) {
             return None;
         }
+        if spec.workload().is_some() {
+            return Some(self.kubelet_delay(run.length));
+        }
         let backoff = spec.backoff();
         if backoff.resets_after(run.length) {
             self.streak = 0;
@@ -43,6 +53,15 @@ impl Attempts {
         self.streak += 1;
         // Unlike the plain delay, this one cannot stay at zero, which would be a busy loop here.
         Some(backoff.delay_after_failed_start(self.streak - 1))
+    }
+
+    /// The kubelet restarts a container at once the first time, and backs off from then on.
+    fn kubelet_delay(&mut self, length: Nanos) -> Nanos {
+        if length >= KUBELET_RESET {
+            self.streak = 0;
+        }
+        self.streak += 1;
+        (self.streak.checked_sub(2)).map_or(Nanos::ZERO, kubelet_backoff)
     }
 
     fn is_allowed(&mut self, spec: &ServiceSpec, run: Run) -> bool {
@@ -126,6 +145,19 @@ mod tests {
         });
         let expected = [5, 10, 20, 5, 10].map(|it| Some(Nanos::from_secs(it)));
         assert_eq!(delays, expected);
+    }
+
+    #[test]
+    fn a_kubernetes_container_backs_off_as_under_the_kubelet() {
+        let (mut spec, mut attempts) = (spec(true, &json!({})), Attempts::default());
+        spec.swarmr.as_mut().unwrap().kubernetes = Some(Box::default());
+        let delays = [0, 0, 0, 0, 0, 0, 0, 599, 600, 0].map(|seconds| {
+            let length = Nanos::from_secs(seconds);
+            let failed = run(ContainerRole::Main, true);
+            attempts.restart(&spec, Run { length, ..failed })
+        });
+        let expected = [0, 10, 20, 40, 80, 160, 300, 300, 0, 10];
+        assert_eq!(delays, expected.map(|it| Some(Nanos::from_secs(it))));
     }
 
     #[test]

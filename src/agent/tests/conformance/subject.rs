@@ -80,6 +80,9 @@ impl Subject {
             host_ports: Vec::new(),
             devices: Vec::new(),
             device_requests: Vec::new(),
+            domain_name: String::new(),
+            stdin_once: false,
+            completes: false,
             local_networks: Vec::new(),
         };
         (task, want)

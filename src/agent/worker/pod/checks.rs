@@ -18,6 +18,7 @@ use super::PodWorker;
 use crate::backoff::Backoff;
 use crate::task::pod::has_secrets;
 use crate::task::pod::record::{Checks, Instance};
+use crate::task::workload::environment::Environment;
 use crate::worker::limit::Limit;
 
 /// Deadline for one `postStart` hook.
@@ -62,13 +63,32 @@ struct Checker {
 impl PodWorker {
     pub(super) fn target(&self, position: usize, container: &Instance) -> Target {
         let overlay = self.config.networks.first().map(|it| it.address);
+        let mut options = self.members[position].options.clone();
+        if self.config.spec.workload().is_some() {
+            expand_probes(&mut options);
+        }
         Target {
             runtime: self.base.shared.runtime.clone(),
             limit: self.base.shared.probes.clone(),
             spec: self.config.spec.clone(),
-            options: self.members[position].options.clone(),
+            options,
             container: container.status(),
             address: overlay.or(self.address).map(IpAddr::from),
+        }
+    }
+}
+
+/// Expands `$(NAME)` in the commands of probes. A word that would become too long stays as it is.
+fn expand_probes(options: &mut ContainerOptions) {
+    let mut literals = Environment::of_literals(&options.variables);
+    let probes = [
+        &mut options.startup_probe,
+        &mut options.readiness_probe,
+        &mut options.liveness_probe,
+    ];
+    for word in probes.into_iter().flatten().flat_map(|it| &mut it.command) {
+        if let Ok(expanded) = literals.expand(word) {
+            *word = expanded.value;
         }
     }
 }

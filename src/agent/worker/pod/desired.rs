@@ -8,8 +8,9 @@ use swarmr_runtime::container::{DesiredContainer, Networking, Swap};
 use swarmr_runtime::{SANDBOX_IMAGE, SANDBOX_PROGRAM};
 use swarmr_spec::container::{LABEL_CONTAINER, LABEL_SANDBOX, Mount};
 use swarmr_spec::extension::{ContainerRole, HostConfig};
+use swarmr_spec::policy::RestartCondition;
 use swarmr_spec::service::{LogDriver, Resources};
-use swarmr_spec::{ContainerSpec, Nanos};
+use swarmr_spec::{ContainerSpec, Nanos, ServiceSpec};
 use swarmr_state::objects::node::NodeDescription;
 
 use crate::task::config::{SANDBOX, TaskConfig};
@@ -43,8 +44,11 @@ pub(super) fn desired_member(
     let group = fs_group(&config.spec).map(|group| group.to_string());
     let group = group.filter(|group| !want.spec.groups.contains(group));
     want.spec.groups.extend(group);
-    if member.role == ContainerRole::Init {
-        // Only its exit counts, also if its image has a health check.
+    let is_kubernetes = config.spec.workload().is_some();
+    want.stdin_once = member.options.stdin_once;
+    want.completes = is_kubernetes && completes(&config.spec, member.role);
+    if member.role == ContainerRole::Init || is_kubernetes {
+        // Only its exit and its probes count, also if its image has a health check.
         let check = want.spec.healthcheck.get_or_insert_default();
         check.test = vec!["NONE".to_owned()];
     }
@@ -56,12 +60,24 @@ pub(super) fn desired_member(
     Ok(want)
 }
 
+/// Returns whether a container is expected to exit by itself.
+fn completes(spec: &ServiceSpec, role: ContainerRole) -> bool {
+    let policy = spec.task_template.restart_policy.as_ref();
+    let is_final = policy.is_some_and(|it| it.condition() != RestartCondition::Any);
+    match role {
+        ContainerRole::Init => true,
+        ContainerRole::Sidecar => false,
+        ContainerRole::Main | ContainerRole::Peer => spec.mode.is_job() || is_final,
+    }
+}
+
 fn join(want: &mut DesiredContainer, sandbox: &str, uses_host_ipc: bool) {
     want.networking = Networking::Container(sandbox.to_owned());
     want.local_networks.clear();
     want.name_servers.clear();
     want.host_ports.clear();
     want.spec.hostname.clear();
+    want.domain_name.clear();
     want.spec.hosts.clear();
     want.spec.dns_config = None;
     want.spec.sysctls.retain(|name, _| !is_shared(name));
@@ -127,6 +143,9 @@ pub(super) fn desired_sandbox(
         host_ports: Vec::new(),
         devices: Vec::new(),
         device_requests: Vec::new(),
+        domain_name: String::new(),
+        stdin_once: false,
+        completes: false,
     };
     if kind == Sandbox::Namespaces {
         want.networking = main.networking;
@@ -134,6 +153,7 @@ pub(super) fn desired_sandbox(
         want.name_servers = main.name_servers;
         want.host_ports = main.host_ports;
         want.spec.hostname = main.spec.hostname;
+        want.domain_name = main.domain_name;
         want.spec.hosts = main.spec.hosts;
         want.spec.dns_config = main.spec.dns_config;
         want.spec.sysctls = main.spec.sysctls;

@@ -2,14 +2,18 @@
 
 use swarmr_runtime::container::DesiredContainer;
 use swarmr_runtime::{Phase, RuntimeError};
+use swarmr_spec::extension::PullPolicy;
 use swarmr_state::objects::node::NodeDescription;
 
+use super::blocked::Cause;
 use super::desired::{desired_member, desired_sandbox};
 use super::{Live, PodWorker};
 use crate::task::files::{FileError, container_files};
-use crate::task::pod::record::Instance;
+use crate::task::pod::record::{ExitKind, Instance};
 use crate::task::step::ObservedState;
 use crate::task::values::Values;
+use crate::task::workload::environment::Environment;
+use crate::task::workload::user::effective_user;
 use crate::worker::container::{ContainerError, fields};
 use crate::worker::create::Creation;
 use crate::worker::image::Image;
@@ -23,6 +27,7 @@ pub(super) enum Obstacle {
     /// Another assignment may remove the cause.
     Awaited(String),
     Engine(RuntimeError),
+    NoImage(String),
     Fatal(String),
     /// The task should no longer run.
     Unwanted,
@@ -31,7 +36,7 @@ pub(super) enum Obstacle {
 impl From<FileError> for Obstacle {
     fn from(error: FileError) -> Self {
         match error {
-            FileError::Awaited { .. } | FileError::Missing { .. } => {
+            FileError::Awaited { .. } | FileError::Missing { .. } | FileError::Unresolved(_) => {
                 Self::Awaited(error.to_string())
             }
             _ => Self::Fatal(error.to_string()),
@@ -53,16 +58,21 @@ impl From<RuntimeError> for Obstacle {
 
 impl PodWorker {
     pub(super) async fn pull(&mut self, position: usize) {
-        let reference = &self.members[position].spec.image;
+        let reference = self.members[position].spec.image.clone();
+        let policy = self.members[position].options.pull_policy;
         self.base.image = Image::Missing;
-        self.base.pull(&self.config, reference.clone()).await;
+        let pulled = self.base.pull(&self.config, reference.clone(), policy);
+        if let Err(error) = pulled.await {
+            return self.refuse_image(position, error);
+        }
         let Image::Obtained(name) = &self.base.image else {
             return;
         };
         let all = self.members.iter().zip(&mut self.pod.members);
         for ((member, record), live) in all.zip(&mut self.live) {
-            if member.spec.image == *reference {
+            if member.spec.image == reference && member.options.pull_policy == policy {
                 record.image.clone_from(name);
+                live.blocked.take_if(|it| it.is_about_image());
                 (live.needs_image, live.has_pulled) = (false, true);
             }
         }
@@ -89,6 +99,7 @@ impl PodWorker {
             }
             // The image was pruned again right after its import.
             Creation::NoImage(error) => self.base.retry_later(&error).await,
+            Creation::Refused(error) => self.base.fail(error),
             Creation::Failed => {}
         }
     }
@@ -109,16 +120,15 @@ impl PodWorker {
         match self.base.submit(&self.config, want).await {
             Creation::Created(id) => {
                 self.pod.members[position].current = Some(Instance::created(id));
+                self.live[position].blocked = None;
                 self.base.timeouts = 0;
             }
             Creation::Existing(view) => {
                 self.adopt(view);
                 self.base.observed = ObservedState::Unknown;
             }
-            Creation::NoImage(error) if self.live[position].has_pulled => {
-                self.base.fail(error.to_string());
-            }
-            Creation::NoImage(_) => self.live[position].needs_image = true,
+            Creation::NoImage(error) => self.lacks_image(position, error.to_string()),
+            Creation::Refused(error) => self.refuse(position, Cause::Engine, error),
             Creation::Failed => {}
         }
     }
@@ -138,10 +148,18 @@ impl PodWorker {
         let values = Values {
             config: &config,
             fields: &fields(&config, &machine),
+            machine: &machine,
         };
         values.set_variables(&member.options.env_from, &mut want)?;
+        let mut environment = None;
+        if config.spec.workload().is_some() {
+            let variables = Environment::of(&values, &member.options.variables)?;
+            environment.insert(variables).apply(&mut want)?;
+            self.set_user(position, &mut want).await?;
+            self.create_host_paths(&mut want.spec.mounts).await?;
+        }
         let files = container_files(&config, &want.spec, values.fields)?;
-        self.mount_volumes(position, &mut want).await?;
+        self.mount_volumes(position, &mut want, environment).await?;
         if !files.is_empty() {
             let confinement = self.confinement().await?;
             let confinement = confinement.in_mode(&want.host_config.userns_mode);
@@ -152,11 +170,40 @@ impl PodWorker {
         Ok(want)
     }
 
+    /// Completes and checks the user of a Kubernetes container, which depends on its image.
+    async fn set_user(
+        &mut self,
+        position: usize,
+        want: &mut DesiredContainer,
+    ) -> Result<(), Obstacle> {
+        let spec = &mut want.spec;
+        let image = self.base.shared.runtime.inspect_image(&spec.image).await?;
+        let absent = || Obstacle::NoImage(format!("No such image: {}", spec.image));
+        let image = image.ok_or_else(absent)?;
+        let must_not_be_root = self.members[position].options.run_as_non_root;
+        let user = effective_user(&spec.user, image.user.as_deref(), must_not_be_root);
+        spec.user = user.map_err(Obstacle::Fatal)?;
+        self.pod.members[position].image_id = image.id;
+        Ok(())
+    }
+
+    fn lacks_image(&mut self, position: usize, error: String) {
+        let live = &mut self.live[position];
+        live.needs_image = true;
+        if live.has_pulled {
+            self.refuse_image(position, error);
+        }
+    }
+
     async fn handle(&mut self, position: usize, obstacle: Obstacle) {
         match obstacle {
-            Obstacle::Awaited(reason) => self.live[position].blocked = Some(reason),
+            Obstacle::Awaited(reason) => self.block(position, Cause::Source, reason),
+            Obstacle::Engine(RuntimeError::Refused(error)) => {
+                self.refuse(position, Cause::Engine, error);
+            }
             Obstacle::Engine(error) => self.base.create_failed(error).await,
-            Obstacle::Fatal(error) => self.base.fail(error),
+            Obstacle::NoImage(error) => self.lacks_image(position, error),
+            Obstacle::Fatal(error) => self.refuse(position, Cause::Configuration, error),
             Obstacle::Unwanted => {}
         }
     }
@@ -169,10 +216,16 @@ impl PodWorker {
         if let Err(obstacle) = self.set_groups(position).await {
             return self.handle(position, obstacle).await;
         }
+        self.live[position].blocked = None;
         self.live[position].owes_hooks = true;
         if let Err(error) = self.start_guarded(&current.id).await {
             let error = error.to_string();
-            self.exited(position, UNSTARTABLE, Some(error.clone()));
+            self.exited(
+                position,
+                UNSTARTABLE,
+                Some(error.clone()),
+                ExitKind::NeverStarted,
+            );
             let phase = Phase::Exited {
                 code: UNSTARTABLE,
                 out_of_memory: false,
@@ -210,7 +263,10 @@ impl PodWorker {
         let dead = member.as_previous();
         let older = std::mem::replace(&mut member.previous, dead);
         member.vacate(member.restarts.saturating_add(1));
-        self.live[position] = Live::default();
+        self.live[position] = Live {
+            needs_image: self.members[position].options.pull_policy == Some(PullPolicy::Always),
+            ..Live::default()
+        };
         self.base
             .leftovers
             .extend(older.map(|it| it.id.to_string()));

@@ -3,9 +3,11 @@
 //! Hooks, probes and stops run in the background, so that one container never delays another. The
 //! plain [`Worker`] inside it does everything that does not depend on the number of containers.
 
+mod blocked;
 mod checks;
 mod desired;
 mod launch;
+mod mount_points;
 mod observe;
 mod sources;
 mod status;
@@ -26,6 +28,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use self::blocked::Blocked;
 use self::checks::Monitor;
 use super::{Worker, sleep_until};
 use crate::task::config::{DesiredTask, TaskConfig};
@@ -56,7 +59,7 @@ pub(super) struct PodWorker {
     /// The address that the engine gave the task.
     address: Option<Ipv4Addr>,
     confinement: Option<Confinement>,
-    /// Signalled when a monitor has a new result.
+    /// Signalled when a monitor has a new result, or the wait of a blocked container changes.
     checked: Arc<Notify>,
     stops: JoinSet<(usize, Result<(), RuntimeError>)>,
     /// The start of the grace period.
@@ -71,8 +74,8 @@ pub(super) struct PodWorker {
 struct Live {
     needs_image: bool,
     has_pulled: bool,
-    /// Why its container cannot be created with the current configuration.
-    blocked: Option<String>,
+    failed_pulls: u64,
+    blocked: Option<Blocked>,
     /// This worker has started the container, and has yet to run its `postStart` hooks. No other
     /// worker runs them, so they never run twice.
     owes_hooks: bool,
@@ -89,8 +92,9 @@ impl PodWorker {
         let saved = base.record.pod.clone();
         let saved = saved.filter(|pod| pod.members.len() == members.len());
         let pod = saved.map_or_else(|| first_record(&base, &members, sandbox), |pod| *pod);
+        let checks_images = base.shared.images.is_some() || config.spec.workload().is_some();
         let live = pod.members.iter().map(|member| Live {
-            needs_image: base.shared.images.is_some() && member.restarts == 0,
+            needs_image: checks_images && member.restarts == 0,
             ..Live::default()
         });
         let live = live.collect();
@@ -164,7 +168,9 @@ impl PodWorker {
             if members.len() == self.members.len() {
                 self.members = members;
             }
-            self.live.iter_mut().for_each(|live| live.blocked = None);
+            for blocked in self.live.iter().filter_map(|it| it.blocked.as_ref()) {
+                blocked.reassigned(config.logins != self.assigned.logins);
+            }
             self.refresh_at = Some(Instant::now());
             self.config = config.clone();
             self.assigned = config;
@@ -191,6 +197,7 @@ impl PodWorker {
             members: &members,
             listens: self.pod.listens,
             has_containers: has_previous || self.pod.instances().next().is_some(),
+            outlives_failures: self.config.spec.workload().is_some(),
         };
         let decision = (pod_step(&input), input.is_ending());
         let detail = self.detail(&input);
@@ -230,6 +237,7 @@ impl PodWorker {
         let main = self.main();
         let current = self.pod.members[main].current.as_ref();
         let is_checked = self.members[main].options.readiness_probe.is_some()
+            || self.config.spec.workload().is_some()
             || current.is_some_and(|it| it.phase == Phase::Running(Health::Healthy));
         // The ports are read even without a wait, to learn whether they accept IPv6.
         let within = match is_checked || self.has_adopted {

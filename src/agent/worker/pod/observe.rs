@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::checks::Monitor;
 use super::{Live, PodWorker};
 use crate::task::config::stage_of;
-use crate::task::pod::record::{Checks, Exit, Instance, MemberRecord};
+use crate::task::pod::record::{Checks, Exit, ExitKind, Instance, MemberRecord};
 use crate::task::pod::restart::Run;
 use crate::task::pod::{LABEL_POSITION, LABEL_RESTARTS};
 use crate::task::step::{INTERRUPTED, ObservedState, UNHEALTHY, exit_text};
@@ -102,6 +102,7 @@ impl PodWorker {
                         error: exit_error(None, &view.phase),
                         at: now,
                         restart_at: None,
+                        kind: ExitKind::of(&view.phase),
                     }),
                     ..MemberRecord::default()
                 };
@@ -165,7 +166,8 @@ impl PodWorker {
                     let interrupted = self.base.was_interrupted(&self.config, id).await?;
                     fate = interrupted.then(|| INTERRUPTED.to_owned());
                 }
-                self.exited(position, *code, exit_error(fate.as_deref(), phase));
+                let error = exit_error(fate.as_deref(), phase);
+                self.exited(position, *code, error, ExitKind::of(phase));
             }
             _ => {}
         }
@@ -202,7 +204,13 @@ impl PodWorker {
     }
 
     /// Records the end of a container's run, and schedules its restart if there is one.
-    pub(super) fn exited(&mut self, position: usize, code: i64, error: Option<String>) {
+    pub(super) fn exited(
+        &mut self,
+        position: usize,
+        code: i64,
+        error: Option<String>,
+        kind: ExitKind,
+    ) {
         let (member, live) = (&mut self.pod.members[position], &mut self.live[position]);
         let at = self.base.shared.clock.now();
         let length = live.running_since.map(|it| it.elapsed().as_nanos());
@@ -215,7 +223,10 @@ impl PodWorker {
         };
         let delay = member.attempts.restart(&self.config.spec, run);
         member.checks = Checks::default();
+        // A short run may be over before it is seen.
+        member.started_at.get_or_insert(at);
         member.exit = Some(Exit {
+            kind,
             code,
             error,
             at,

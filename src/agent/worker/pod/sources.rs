@@ -44,9 +44,11 @@ impl PodWorker {
         self.refresh_at = None;
         let mut results = vec![self.keep_payloads().await];
         let config = self.config.clone();
-        for volume in task_volumes(&config.spec)
+        for volume in config
+            .spec
+            .task_volumes()
             .iter()
-            .filter(|it| !it.files.is_empty())
+            .filter(|it| !it.is_scratch())
         {
             results.push(self.publish_directory(volume).await.map(drop));
         }
@@ -55,7 +57,7 @@ impl PodWorker {
                 // A directory keeps its files while a new version is not available.
                 Ok(()) | Err(Obstacle::Awaited(_) | Obstacle::Unwanted) => continue,
                 Err(Obstacle::Engine(error)) => error.to_string(),
-                Err(Obstacle::Fatal(error)) => error,
+                Err(Obstacle::Fatal(error) | Obstacle::NoImage(error)) => error,
             };
             tracing::warn!(task = %config.task, error, "cannot update the task's secrets and configs; retrying");
             self.refresh_at = Some(Instant::now() + RETRY);
@@ -87,6 +89,7 @@ impl PodWorker {
         let values = Values {
             config,
             fields: &fields(config, &machine),
+            machine: &machine,
         };
         let main = desired_container(config, &machine, u32::MAX)?;
         let (memory, name) = (
@@ -113,8 +116,4 @@ impl PodWorker {
         });
         Ok(published.map_err(FileError::memory)?)
     }
-}
-
-pub(super) fn task_volumes(spec: &swarmr_spec::ServiceSpec) -> &[TaskVolume] {
-    spec.swarmr.as_ref().map_or(&[], |it| &it.task_volumes)
 }

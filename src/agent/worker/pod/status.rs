@@ -8,7 +8,9 @@ use swarmr_spec::extension::ContainerRole;
 use swarmr_state::objects::task::{ContainerPhase, ContainerReport, ContainerStatus, TaskDetail};
 use tokio::time::Instant;
 
+use super::blocked::Blocked;
 use super::{Live, PodWorker};
+use crate::task::pod::Member;
 use crate::task::pod::order::{MemberState, PodInput, SandboxState, Status};
 use crate::task::pod::record::MemberRecord;
 
@@ -60,7 +62,16 @@ impl PodWorker {
             None if self.has_adopted => return None,
             None => "waiting for the application to listen on its ports".to_owned(),
         };
-        let containers = all().map(|(state, record)| report(state, record, is_ending));
+        let is_init = |it: &Member| matches!(it.role, ContainerRole::Init | ContainerRole::Sidecar);
+        let waiting = match self.members.iter().any(is_init) {
+            true => "PodInitializing",
+            false => "ContainerCreating",
+        };
+        let containers = all().zip(&self.live).map(|((state, record), live)| {
+            let mut report = report(state, record, is_ending);
+            report.code = code(report.phase, record, live, waiting).to_owned();
+            report
+        });
         Some(TaskDetail {
             sequence: 0,
             ready: reason.is_empty(),
@@ -134,9 +145,9 @@ fn status(record: &MemberRecord, live: &Live) -> Status {
             true => Status::Unready,
             false => Status::Starting,
         },
+        None if live.blocked.as_ref().is_some_and(|it| !it.is_due()) => Status::Blocked,
         None if record.current.is_some() => Status::Created,
         None if live.needs_image => Status::NeedsImage,
-        None if live.blocked.is_some() => Status::Blocked,
         None => Status::Absent,
     }
 }
@@ -154,10 +165,12 @@ fn reason<'a>(
             None => how.into(),
         };
     }
+    if let Some(blocked) = live.blocked.as_ref().filter(|_| !record.runs()) {
+        return blocked.reason().into();
+    }
     let checks = &record.checks;
     Cow::Borrowed(match status {
         Status::NeedsImage => "waiting for its image",
-        Status::Blocked => live.blocked.as_deref().unwrap_or_default(),
         Status::Absent | Status::Created => "waiting to be started",
         Status::Doomed | Status::Stopping => checks.fate.as_deref().unwrap_or("stopping"),
         _ if role == ContainerRole::Init => "waiting for it to complete",
@@ -166,6 +179,22 @@ fn reason<'a>(
         _ if record.awaits_health() => "waiting for its health check to pass",
         _ => "starting",
     })
+}
+
+/// Returns Kubernetes' word for the state of a container. `waiting` is that of one whose turn has
+/// not come.
+fn code(
+    phase: ContainerPhase,
+    record: &MemberRecord,
+    live: &Live,
+    waiting: &'static str,
+) -> &'static str {
+    match (phase, &record.exit) {
+        (ContainerPhase::Running, _) => "",
+        (ContainerPhase::Exited, Some(exit)) => exit.word(),
+        (_, Some(exit)) if exit.restart_at > Some(exit.at) => "CrashLoopBackOff",
+        _ => live.blocked.as_ref().map_or(waiting, Blocked::code),
+    }
 }
 
 fn report(state: &MemberState<'_>, record: &MemberRecord, is_ending: bool) -> ContainerReport {
@@ -197,5 +226,9 @@ fn report(state: &MemberState<'_>, record: &MemberRecord, is_ending: bool) -> Co
         previous: dead
             .filter(|_| restarts)
             .or_else(|| record.previous.clone()),
+        code: String::new(),
+        started: record.runs() && record.checks.has_started,
+        finished_at: exit.map(|it| it.at),
+        image_id: record.image_id.clone(),
     }
 }

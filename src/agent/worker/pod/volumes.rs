@@ -14,8 +14,8 @@ use tokio::time::timeout;
 use super::PodWorker;
 use super::desired::{desired_member, held_path};
 use super::launch::Obstacle;
-use super::sources::task_volumes;
 use crate::task::pod::fs_group;
+use crate::task::workload::environment::Environment;
 use crate::worker::image::unwanted;
 use crate::worker::memory::bind_mount;
 use crate::worker::storage::Scratch;
@@ -23,7 +23,7 @@ use crate::worker::storage::Scratch;
 /// Deadline for work on a volume's files. It may be large, or on a file server that hangs.
 const DEADLINE: Duration = Duration::from_secs(3600);
 
-type AnyError = Box<dyn Error + Send + Sync>;
+pub(super) type AnyError = Box<dyn Error + Send + Sync>;
 
 /// A named volume that the sandbox holds.
 struct HeldVolume {
@@ -46,47 +46,63 @@ impl HeldVolume {
 }
 
 impl PodWorker {
-    /// Replaces the subpaths of named volumes with bind mounts, and adds the task volumes.
+    /// Replaces the subpaths of named volumes with bind mounts, and adds the task volumes. The
+    /// subpaths of a Kubernetes container can refer to its `environment`.
     pub(super) async fn mount_volumes(
         &mut self,
         position: usize,
         want: &mut DesiredContainer,
+        mut environment: Option<Environment>,
     ) -> Result<(), Obstacle> {
+        let is_kubernetes = environment.is_some();
+        let mut expand = |path: &str| match &mut environment {
+            Some(environment) => environment.expand_path(path),
+            None => Ok(path.to_owned()),
+        };
         let mounts = &mut want.spec.mounts;
         for (index, mount) in mounts.iter_mut().enumerate() {
             let Some(path) = mount.sub_path().filter(|_| mount.is_named_volume()) else {
                 continue;
             };
+            let path = expand(path)?;
             let volume = self.held(&mount.source).await?;
-            let part = (mount.source.as_str(), path);
+            let part = (mount.source.as_str(), path.as_str());
             if let Some(source) = self.bind((position, index), volume, part, true).await? {
                 *mount = bind_mount(&source, &mount.target, mount.read_only);
             }
         }
         let config = self.config.clone();
-        for mount in self.members[position].options.volume_mounts.clone() {
-            let mut volumes = task_volumes(&config.spec).iter();
+        let requested = self.members[position].options.volume_mounts.clone();
+        for mount in &requested {
+            let mut volumes = config.spec.task_volumes().iter();
             let unknown = || Obstacle::Fatal(format!("the task has no volume {}", mount.name));
             let volume = volumes
                 .find(|it| it.name == mount.name)
                 .ok_or_else(unknown)?;
-            let is_scratch = volume.files.is_empty();
+            let is_scratch = volume.is_scratch();
             let mut source = match is_scratch {
                 true => self.scratch(volume).await?,
                 false => self.publish_directory(volume).await?,
             };
-            if let Some(mountpoint) = source.take_if(|_| !mount.sub_path.is_empty()) {
+            let path = match mount.expand_sub_path {
+                true => expand(&mount.sub_path)?,
+                false => mount.sub_path.clone(),
+            };
+            if let Some(mountpoint) = source.take_if(|_| !path.is_empty()) {
                 let whole = HeldVolume {
                     mountpoint,
                     in_sandbox: None,
                 };
-                let (key, part) = ((position, mounts.len()), (&*mount.name, &*mount.sub_path));
-                source = self.bind(key, whole, part, is_scratch).await?;
+                let (key, part) = ((position, mounts.len()), (&*mount.name, &*path));
+                // The kubelet mounts an empty directory in place of a key that does not exist.
+                let creates = is_scratch || is_kubernetes;
+                source = self.bind(key, whole, part, creates).await?;
             }
             let read_only = mount.read_only || !is_scratch;
             mounts.extend(source.map(|it| bind_mount(&it, &mount.target, read_only)));
         }
-        Ok(())
+        let targets: Vec<&str> = requested.iter().map(|it| it.target.as_str()).collect();
+        self.create_mount_points(mounts, &targets).await
     }
 
     /// Gives the named volumes that a container can write to the task's group.
@@ -179,7 +195,7 @@ impl PodWorker {
     }
 
     /// Runs `work` on another thread, and abandons it if the task should no longer run.
-    async fn blocking<T: Send + 'static>(
+    pub(super) async fn blocking<T: Send + 'static>(
         &mut self,
         action: &str,
         work: impl FnOnce() -> Result<T, AnyError> + Send + 'static,

@@ -44,13 +44,19 @@ pub(crate) fn publish(
         symlink(version, root.join(NEXT_DATA))?;
         fs::rename(root.join(NEXT_DATA), root.join(DATA))?;
     }
-    for name in names.iter().filter(|name| !root.join(name).is_symlink()) {
+    for name in names
+        .iter()
+        .filter(|name| fs::symlink_metadata(root.join(name)).is_err())
+    {
         symlink(Path::new(DATA).join(name), root.join(name))?;
     }
     keep.extend([DATA.into(), fs::read_link(root.join(DATA))?.into()]);
     for entry in fs::read_dir(root)? {
         let entry = entry?;
-        if !keep.contains(&entry.file_name()) {
+        // Any other entry is the mount point of another volume, or the source of a subpath.
+        let is_ours = entry.file_type()?.is_symlink()
+            || entry.file_name().as_encoded_bytes().starts_with(b"..");
+        if is_ours && !keep.contains(&entry.file_name()) {
             remove(&entry.path())?;
         }
     }

@@ -84,6 +84,7 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
     }
     let render = move |mut container: Value| {
         translation.apply(&mut container);
+        super::redact::secret_command(&mut container);
         Some(container)
     };
     let mut answer = chunked::list(all, render).await?;
@@ -122,6 +123,7 @@ async fn list_local(api: &Api, req: &BufferedRequest, translation: &Translation)
     };
     for container in containers.as_array_mut().into_iter().flatten() {
         translation.apply(container);
+        super::redact::secret_command(container);
     }
     reply::json(status, &containers)
 }

@@ -87,6 +87,7 @@ async fn inspection(api: &Api, engine: &Engine, response: Response<Body>) -> Han
     let (mut container, order): (Value, KeyOrder) = (engine.parse(&bytes)?, engine.parse(&bytes)?);
     Translation::new(&Catalog::cached(api)).apply(&mut container);
     redact::secret_variables(&mut container);
+    redact::secret_command(&mut container);
     reply::ok(&Ordered(&container, &order))
 }
 

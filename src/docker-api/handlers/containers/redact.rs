@@ -1,7 +1,7 @@
 //! Removes the values of secrets from the inspection of a container.
 
 use serde_json::Value;
-use swarmr_spec::container::LABEL_SECRET_ENV;
+use swarmr_spec::container::{LABEL_SECRET_ARGS, LABEL_SECRET_ENV};
 
 const REDACTED: &str = "<redacted>";
 
@@ -19,9 +19,33 @@ pub(super) fn secret_variables(container: &mut Value) {
     let variables = config.get_mut("Env").and_then(Value::as_array_mut);
     for variable in variables.into_iter().flatten() {
         if let Some((name, _)) = variable.as_str().and_then(|it| it.split_once('='))
-            && names.split(',').any(|it| it == name)
+            // In Kubernetes, a name can have commas.
+            && format!(",{names},").contains(&format!(",{name},"))
         {
             *variable = format!("{name}={REDACTED}").into();
+        }
+    }
+}
+
+/// Replaces a command line that includes a secret, in an inspection or in an entry of a list.
+pub(super) fn secret_command(container: &mut Value) {
+    let mut labels = ["/Config/Labels", "/Labels"]
+        .into_iter()
+        .filter_map(|it| container.pointer(it));
+    if !labels.any(|labels| labels.get(LABEL_SECRET_ARGS).is_some()) {
+        return;
+    }
+    for pointer in [
+        "/Command",
+        "/Path",
+        "/Args",
+        "/Config/Entrypoint",
+        "/Config/Cmd",
+    ] {
+        match container.pointer_mut(pointer) {
+            Some(Value::Array(words)) => *words = vec![REDACTED.into()],
+            Some(Value::String(text)) => REDACTED.clone_into(text),
+            _ => {}
         }
     }
 }
@@ -54,6 +78,21 @@ mod tests {
                 "KEYS=plain"
             ])
         );
+    }
+
+    #[test]
+    fn a_command_with_a_secret_is_hidden_in_inspections_and_lists() {
+        for (label, is_hidden) in [(LABEL_SECRET_ARGS, true), ("other", false)] {
+            let config =
+                json!({"Labels": {label: ""}, "Cmd": ["hunter2"], "Entrypoint": ["hunter2"]});
+            for mut container in [
+                json!({"Path": "hunter2", "Args": ["hunter2"], "Config": config}),
+                json!({"Command": "app hunter2", "Labels": {label: ""}}),
+            ] {
+                secret_command(&mut container);
+                assert_eq!(container.to_string().contains("hunter2"), !is_hidden);
+            }
+        }
     }
 
     #[test]

@@ -30,6 +30,9 @@ pub(crate) struct PodInput<'a> {
     pub(crate) listens: bool,
     /// Whether any container of the task is left on the engine.
     pub(crate) has_containers: bool,
+    /// Whether the main container and its peers may finish after one of them has failed for good, as
+    /// in Kubernetes.
+    pub(crate) outlives_failures: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,7 +59,7 @@ pub(crate) struct MemberState<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Status {
     NeedsImage,
-    /// A secret or config that it needs is not available.
+    /// It cannot be created now, such as for lack of a secret.
     Blocked,
     Absent,
     Created,
@@ -192,6 +195,15 @@ impl<'a> PodInput<'a> {
         self.active().find(|(_, member)| member.status == status)
     }
 
+    /// Returns the container whose failure ends the task now.
+    fn fatal_failure(&self) -> Option<&'a MemberState<'a>> {
+        let (_, failed) = self.find(Status::Failed)?;
+        let mut application = self.members.iter().filter(|it| it.is_application());
+        let has_finished =
+            application.all(|it| matches!(it.status, Status::Succeeded | Status::Failed));
+        (has_finished || !self.outlives_failures || !failed.is_application()).then_some(failed)
+    }
+
     /// Returns whether a container that `member` waits for is neither ready nor complete.
     fn keeps_waiting(&self, member: &MemberState<'_>) -> bool {
         self.members.iter().any(|other| {
@@ -262,7 +274,7 @@ pub(crate) fn pod_step(input: &PodInput<'_>) -> PodStep {
     if let Some(step) = progress(input) {
         return step;
     }
-    if let Some((_, failed)) = input.find(Status::Failed) {
+    if let Some(failed) = input.fatal_failure() {
         return PodStep::GiveUp(failed.explained());
     }
     if input.sandbox == SandboxState::Dead {

@@ -70,6 +70,7 @@ impl Pod {
             members: &members.collect::<Vec<_>>(),
             listens: self.listens,
             has_containers: self.sandbox != SandboxState::Absent,
+            outlives_failures: false,
         })
     }
 

@@ -1,5 +1,6 @@
 //! Tests of tasks with several containers, and of restarts in place.
 
+mod kubernetes;
 mod probes;
 mod storage;
 

@@ -16,7 +16,7 @@ use super::*;
 const CANARY: &str = "correct-horse-battery";
 
 /// Starts an agent that keeps its tasks' files below `folder`.
-fn start(node: &Node, folder: &Path) -> Agent {
+pub(super) fn start(node: &Node, folder: &Path) -> Agent {
     let mut config = node.fixture.config(node.dir.path());
     config.memory_dir = Some(folder.join("memory"));
     let storage = TaskStorage::new(folder.join("scratch"), folder.join("mounts"));
@@ -25,14 +25,19 @@ fn start(node: &Node, folder: &Path) -> Agent {
     Agent::start(config, Arc::new(engine), Arc::new(driver)).unwrap()
 }
 
-async fn main_spec(node: &Node, agent: &Agent, task: TaskId, restarts: u32) -> ContainerSpec {
+pub(super) async fn main_spec(
+    node: &Node,
+    agent: &Agent,
+    task: TaskId,
+    restarts: u32,
+) -> ContainerSpec {
     let is_ready = |it: &TaskDetail| it.ready && member(it, "main").restarts == restarts;
     let ready = detail(agent, task, is_ready).await;
     let id = member(&ready, "main").id.to_string();
     node.engine.spec_of(&id).unwrap()
 }
 
-fn source(spec: &ContainerSpec, target: &str) -> PathBuf {
+pub(super) fn source(spec: &ContainerSpec, target: &str) -> PathBuf {
     let mount = spec.mounts.iter().find(|it| it.target == target).unwrap();
     mount.source.clone().into()
 }

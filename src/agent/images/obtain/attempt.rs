@@ -1,205 +1,44 @@
-//! Selects the source of a task's image: this node, another node, or its registry.
+//! One attempt to obtain an image, which tries its sources in order.
 
 use std::collections::BTreeSet;
 
 use swarmr_protocol::image::{
     ImageHolder, ImageOrigin, ImagePlatform, select_holder, without_superseded,
 };
-use swarmr_runtime::images::ImageView;
 use swarmr_runtime::{PullPolicy, Runtime, RuntimeError};
 use swarmr_spec::secret::SecretPayload;
-use swarmr_spec::{Digest, NodeId, ServiceId, image};
+use swarmr_spec::{NodeId, image};
 use tokio::sync::watch;
 
-use super::Images;
-use super::fetch::FetchError;
-use super::lookup::LocalImage;
-use super::registry::{self, Login};
+use super::ObtainedImage;
+use crate::images::Images;
+use crate::images::fetch::FetchError;
+use crate::images::lookup::LocalImage;
+use crate::images::registry::{self, Login};
 
 /// Maximum number of distinct image IDs that a node tries to copy for a pinned reference before it
 /// pulls from the registry.
 const CANDIDATES_MAX: usize = 3;
 
-/// The image that a task needs.
-#[derive(Debug, Clone)]
-pub(crate) struct DesiredImage {
-    pub(crate) service: ServiceId,
-    /// The image reference in the service's spec.
-    pub(crate) reference: String,
-    /// Credentials for the image's registry.
-    pub(crate) login: Option<Login>,
-}
-
-/// An image in this node's engine that a container can be created from.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct ObtainedImage {
-    /// The image's name or ID in the engine, if the engine does not know it by the service's
-    /// reference.
-    pub(crate) name: Option<String>,
-    /// A warning that explains why this image may differ from the requested one.
-    pub(crate) warning: Option<String>,
-}
-
-impl Images {
-    /// Returns the local image if no other source could have a better one: it is pinned by a
-    /// digest, or a user built or loaded it here.
-    pub(crate) async fn final_local_image(
-        &self,
-        reference: &str,
-    ) -> Result<Option<ObtainedImage>, RuntimeError> {
-        let Some(local) = self.find_local(reference).await? else {
-            return Ok(None);
-        };
-        let provenance = self.records.provenance(&local.view);
-        let is_final = match provenance.origin(&image::repository(reference)) {
-            _ if reference.contains('@') => local.is_native,
-            ImageOrigin::Local | ImageOrigin::Untracked => provenance.copied_from.is_none(),
-            ImageOrigin::Registry | ImageOrigin::Unverified(_) => false,
-        };
-        match is_final {
-            true => self.obtained(&local, reference).await.map(Some),
-            false => Ok(None),
-        }
-    }
-
-    /// Makes the image available, and reports the current activity through `progress`.
-    pub(crate) async fn obtain(
-        &self,
-        runtime: &dyn Runtime,
-        wanted: &DesiredImage,
-        progress: &watch::Sender<String>,
-    ) -> Result<ObtainedImage, RuntimeError> {
-        let reference = wanted.reference.as_str();
-        progress.send_replace(format!("pulling image {reference}"));
-        let key = (wanted.service, reference.to_owned());
-        let mut shared = self.attempts.enter(key).await;
-        if let Some(result) = &*shared {
-            return result.clone();
-        }
-        let result = match self.final_local_image(reference).await? {
-            Some(obtained) => Ok(obtained),
-            None => {
-                let attempt = Attempt {
-                    images: self,
-                    runtime,
-                    reference,
-                    repository: image::repository(reference),
-                    login: wanted.login.as_ref(),
-                    progress,
-                    platform: self.platform().await?,
-                    local: self.find_local(reference).await?,
-                    problems: Vec::new(),
-                };
-                match reference.contains('@') {
-                    true => attempt.by_digest().await,
-                    false => attempt.by_tag().await,
-                }
-            }
-        };
-        *shared = Some(result.clone());
-        result
-    }
-
-    async fn obtained(
-        &self,
-        local: &LocalImage,
-        reference: &str,
-    ) -> Result<ObtainedImage, RuntimeError> {
-        match local.is_direct {
-            true => Ok(ObtainedImage::default()),
-            false => self.obtained_by_id(local.view.id, reference).await,
-        }
-    }
-
-    /// Builds the result for the image `id`. Uses the image's name if that resolves to `id`,
-    /// because engines list a container with the reference that it was created from.
-    async fn obtained_by_id(
-        &self,
-        id: Digest,
-        reference: &str,
-    ) -> Result<ObtainedImage, RuntimeError> {
-        let name = image::familiar(reference);
-        let named = self.engine.find(&name).await?;
-        Ok(ObtainedImage {
-            name: Some(match named {
-                Some(view) if view.id == id => name,
-                _ => id.to_string(),
-            }),
-            warning: None,
-        })
-    }
-
-    /// Records where a transferred image came from, and tags it.
-    async fn register_copy(
-        &self,
-        view: &ImageView,
-        reference: &str,
-        source: &ImageHolder,
-    ) -> Result<(), RuntimeError> {
-        // If the image has a tag, a registry reference or a record, this node already had it under
-        // another name.
-        let is_new = view.tags.is_empty()
-            && view.registry_references.is_empty()
-            && !self.records.contains(view.id);
-        let membership = self.peers.membership();
-        let is_manager = membership.is_some_and(|(_, managers)| managers.contains(&source.node));
-        let first_holder = source.copied_from().filter(|_| is_manager);
-        let repository = image::repository(reference);
-        let origin = source.origin(&repository);
-        // The source may have pulled the same digest from another repository.
-        let unverified_manifest = source.provenance().and_then(|known| {
-            let requested = image::digest(reference).filter(|_| !known.repositories.is_empty());
-            known.unverified_manifest.or(requested)
-        });
-        let recorded = self.records.update(view, |record| {
-            // A worker could claim any digest for its image, so only the requested one is recorded.
-            if let Some(known) = source.provenance().filter(|_| source.is_trusted) {
-                record.aliases.extend(&known.aliases);
-            }
-            record.aliases.push(source.image);
-            record.aliases.extend(image::digest(reference));
-            if origin == ImageOrigin::Registry {
-                record.repositories.push(repository);
-            }
-            if is_new {
-                record.copied_from = Some(first_holder.unwrap_or(source.node));
-                record.unverified_manifest = unverified_manifest;
-                record.is_untracked = origin == ImageOrigin::Untracked;
-            }
-        });
-        recorded.await;
-        // The tag protects the image from a prune. The tag may be moved from an earlier copy, but
-        // never from an image that a user put on this node.
-        let name = image::familiar(reference);
-        let is_free = self.engine.find(&name).await?.is_none_or(|named| {
-            named.id != view.id && self.records.provenance(&named).copied_from.is_some()
-        });
-        if is_free && let Err(error) = self.engine.tag(view.id, &name).await {
-            tracing::warn!(image = %view.id, name, %error, "cannot tag a transferred image");
-        }
-        Ok(())
-    }
-}
-
-/// One attempt to get an image.
-struct Attempt<'a> {
-    images: &'a Images,
-    runtime: &'a dyn Runtime,
-    reference: &'a str,
-    repository: String,
-    login: Option<&'a Login>,
-    progress: &'a watch::Sender<String>,
-    platform: &'a ImagePlatform,
+pub(super) struct Attempt<'a> {
+    pub(super) images: &'a Images,
+    pub(super) runtime: &'a dyn Runtime,
+    pub(super) reference: &'a str,
+    pub(super) repository: String,
+    pub(super) login: Option<&'a Login>,
+    pub(super) progress: &'a watch::Sender<String>,
+    pub(super) platform: &'a ImagePlatform,
     /// The image that this node had for the reference when the attempt began.
-    local: Option<LocalImage>,
+    pub(super) local: Option<LocalImage>,
+    pub(super) uses_registry: bool,
     /// Why each source has failed.
-    problems: Vec<String>,
+    pub(super) problems: Vec<String>,
 }
 
 impl Attempt<'_> {
     /// Obtains an image that is pinned by a digest. A digest always identifies the same image, so
     /// reliable nodes are tried before the registry.
-    async fn by_digest(mut self) -> Result<ObtainedImage, RuntimeError> {
+    pub(super) async fn by_digest(mut self) -> Result<ObtainedImage, RuntimeError> {
         let holders = self.holders(self.images.peers.others()).await;
         let digest = image::digest(self.reference);
         // An image ID can be verified from the content. A node's claim that the digest is an alias
@@ -217,7 +56,9 @@ impl Attempt<'_> {
                 return Ok(obtained);
             }
         }
-        self.release_digest().await;
+        if self.uses_registry {
+            self.release_digest().await;
+        }
         if let Some(obtained) = self.pull().await? {
             return Ok(obtained);
         }
@@ -229,7 +70,7 @@ impl Attempt<'_> {
 
     /// Obtains an image by tag. A user's own build takes precedence over the registry's current
     /// image.
-    async fn by_tag(mut self) -> Result<ObtainedImage, RuntimeError> {
+    pub(super) async fn by_tag(mut self) -> Result<ObtainedImage, RuntimeError> {
         let mut others = self.images.peers.others();
         let mut is_pulled = false;
         if let Some(local) = &self.local {
@@ -269,7 +110,7 @@ impl Attempt<'_> {
         // registry here, because a manager's own build would have been chosen above.
         if source.is_trusted || source.origin(&self.repository) == ImageOrigin::Registry {
             let used = format!("image {} of node {}", source.image, source.hostname);
-            obtained.warning = Some(self.warning(&used));
+            obtained.warning = self.warning(&used);
         }
         Ok(obtained)
     }
@@ -310,6 +151,7 @@ impl Attempt<'_> {
         let manifest = match origin {
             ImageOrigin::Local | ImageOrigin::Untracked => return true,
             ImageOrigin::Registry => return false,
+            ImageOrigin::Unverified(_) if !self.uses_registry => return true,
             ImageOrigin::Unverified(manifest) => manifest,
         };
         self.report(format!(
@@ -416,6 +258,9 @@ impl Attempt<'_> {
 
     /// Pulls the image from its registry. Returns `None` if the pull fails.
     async fn pull(&mut self) -> Result<Option<ObtainedImage>, RuntimeError> {
+        if !self.uses_registry {
+            return Ok(None);
+        }
         let reference = self.reference;
         self.report(format!("pulling image {reference} from its registry"));
         match registry::pull(self.runtime, reference, PullPolicy::Always, self.login).await {
@@ -442,7 +287,7 @@ impl Attempt<'_> {
         if let Some(local) = &self.local {
             let mut obtained = self.images.obtained(local, self.reference).await?;
             let (id, platform) = (local.view.id, &local.view.platform);
-            obtained.warning = Some(self.warning(&format!("the local image {id} ({platform})")));
+            obtained.warning = self.warning(&format!("the local image {id} ({platform})"));
             return Ok(obtained);
         }
         if is_nowhere {
@@ -457,9 +302,10 @@ impl Attempt<'_> {
         Err(RuntimeError::NoSuchImage(self.problems.join("; ")))
     }
 
-    fn warning(&self, used: &str) -> String {
+    fn warning(&self, used: &str) -> Option<String> {
         let (reference, problems) = (self.reference, self.problems.join("; "));
-        format!("cannot pull {reference}, using {used}: {problems}")
+        let warning = format!("cannot pull {reference}, using {used}: {problems}");
+        self.uses_registry.then_some(warning)
     }
 
     fn report(&self, activity: String) {

@@ -1,0 +1,187 @@
+//! Selects the source of a task's image: this node, another node, or its registry.
+
+mod attempt;
+
+use swarmr_protocol::image::{ImageHolder, ImageOrigin};
+use swarmr_runtime::images::ImageView;
+use swarmr_runtime::{Runtime, RuntimeError};
+use swarmr_spec::extension::PullPolicy;
+use swarmr_spec::{Digest, ServiceId, image};
+use tokio::sync::watch;
+
+use self::attempt::Attempt;
+use super::Images;
+use super::lookup::LocalImage;
+use super::registry::Login;
+
+/// The image that a task needs.
+#[derive(Debug, Clone)]
+pub(crate) struct DesiredImage {
+    pub(crate) service: ServiceId,
+    /// The image reference in the service's spec.
+    pub(crate) reference: String,
+    /// Credentials for the image's registry.
+    pub(crate) login: Option<Login>,
+    /// Limits the use of the registry. Other nodes are a source under every policy.
+    pub(crate) policy: Option<PullPolicy>,
+}
+
+/// An image in this node's engine that a container can be created from.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct ObtainedImage {
+    /// The image's name or ID in the engine, if the engine does not know it by the service's
+    /// reference.
+    pub(crate) name: Option<String>,
+    /// A warning that explains why this image may differ from the requested one.
+    pub(crate) warning: Option<String>,
+}
+
+impl Images {
+    /// Returns the local image if no other source could have a better one: it is pinned by a
+    /// digest, or a user built or loaded it here.
+    pub(crate) async fn final_local_image(
+        &self,
+        reference: &str,
+    ) -> Result<Option<ObtainedImage>, RuntimeError> {
+        let Some(local) = self.find_local(reference).await? else {
+            return Ok(None);
+        };
+        let provenance = self.records.provenance(&local.view);
+        let is_final = match provenance.origin(&image::repository(reference)) {
+            _ if reference.contains('@') => local.is_native,
+            ImageOrigin::Local | ImageOrigin::Untracked => provenance.copied_from.is_none(),
+            ImageOrigin::Registry | ImageOrigin::Unverified(_) => false,
+        };
+        match is_final {
+            true => self.obtained(&local, reference).await.map(Some),
+            false => Ok(None),
+        }
+    }
+
+    /// Makes the image available, and reports the current activity through `progress`.
+    pub(crate) async fn obtain(
+        &self,
+        runtime: &dyn Runtime,
+        wanted: &DesiredImage,
+        progress: &watch::Sender<String>,
+    ) -> Result<ObtainedImage, RuntimeError> {
+        let reference = wanted.reference.as_str();
+        progress.send_replace(format!("pulling image {reference}"));
+        let key = (wanted.service, reference.to_owned());
+        let mut shared = self.attempts.enter(key).await;
+        if let Some(result) = &*shared {
+            return result.clone();
+        }
+        let result = match self.final_local_image(reference).await? {
+            Some(obtained) => Ok(obtained),
+            None => {
+                let local = self.find_local(reference).await?;
+                let uses_registry = match wanted.policy {
+                    None | Some(PullPolicy::Always) => true,
+                    Some(PullPolicy::IfNotPresent) => {
+                        !local.as_ref().is_some_and(|it| it.is_native)
+                    }
+                    Some(PullPolicy::Never) => false,
+                };
+                let attempt = Attempt {
+                    images: self,
+                    runtime,
+                    reference,
+                    repository: image::repository(reference),
+                    login: wanted.login.as_ref(),
+                    progress,
+                    platform: self.platform().await?,
+                    local,
+                    uses_registry,
+                    problems: Vec::new(),
+                };
+                match reference.contains('@') {
+                    true => attempt.by_digest().await,
+                    false => attempt.by_tag().await,
+                }
+            }
+        };
+        *shared = Some(result.clone());
+        result
+    }
+
+    async fn obtained(
+        &self,
+        local: &LocalImage,
+        reference: &str,
+    ) -> Result<ObtainedImage, RuntimeError> {
+        match local.is_direct {
+            true => Ok(ObtainedImage::default()),
+            false => self.obtained_by_id(local.view.id, reference).await,
+        }
+    }
+
+    /// Builds the result for the image `id`. Uses the image's name if that resolves to `id`,
+    /// because engines list a container with the reference that it was created from.
+    async fn obtained_by_id(
+        &self,
+        id: Digest,
+        reference: &str,
+    ) -> Result<ObtainedImage, RuntimeError> {
+        let name = image::familiar(reference);
+        let named = self.engine.find(&name).await?;
+        Ok(ObtainedImage {
+            name: Some(match named {
+                Some(view) if view.id == id => name,
+                _ => id.to_string(),
+            }),
+            warning: None,
+        })
+    }
+
+    /// Records where a transferred image came from, and tags it.
+    async fn register_copy(
+        &self,
+        view: &ImageView,
+        reference: &str,
+        source: &ImageHolder,
+    ) -> Result<(), RuntimeError> {
+        // If the image has a tag, a registry reference or a record, this node already had it under
+        // another name.
+        let is_new = view.tags.is_empty()
+            && view.registry_references.is_empty()
+            && !self.records.contains(view.id);
+        let membership = self.peers.membership();
+        let is_manager = membership.is_some_and(|(_, managers)| managers.contains(&source.node));
+        let first_holder = source.copied_from().filter(|_| is_manager);
+        let repository = image::repository(reference);
+        let origin = source.origin(&repository);
+        // The source may have pulled the same digest from another repository.
+        let unverified_manifest = source.provenance().and_then(|known| {
+            let requested = image::digest(reference).filter(|_| !known.repositories.is_empty());
+            known.unverified_manifest.or(requested)
+        });
+        let recorded = self.records.update(view, |record| {
+            // A worker could claim any digest for its image, so only the requested one is recorded.
+            if let Some(known) = source.provenance().filter(|_| source.is_trusted) {
+                record.aliases.extend(&known.aliases);
+            }
+            record.aliases.push(source.image);
+            record.aliases.extend(image::digest(reference));
+            if origin == ImageOrigin::Registry {
+                record.repositories.push(repository);
+            }
+            if is_new {
+                record.copied_from = Some(first_holder.unwrap_or(source.node));
+                record.unverified_manifest = unverified_manifest;
+                record.is_untracked = origin == ImageOrigin::Untracked;
+            }
+        });
+        recorded.await;
+        // The tag protects the image from a prune. The tag may be moved from an earlier copy, but
+        // never from an image that a user put on this node.
+        let name = image::familiar(reference);
+        let is_free = self.engine.find(&name).await?.is_none_or(|named| {
+            named.id != view.id && self.records.provenance(&named).copied_from.is_some()
+        });
+        if is_free && let Err(error) = self.engine.tag(view.id, &name).await {
+            tracing::warn!(image = %view.id, name, %error, "cannot tag a transferred image");
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,249 @@
+//! Builds a task's container configuration, with templates expanded and labels set. It is
+//! independent of the engine: `swarmr_runtime_docker` converts it to Docker's API.
+
+use swarmr_runtime::container::{DesiredContainer, Networking, Swap};
+use swarmr_runtime::{LABEL_CLUSTER, LABEL_TASK};
+use swarmr_spec::ContainerSpec;
+use swarmr_spec::container::Mount;
+use swarmr_spec::extension::HostConfig;
+use swarmr_spec::generic::environment;
+use swarmr_spec::service::{Labels, ResourceRequirements, Resources};
+use swarmr_spec::template::{TemplateError, TemplateFields, expand};
+use swarmr_state::objects::node::NodeDescription;
+
+use super::attachments::{host_ports, local_endpoints, name_servers, networking};
+use crate::task::config::TaskConfig;
+use crate::task::devices;
+use crate::task::workload::environment::EXPANDED_BYTES_MAX;
+
+/// Why a task's container configuration cannot be built.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ContainerError {
+    #[error(transparent)]
+    Template(#[from] TemplateError),
+    #[error("the service uses {what}, which this version of swarmr does not support")]
+    Unsupported { what: &'static str },
+}
+
+/// Returns the configuration of the container that runs after `stage` init containers.
+pub(crate) fn desired_container(
+    config: &TaskConfig,
+    machine: &NodeDescription,
+    stage: u32,
+) -> Result<DesiredContainer, ContainerError> {
+    let template = &config.spec.task_template;
+    let mut spec = config.container_at(stage);
+    let host_config = config.spec.extension().host_config.unwrap_or_default();
+    // The engine refuses a host name in the host's UTS namespace, so do not add a default one.
+    if host_config.uts_mode != "host" {
+        spec.hostname = config.spec.hostname_template().into_owned();
+    }
+    let own = (template.resources.clone().unwrap_or_default(), host_config);
+    let mut want = unconnected(config, machine, &spec, config.container_name(stage), own)?;
+    want.spec.env.extend(environment(&config.resources));
+    (want.devices, want.device_requests) = devices::given(config);
+    want.networking = networking(config);
+    want.local_networks = local_endpoints(config);
+    want.name_servers = name_servers(config, &want.spec);
+    // Init containers receive no traffic.
+    if config.init_at(stage).is_none() {
+        want.host_ports = host_ports(config);
+    }
+    if let Some((pod, workload)) = config.pod.as_ref().zip(config.spec.workload()) {
+        pod.configure_network(workload, &mut want);
+    }
+    Ok(want)
+}
+
+/// Returns the configuration of any container of a task, without the task's networks and devices.
+pub(super) fn unconnected(
+    config: &TaskConfig,
+    machine: &NodeDescription,
+    spec: &ContainerSpec,
+    name: String,
+    (resources, host_config): (ResourceRequirements, HostConfig),
+) -> Result<DesiredContainer, ContainerError> {
+    let template = &config.spec.task_template;
+    let mut spec = match config.spec.workload() {
+        Some(_) => with_volume_names(spec, &fields(config, machine))?,
+        None => expanded(spec, &fields(config, machine))?,
+    };
+    refuse_unsupported(template.runtime.as_deref())?;
+    let mut limits = resources.limits.unwrap_or_default();
+    if config.spec.workload().is_some() {
+        clamp_limits(&mut limits, machine);
+    }
+    spec.mounts.iter_mut().for_each(drop_misplaced_options);
+    if !config.namespace.is_empty() {
+        drop_raw_sockets(&mut spec);
+    }
+    Ok(DesiredContainer {
+        labels: labels(config, &spec, &name),
+        name,
+        swap: Swap {
+            bytes: resources.swap_bytes,
+            readiness: resources.memory_swappiness.filter(|it| *it >= 0),
+        },
+        reservations: soft_limits(resources.reservations.unwrap_or_default(), &limits),
+        limits,
+        host_config,
+        log_driver: template.log_driver.clone(),
+        networking: Networking::None,
+        local_networks: Vec::new(),
+        name_servers: Vec::new(),
+        host_ports: Vec::new(),
+        devices: Vec::new(),
+        device_requests: Vec::new(),
+        domain_name: String::new(),
+        stdin_once: false,
+        completes: false,
+        spec,
+    })
+}
+
+/// Drops `NET_RAW`, with which a container could forge its source address, unless the spec already
+/// decides about it.
+fn drop_raw_sockets(spec: &mut ContainerSpec) {
+    let mut named = spec.capability_add.iter().chain(&spec.capability_drop);
+    let names = ["ALL", "NET_RAW", "CAP_NET_RAW"];
+    if !named.any(|it| names.iter().any(|name| it.eq_ignore_ascii_case(name))) {
+        spec.capability_drop.push("CAP_NET_RAW".to_owned());
+    }
+}
+
+/// Removes options that do not apply to this mount. Docker Swarm runs a container despite them, but
+/// the engine's API would reject them.
+fn drop_misplaced_options(mount: &mut Mount) {
+    if mount.kind.as_deref() != Some("tmpfs") {
+        mount.options.remove("TmpfsOptions");
+    }
+    let bind = mount.options.get_mut("BindOptions");
+    if let Some(bind) = bind.and_then(serde_json::Value::as_object_mut)
+        && !mount.read_only
+    {
+        bind.remove("ReadOnlyNonRecursive");
+        bind.remove("ReadOnlyForceRecursive");
+    }
+}
+
+/// The smallest memory limit or reservation that the engine accepts.
+const MIN_SOFT_LIMIT_BYTES: i64 = 6 << 20;
+/// The smallest CPU limit that the kernel can enforce.
+const MIN_NANO_CPUS: i64 = 10_000_000;
+
+/// Adjusts the limits to values that the engine accepts, because Kubernetes accepts any.
+fn clamp_limits(limits: &mut Resources, machine: &NodeDescription) {
+    if limits.nano_cpus > 0 {
+        let most = Some(machine.nano_cpus).filter(|cpus| *cpus > 0);
+        limits.nano_cpus = limits
+            .nano_cpus
+            .min(most.unwrap_or(i64::MAX))
+            .max(MIN_NANO_CPUS);
+    }
+    if limits.memory_bytes > 0 {
+        limits.memory_bytes = limits.memory_bytes.max(MIN_SOFT_LIMIT_BYTES);
+    }
+}
+
+/// Adjusts the reservations to values that the engine accepts. Docker Swarm uses reservations only
+/// for scheduling, so it runs a task with any value.
+fn soft_limits(mut reservations: Resources, limits: &Resources) -> Resources {
+    if limits.memory_bytes > 0 {
+        reservations.memory_bytes = reservations.memory_bytes.min(limits.memory_bytes);
+    }
+    if reservations.memory_bytes < MIN_SOFT_LIMIT_BYTES {
+        reservations.memory_bytes = 0;
+    }
+    reservations
+}
+
+fn refuse_unsupported(runtime: Option<&str>) -> Result<(), ContainerError> {
+    match runtime {
+        None | Some("" | "container") => Ok(()),
+        Some(_) => Err(ContainerError::Unsupported {
+            what: "a runtime other than containers",
+        }),
+    }
+}
+
+/// Returns the values of a task's template placeholders.
+pub(crate) fn fields(config: &TaskConfig, machine: &NodeDescription) -> TemplateFields {
+    TemplateFields {
+        service_id: config.service.to_string(),
+        service_name: config.spec.name.clone(),
+        service_labels: config.spec.labels.clone(),
+        node_id: config.node.to_string(),
+        node_hostname: config.hostname.clone(),
+        node_os: machine.os.clone(),
+        node_architecture: machine.architecture.clone(),
+        task_id: config.task.to_string(),
+        task_name: config.task_name(),
+        task_slot: config.slot.to_string(),
+    }
+}
+
+/// In a Kubernetes pod, only the names of volumes have placeholders.
+fn with_volume_names(
+    spec: &ContainerSpec,
+    fields: &TemplateFields,
+) -> Result<ContainerSpec, TemplateError> {
+    let mut spec = spec.clone();
+    for mount in spec.mounts.iter_mut().filter(|it| it.is_named_volume()) {
+        mount.source = expand(&mount.source, fields)?;
+    }
+    Ok(spec)
+}
+
+fn expanded(spec: &ContainerSpec, fields: &TemplateFields) -> Result<ContainerSpec, TemplateError> {
+    let mut spec = spec.clone();
+    let mut bytes = 0;
+    let mut fill_in = |text: &mut String| {
+        *text = expand(text, fields)?;
+        bytes += text.len();
+        match bytes > EXPANDED_BYTES_MAX {
+            true => Err(TemplateError::TooLong),
+            false => Ok(()),
+        }
+    };
+    fill_in(&mut spec.hostname)?;
+    for entry in &mut spec.env {
+        if let Some(equals) = entry.find('=') {
+            let mut value = entry.split_off(equals + 1);
+            fill_in(&mut value)?;
+            entry.push_str(&value);
+        }
+    }
+    for mount in &mut spec.mounts {
+        fill_in(&mut mount.source)?;
+        fill_in(&mut mount.target)?;
+        mount
+            .volume_templates()
+            .into_iter()
+            .try_for_each(&mut fill_in)?;
+    }
+    Ok(spec)
+}
+
+pub(super) fn labels(config: &TaskConfig, spec: &ContainerSpec, name: &str) -> Labels {
+    let mut labels = spec.labels.clone();
+    // Users must not forge swarmr's labels, which identify the containers that the agent manages.
+    labels.retain(|name, _| {
+        !name.starts_with("com.docker.swarm.") && !name.starts_with("io.swarmr.")
+    });
+    labels.extend(
+        [
+            ("com.docker.swarm.node.id", config.node.to_string()),
+            ("com.docker.swarm.service.id", config.service.to_string()),
+            ("com.docker.swarm.service.name", config.spec.name.clone()),
+            ("com.docker.swarm.task", String::new()),
+            (LABEL_TASK, config.task.to_string()),
+            ("com.docker.swarm.task.name", name.to_owned()),
+            (LABEL_CLUSTER, config.cluster.to_string()),
+        ]
+        .map(|(name, value)| (name.to_owned(), value)),
+    );
+    labels
+}
+
+#[cfg(test)]
+mod tests;
