@@ -59,7 +59,17 @@ impl Inside {
     /// Connects to a TCP port in the namespace, trying loopback first and then its other addresses.
     /// Each attempt times out after `limit`.
     pub async fn connect(self, port: u16, limit: Duration) -> io::Result<tokio::net::TcpStream> {
-        self.open(move || connect(port, limit)).await
+        self.open(move || connect(addresses(), port, limit)).await
+    }
+
+    /// Like [`Self::connect`], but reaches only servers that other hosts could reach too.
+    pub async fn connect_external(
+        self,
+        port: u16,
+        limit: Duration,
+    ) -> io::Result<tokio::net::TcpStream> {
+        let external = || addresses().into_iter().filter(|it| !it.is_loopback());
+        self.open(move || connect(external(), port, limit)).await
     }
 
     /// Connects to exactly `address` from inside the namespace, within `limit`.
@@ -89,9 +99,13 @@ impl Inside {
     }
 }
 
-fn connect(port: u16, limit: Duration) -> io::Result<TcpStream> {
+fn connect(
+    addresses: impl IntoIterator<Item = IpAddr>,
+    port: u16,
+    limit: Duration,
+) -> io::Result<TcpStream> {
     let mut refused = None;
-    for address in addresses() {
+    for address in addresses {
         match TcpStream::connect_timeout(&SocketAddr::new(address, port), limit) {
             Ok(stream) => return Ok(stream),
             // The first error is the most informative.

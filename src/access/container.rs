@@ -119,6 +119,7 @@ pub fn query<'a>(names: impl IntoIterator<Item = &'a str>) -> Result<(), Denied>
         "h",
         "link",
         "logs",
+        "loopback",
         "name",
         "noOverwriteDirNonDir",
         "path",

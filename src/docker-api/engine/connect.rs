@@ -44,6 +44,7 @@ pub(crate) async fn connect(
             "invalid port: got {port:?}, expected a number from 1 to 65535"
         )));
     };
+    let tries_loopback = query.get("loopback").is_none() || query.strict_flag("loopback")?;
     if !wants_upgrade(request.headers()) {
         return Err(ApiError::bad_request(
             "this endpoint requires the header Upgrade: tcp",
@@ -56,7 +57,10 @@ pub(crate) async fn connect(
         ));
     };
     let network = network_of(engine, container).await?;
-    let connected = network.connect(port, CONNECT_DEADLINE).await;
+    let connected = match tries_loopback {
+        true => network.connect(port, CONNECT_DEADLINE).await,
+        false => network.connect_external(port, CONNECT_DEADLINE).await,
+    };
     let stream = connected.map_err(|error| {
         ApiError::new(
             StatusCode::BAD_GATEWAY,

@@ -152,6 +152,7 @@ pub(super) fn describe(route: &Route) -> Operation {
             new("Opens a connection to a container's port. Requires the header Upgrade: tcp.")
                 .number("port", "The container's TCP port.")
                 .required()
+                .flag("loopback", "Try its loopback interface first. Default: true.")
                 .status(StatusCode::SWITCHING_PROTOCOLS)
         }
         Route::ClientList => new("Lists remote clients.")

@@ -1,6 +1,7 @@
 //! Logs of services and tasks on any node. They are read from the engines and merged in time order,
 //! with details that identify each line's task.
 
+mod container;
 mod entry;
 mod follow;
 pub(crate) mod fuzzing;
@@ -16,6 +17,8 @@ use hyper::body::Frame;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::{Response, StatusCode};
 
+pub(crate) use self::container::of_container;
+pub use self::container::{ContainerLog, ContainerLogQuery};
 use self::entry::Style;
 pub use self::follow::Subject;
 pub use self::lines::{LogLine, LogQuery};

@@ -1,0 +1,123 @@
+//! The subresource `portforward`. kubectl opens a pair of SPDY streams for each connection, in a
+//! WebSocket or directly. Other clients open one connection for each port, in plain channels.
+
+mod channels;
+mod dictionary;
+pub(super) mod frame;
+mod spdy;
+#[cfg(test)]
+mod tests;
+
+use bytes::Bytes;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use hyper::Request;
+use hyper::body::Incoming;
+use swarmr_docker_api::Query;
+use swarmr_io::pipe::Pipe;
+use swarmr_kube_model::Status;
+use tokio::io::{AsyncWriteExt as _, split};
+use tokio::sync::mpsc::{Receiver, Sender};
+
+use super::PodRequest;
+use super::engine::Ports;
+use super::link::{CHANNELS_V4, CHUNK_BYTES, Handshake, read_chunk};
+use crate::Response;
+
+const SPDY_PROTOCOL: &str = "portforward.k8s.io";
+const SPDY_IN_WEBSOCKET: &str = "SPDY/3.1+portforward.k8s.io";
+/// Maximum number of concurrent connections in one request.
+const CONNECTIONS_MAX: usize = 100;
+
+/// An attempt to connect to the pod. The error is for the client.
+type Connecting = BoxFuture<'static, Result<Pipe, String>>;
+type Connect = Box<dyn Fn(u16) -> Connecting + Send + Sync>;
+
+pub(crate) async fn port_forward(
+    pod: PodRequest,
+    request: Request<Incoming>,
+) -> Result<Response, Status> {
+    let requested = requested_ports(&Query::parse(request.uri().query()))?;
+    pod.require_node()?;
+    let (ports, name) = (Ports::new(&pod, true), pod.name.clone());
+    let connect: Connect = Box::new(move |port| {
+        let (ports, name) = (ports.clone(), name.clone());
+        let connecting = async move {
+            match ports.connect(port).await {
+                Ok(stream) => Ok(Box::new(stream) as Pipe),
+                Err(Status { message, .. }) => Err(format!(
+                    "error forwarding port {port} to pod {name}: {message}"
+                )),
+            }
+        };
+        connecting.boxed()
+    });
+    let headers = request.headers();
+    let tunnel = Handshake::websocket(headers, SPDY_IN_WEBSOCKET);
+    if let Some(handshake) = tunnel.or_else(|| Handshake::spdy(headers, SPDY_PROTOCOL)) {
+        return handshake.upgrade(&pod.docker, request, |link| spdy::serve(link, connect));
+    }
+    let handshake = Handshake::websocket(headers, CHANNELS_V4).ok_or_else(|| {
+        Status::bad_request(format!(
+            "Upgrade request required: port forwarding needs SPDY, or a WebSocket with the \
+             protocol {SPDY_IN_WEBSOCKET} or {CHANNELS_V4}"
+        ))
+    })?;
+    if requested.is_empty() {
+        return Err(Status::bad_request("query parameter \"ports\" is required"));
+    }
+    handshake.upgrade(&pod.docker, request, |link| {
+        channels::serve(link, requested, connect)
+    })
+}
+
+fn requested_ports(query: &Query) -> Result<Vec<u16>, Status> {
+    let ports = query.all("ports").flat_map(|list| list.split(','));
+    let ports: Result<Vec<u16>, String> = ports.map(parse_port).collect();
+    match ports.map_err(Status::bad_request)? {
+        ports if ports.len() <= CONNECTIONS_MAX => Ok(ports),
+        _ => Err(Status::bad_request(format!(
+            "too many ports: the limit is {CONNECTIONS_MAX}"
+        ))),
+    }
+}
+
+fn parse_port(text: &str) -> Result<u16, String> {
+    let port = text.parse().ok().filter(|port| *port > 0);
+    port.ok_or_else(|| format!("invalid port {text:?}: expected a number from 1 to 65535"))
+}
+
+/// Carries one connection until the pod closes it. `wrap` makes a message of the pod's data.
+///
+/// Only a failure to connect is an error, because kubectl ends all forwarding after any error.
+async fn carry(
+    connecting: Connecting,
+    mut input: Receiver<Bytes>,
+    output: Sender<Bytes>,
+    wrap: impl Fn(&[u8]) -> Bytes + Send + Sync,
+) -> Result<(), String> {
+    let (mut from_pod, mut to_pod) = split(connecting.await?);
+    let send = async move {
+        while let Some(data) = input.recv().await {
+            if to_pod.write_all(&data).await.is_err() || to_pod.flush().await.is_err() {
+                break;
+            }
+        }
+        drop(input);
+        drop(to_pod.shutdown().await);
+        std::future::pending::<()>().await;
+    };
+    let receive = async {
+        let mut buffer = vec![0; CHUNK_BYTES];
+        while let Some(chunk) = read_chunk(&mut from_pod, &mut buffer).await {
+            if output.send(wrap(chunk)).await.is_err() {
+                break;
+            }
+        }
+    };
+    tokio::select! {
+        () = send => {}
+        () = receive => {}
+    }
+    Ok(())
+}
