@@ -15,7 +15,7 @@ use rustls::server::{
     ClientHello, NoServerSessionStorage, ResolvesServerCert, WebPkiClientVerifier,
 };
 use rustls::sign::CertifiedKey;
-use rustls::version::TLS13;
+use rustls::version::{TLS12, TLS13};
 use rustls::{RootCertStore, ServerConfig};
 use tokio::net::TcpStream;
 
@@ -64,6 +64,14 @@ pub struct AcceptedClient {
     pub fingerprint: Option<[u8; 32]>,
 }
 
+/// The settings of one handshake.
+#[derive(Debug, Default)]
+pub struct HandshakeOptions {
+    /// Further addresses and DNS names for the server certificate.
+    pub names: Vec<String>,
+    pub allows_tls12: bool,
+}
+
 impl TlsAcceptor {
     /// Creates the acceptor. Client certificates under the `former` root still pass the handshake,
     /// and stay usable as long as their fingerprint is authorized.
@@ -102,12 +110,26 @@ impl TlsAcceptor {
 
     /// Performs the handshake. Applies no timeout.
     pub async fn accept(self: &Arc<Self>, stream: TcpStream) -> io::Result<AcceptedClient> {
+        self.accept_with(stream, HandshakeOptions::default()).await
+    }
+
+    /// Like [`Self::accept`], with options.
+    pub async fn accept_with(
+        self: &Arc<Self>,
+        stream: TcpStream,
+        options: HandshakeOptions,
+    ) -> io::Result<AcceptedClient> {
+        let versions = match options.allows_tls12 {
+            true => &[&TLS13, &TLS12][..],
+            false => &[&TLS13],
+        };
         let fitting = HandshakeResolver {
             reception: self.clone(),
             dialled: stream.local_addr()?.ip().to_canonical(),
+            names: options.names,
         };
         let mut config = ServerConfig::builder_with_provider(provider())
-            .with_protocol_versions(&[&TLS13])
+            .with_protocol_versions(versions)
             .map_err(io::Error::other)?
             .with_client_cert_verifier(self.verifier.clone())
             .with_cert_resolver(Arc::new(fitting));
@@ -125,11 +147,9 @@ impl TlsAcceptor {
         })
     }
 
-    /// Issues a certificate for the dialled address and the requested name.
-    fn certify(&self, dialled: IpAddr, asked: Option<&str>) -> Result<CertifiedKey, String> {
-        let mut names: BTreeSet<String> = self.names.iter().cloned().collect();
-        names.insert(dialled.to_string());
-        names.extend(asked.map(str::to_owned));
+    /// Issues a certificate for the configured names and those of one handshake.
+    fn certify(&self, mut names: BTreeSet<String>) -> Result<CertifiedKey, String> {
+        names.extend(self.names.iter().cloned());
         let now = SystemTime::now();
         let certificate = self
             .ca
@@ -147,11 +167,15 @@ impl TlsAcceptor {
 struct HandshakeResolver {
     reception: Arc<TlsAcceptor>,
     dialled: IpAddr,
+    names: Vec<String>,
 }
 
 impl ResolvesServerCert for HandshakeResolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let made = self.reception.certify(self.dialled, hello.server_name());
+        let mut names: BTreeSet<String> = self.names.iter().cloned().collect();
+        names.insert(self.dialled.to_string());
+        names.extend(hello.server_name().map(str::to_owned));
+        let made = self.reception.certify(names);
         made.inspect_err(|error| tracing::warn!(error, "cannot issue a server certificate"))
             .ok()
             .map(Arc::new)

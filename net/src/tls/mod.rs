@@ -10,7 +10,7 @@ mod acceptor;
 mod client;
 mod outbound;
 
-pub use acceptor::{AcceptedClient, Predecessor, TlsAcceptor};
+pub use acceptor::{AcceptedClient, HandshakeOptions, Predecessor, TlsAcceptor};
 pub use client::{TlsClient, TlsClientError};
 pub use outbound::{call_outside, outbound_config, outbound_config_without_roots};
 

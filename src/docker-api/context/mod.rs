@@ -32,14 +32,18 @@ pub struct Api {
     pub(crate) image_warnings: Arc<PendingWarnings>,
 }
 
+/// Returns the state in which to look up a caller. It contains the removals that any manager has
+/// acknowledged. Without a quorum it is the local state, so that an outage locks nobody out.
+pub async fn identity_state(context: &RequestContext) -> Arc<State> {
+    match timeout(IDENTITY_DEADLINE, context.control.read()).await {
+        Ok(Ok(state)) => state,
+        _ => context.control.local_state(),
+    }
+}
+
 impl Api {
-    /// Returns the state in which to look up a caller. It contains the removals that any manager has
-    /// acknowledged. Without a quorum it is the local state, so that an outage locks nobody out.
     pub(crate) async fn identity_state(&self) -> Arc<State> {
-        match timeout(IDENTITY_DEADLINE, self.control.read()).await {
-            Ok(Ok(state)) => state,
-            _ => self.control.local_state(),
-        }
+        identity_state(self).await
     }
 
     /// Returns this node's ID if the caller's container operations cover the whole cluster. Returns

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt as _;
+use hyper::body::Incoming;
 use hyper::header::HeaderMap;
 use hyper::http::request::Parts;
 use hyper::{Method, Request, StatusCode};
@@ -61,6 +62,18 @@ impl BufferedRequest {
             body,
         }
     }
+}
+
+/// Like [`read_within`], for a whole request and with the usual deadline.
+pub async fn read_whole(request: Request<Incoming>, most: usize) -> Result<Bytes, ApiError> {
+    read_within(DEADLINE, Upload::lend(request).0.into_body(), most).await
+}
+
+/// Drains the body of a request that is answered without it. See [`super::upload`].
+pub async fn discard_body(request: Request<Incoming>, response: &mut HeaderMap) {
+    let (request, unread) = Upload::lend(request);
+    drop(request);
+    unread.settle(response).await;
 }
 
 /// Reads a body of at most `most` bytes. Fails with 408 after the deadline and 413 if it is larger.

@@ -4,11 +4,10 @@ mod dispatch;
 mod idempotency;
 mod replay;
 mod streams;
-mod tls;
+pub(crate) mod tls;
 pub(crate) mod ui;
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::net::IpAddr;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Weak};
@@ -16,10 +15,7 @@ use std::time::{Duration, Instant};
 
 use futures::FutureExt as _;
 use hyper::body::Incoming;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode};
-use hyper_util::rt::{TokioIo, TokioTimer};
 use swarmr_control::daemon::Control;
 use swarmr_control::request::RequestContext;
 use swarmr_control::request::caller::Caller;
@@ -29,20 +25,19 @@ use swarmr_io::task_socket::TaskConnection;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UnixListener;
 use tokio::sync::mpsc;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::Instrument as _;
 
 use self::tls::Peer;
-use self::ui::{ListenerRequests, RequestOrigin, UiHandler};
+use self::ui::{InProcessClient, ListenerRequests, RequestOrigin, UiHandler};
 use crate::Body;
 use crate::context::Api;
 use crate::engine::Engine;
 use crate::handlers::metrics;
 use crate::http::connections::{Connections, Owner, Slot, limits};
 use crate::http::error::ApiError;
-use crate::http::half_close::{HalfCloseStream, InFlight};
 use crate::http::headers::{add_headers, request_id};
 use crate::http::request::ACCEPT_PAUSE;
 use crate::http::upload::Upload;
@@ -51,8 +46,6 @@ pub(crate) use dispatch::dispatch;
 
 /// Idle timeout of a connection between requests.
 pub(crate) const IDLE_DEADLINE: Duration = Duration::from_secs(300);
-/// Time allowed for in-flight requests to finish when the server shuts down.
-const DRAIN_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Serves the API on `listener` until `shutdown` is cancelled, then gives in-flight requests a few
 /// seconds to finish. All background tasks that it spawned have exited when it returns.
@@ -80,6 +73,17 @@ pub async fn serve_with_tasks(
     engine: EngineAddress,
     front: Arc<dyn UiHandler>,
 ) {
+    start(listener, from_tasks, request, engine, front).1.await;
+}
+
+/// Like [`serve_with_tasks`], and also returns a client for the other front ends.
+pub fn start(
+    listener: UnixListener,
+    from_tasks: mpsc::Receiver<TaskConnection>,
+    request: RequestContext,
+    engine: EngineAddress,
+    front: Arc<dyn UiHandler>,
+) -> (InProcessClient, impl Future<Output = ()>) {
     let (tasks, shutdown) = (TaskTracker::new(), request.shutdown.clone());
     let api = Api {
         request,
@@ -97,8 +101,13 @@ pub async fn serve_with_tasks(
     tasks.spawn(tls::follow(api.clone(), tasks.clone()));
     tasks.spawn(ui::listen(api.clone(), rings, tasks.clone()));
     tasks.spawn(answer_tasks(api.clone(), from_tasks, tasks.clone()));
+    let client = InProcessClient::new(Server::clone(&api));
+    (client, accept(api, listener, tasks))
+}
+
+async fn accept(api: Arc<Server>, listener: UnixListener, tasks: TaskTracker) {
     let connections = Connections::new(limits::SOCKET);
-    while let Some(accepted) = shutdown.run_until_cancelled(listener.accept()).await {
+    while let Some(accepted) = api.shutdown.run_until_cancelled(listener.accept()).await {
         match accepted {
             Ok((stream, _)) => {
                 let peer = stream.peer_cred().ok();
@@ -194,35 +203,11 @@ pub(crate) async fn connection(
     source: RequestSource,
     idle: Duration,
 ) {
-    let shutdown = api.shutdown.clone();
-    let answering = InFlight::default();
-    let stream = HalfCloseStream::new(slot.track(stream), answering.clone());
-    let served = slot.clone();
-    let service = service_fn(move |request| {
-        let api = api.clone();
-        // Boxed, because each wrapper would copy the future, and some would double its size.
-        let handler = move |request| Box::pin(answer(api, source, request));
-        let answer = served.clone().serve(request, handler);
-        let answer = answering.clone().during(answer);
-        async move { Ok::<_, Infallible>(answer.await) }
-    });
-    let connection = http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(idle)
-        .serve_connection(TokioIo::new(stream), service)
-        .with_upgrades();
-    let mut connection = std::pin::pin!(connection);
-    let ended = tokio::select! {
-        ended = connection.as_mut() => ended,
-        () = slot.expired() => return tracing::debug!("closed a connection at the limit"),
-        () = shutdown.cancelled() => {
-            connection.as_mut().graceful_shutdown();
-            timeout(DRAIN_DEADLINE, connection).await.unwrap_or(Ok(()))
-        }
-    };
-    if let Err(error) = ended {
-        tracing::debug!(%error, "client connection closed");
-    }
+    let limits = (idle, api.shutdown.clone());
+    // Boxed, because each wrapper would copy the future, and some would double its size.
+    let handler = move |request| Box::pin(answer(api, source, request));
+    slot.serve_connection(stream, limits, ApiError::into_response, handler)
+        .await;
 }
 
 async fn answer(

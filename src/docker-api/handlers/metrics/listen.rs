@@ -20,6 +20,7 @@ use tokio_util::task::TaskTracker;
 use crate::Body;
 use crate::context::Api;
 use crate::http::connections::{Connections, Owner, Slot, limits};
+use crate::http::error::ApiError;
 use crate::http::query::Query;
 use crate::http::reply;
 use crate::http::request::ACCEPT_PAUSE;
@@ -78,7 +79,9 @@ async fn serve(api: &Api, cache: &ResponseCache, stream: TcpStream, slot: &Slot)
     let service = service_fn(|request| {
         let answer = slot
             .clone()
-            .serve(request, |request| answer(api, cache, request));
+            .serve(request, ApiError::into_response, |request| {
+                answer(api, cache, request)
+            });
         async move { Ok::<_, Infallible>(answer.await) }
     });
     let connection = http1::Builder::new()

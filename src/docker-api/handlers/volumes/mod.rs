@@ -13,6 +13,7 @@ use swarmr_api_types::image::NodeError;
 use swarmr_api_types::route::volume_action::Verb;
 use swarmr_api_types::volume::{Volume, VolumeList, render, render_all};
 use swarmr_control::compute;
+use swarmr_control::request::RequestContext;
 use swarmr_spec::NodeId;
 use swarmr_state::objects::rejected::Kind;
 use swarmr_state::objects::volume::VolumeAction;
@@ -191,6 +192,17 @@ pub(crate) async fn remove(api: &Api, req: &BufferedRequest, name: &str) -> Hand
         action,
     })
     .await?;
+    delete_copies(api, &state, name, only).await?;
+    reply::empty(StatusCode::NO_CONTENT)
+}
+
+/// Has the nodes delete their copies of a volume whose removal has been committed.
+pub async fn delete_copies(
+    api: &RequestContext,
+    state: &State,
+    name: &str,
+    only: Option<NodeId>,
+) -> Result<(), Rejected> {
     let copies = state
         .volume_copies(name)
         .filter(|id| only.is_none_or(|only| only == *id));
@@ -223,14 +235,13 @@ pub(crate) async fn remove(api: &Api, req: &BufferedRequest, name: &str) -> Hand
     };
     let _ = timeout(UNLISTED_WITHIN, unlisted).await;
     if errors.is_empty() {
-        return reply::empty(StatusCode::NO_CONTENT);
+        return Ok(());
     }
     let problem = format!("cannot remove it from {}", errors.join("; "));
     Err(Rejected::Volume {
         name: name.to_owned(),
         problem,
-    }
-    .into())
+    })
 }
 
 fn node(req: &BufferedRequest, state: &State) -> Result<Option<NodeId>, ApiError> {

@@ -2,8 +2,9 @@
 
 use swarmr_spec::remote::ClientRole;
 
+/// The numbers of connections and streams that a class of clients may have open.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Limits {
+pub struct Limits {
     /// Completes "the limit … is 100" in an error message.
     pub(super) scope: &'static str,
     pub(super) connections: Quota,
@@ -18,7 +19,7 @@ pub(super) struct Quota {
 
 impl Limits {
     /// Each pair is the total and the share of one client.
-    pub(super) const fn new(
+    pub const fn new(
         scope: &'static str,
         connections: (usize, usize),
         streams: (usize, usize),

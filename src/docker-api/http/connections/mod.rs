@@ -36,12 +36,14 @@ const GREED_STEP: usize = 16;
 
 /// The client that a connection is counted against.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Owner {
+pub enum Owner {
     /// The listener cannot tell its clients apart.
     Anyone,
     Process(i32),
     Address(IpAddr),
     Client(ClientId),
+    /// The holder of a bearer token, by a hash of its identity.
+    Token(u64),
 }
 
 /// The open connections of one listener, or of one class of its clients.
@@ -78,12 +80,13 @@ enum Phase {
     /// Before a request's headers are complete.
     Idle,
     Request,
-    Stream,
+    /// A stream, and the client that it is counted against.
+    Stream(Owner),
 }
 
 /// A connection's share of the limits, which is released when the last clone is dropped.
 #[derive(Debug, Clone)]
-pub(crate) struct Slot(Arc<Registration>);
+pub struct Slot(Arc<Registration>);
 
 #[derive(Debug)]
 struct Registration {
@@ -199,7 +202,7 @@ impl Activity {
         match self.phase {
             Phase::Idle => true,
             Phase::Request => self.awaits_body || self.is_write_blocked,
-            Phase::Stream => false,
+            Phase::Stream(_) => false,
         }
     }
 
@@ -224,23 +227,25 @@ impl Slot {
 
     /// Counts the current request as a stream until its response ends.
     pub(crate) fn begin_stream(&self) -> Result<(), ApiError> {
-        let Registration {
-            pool, connection, ..
-        } = &*self.0;
+        let what = "streams (such as events, logs, stats and attach)";
+        self.begin_stream_of(self.0.connection.owner, what)
+    }
+
+    /// Like [`Self::begin_stream`], for a client that identifies itself in the request. `what` names
+    /// the streams in the error.
+    pub fn begin_stream_of(&self, owner: Owner, what: &str) -> Result<(), ApiError> {
+        let pool = &self.0.pool;
         let open = lock(&pool.open);
-        let streams = open
+        let owners = open
             .values()
-            .filter(|it| lock(&it.activity).phase == Phase::Stream);
-        let (what, owners) = (
-            "streams (such as events, logs, stats and attach)",
-            streams.map(|it| it.owner),
-        );
-        if let Some((_, refusal)) =
-            pool.reached(what, pool.limits.streams, owners, connection.owner)
-        {
+            .filter_map(|it| match lock(&it.activity).phase {
+                Phase::Stream(owner) => Some(owner),
+                Phase::Idle | Phase::Request => None,
+            });
+        if let Some((_, refusal)) = pool.reached(what, pool.limits.streams, owners, owner) {
             return Err(refusal);
         }
-        self.begin(Phase::Stream)
+        self.begin(Phase::Stream(owner))
     }
 
     /// Records whether the current request is waiting for more of its body.

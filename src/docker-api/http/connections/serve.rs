@@ -1,23 +1,71 @@
 //! Tracks what an HTTP connection is doing: its requests, responses and writes.
 
+use std::convert::Infallible;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
 use hyper::body::{Frame, Incoming, SizeHint};
 use hyper::header::{CONNECTION, HeaderValue};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 
 use super::{Phase, Slot};
 use crate::Body;
-use crate::http::upload::Upload;
+use crate::http::error::ApiError;
+use crate::http::half_close::{HalfCloseStream, InFlight};
+use crate::http::request::discard_body;
+
+/// Time allowed for in-flight requests to finish when the server shuts down.
+const DRAIN_DEADLINE: Duration = Duration::from_secs(5);
 
 type BodyError = <Body as hyper::body::Body>::Error;
 
 impl Slot {
+    /// Serves a connection until it closes. `idle` is its idle timeout, and `refuse` renders the
+    /// error of a limit.
+    pub(crate) async fn serve_connection<F: Future<Output = Response<Body>> + Send + 'static>(
+        self,
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+        (idle, shutdown): (Duration, CancellationToken),
+        refuse: fn(ApiError) -> Response<Body>,
+        handler: impl FnOnce(Request<Incoming>) -> F + Clone + Send + 'static,
+    ) {
+        let answering = InFlight::default();
+        let stream = HalfCloseStream::new(self.track(stream), answering.clone());
+        let slot = self.clone();
+        let service = service_fn(move |request| {
+            let answer = slot.clone().serve(request, refuse, handler.clone());
+            let answer = answering.clone().during(answer);
+            async move { Ok::<_, Infallible>(answer.await) }
+        });
+        let connection = http1::Builder::new()
+            .timer(TokioTimer::new())
+            .header_read_timeout(idle)
+            .serve_connection(TokioIo::new(stream), service)
+            .with_upgrades();
+        let mut connection = std::pin::pin!(connection);
+        let ended = tokio::select! {
+            ended = connection.as_mut() => ended,
+            () = self.expired() => return tracing::debug!("closed a connection at the limit"),
+            () = shutdown.cancelled() => {
+                connection.as_mut().graceful_shutdown();
+                timeout(DRAIN_DEADLINE, connection).await.unwrap_or(Ok(()))
+            }
+        };
+        if let Err(error) = ended {
+            tracing::debug!(%error, "client connection closed");
+        }
+    }
+
     /// Wraps the connection's stream, which then holds the slot even after an upgrade.
     pub(crate) fn track<S>(&self, stream: S) -> TrackedStream<S> {
         let slot = self.clone();
@@ -29,12 +77,12 @@ impl Slot {
     pub(crate) async fn serve<F: Future<Output = Response<Body>>>(
         self,
         mut request: Request<Incoming>,
+        refuse: fn(ApiError) -> Response<Body>,
         handler: impl FnOnce(Request<Incoming>) -> F,
     ) -> Response<Body> {
         if let Err(refusal) = self.begin(Phase::Request) {
-            let (_, unread) = Upload::lend(request);
-            let mut response = refusal.into_response();
-            unread.settle(response.headers_mut()).await;
+            let mut response = refuse(refusal);
+            discard_body(request, response.headers_mut()).await;
             let close = HeaderValue::from_static("close");
             response.headers_mut().insert(CONNECTION, close);
             return response;

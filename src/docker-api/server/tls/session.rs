@@ -1,121 +1,26 @@
-//! One remote connection: authentication, revocation and audit logging.
+//! The requests of remote clients: authentication and audit logging.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use hyper::{Method, Request, StatusCode};
 use swarmr_api_types::ErrorCode;
 use swarmr_control::request::caller::Caller;
-use swarmr_net::tls::AcceptedClient;
-use swarmr_spec::{ClientId, Nanos};
+use swarmr_spec::ClientId;
 use swarmr_state::Client;
-use tokio::time::sleep;
-use tokio_util::sync::CancellationToken;
 
-use super::ListenerContext;
-use super::stream::Revocable;
+use super::listener::recognise;
 use crate::HandlerResult;
-use crate::http::connections::Owner;
 use crate::http::error::ApiError;
 use crate::http::upload::Upload;
 use crate::server::ui::{self, RequestOrigin};
-use crate::server::{self, RequestSource, Server};
-
-/// Idle timeout for a connection without a known client certificate. It is short, because such a
-/// client only needs to receive its error response.
-const STRANGER_DEADLINE: Duration = Duration::from_secs(5);
-/// Grace period for responding to the request that stopped the listener.
-const LAST_ANSWER_DEADLINE: Duration = Duration::from_secs(2);
-/// Upper bound for a single sleep while waiting for a client's certificate to expire.
-const LONGEST_WAIT: Nanos = Nanos::from_secs(24 * 3600);
+use crate::server::{self, Server};
 
 /// A connection's address and the client certificate that it presented, if any.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Peer {
-    id: Option<ClientId>,
-    from: SocketAddr,
-}
-
-impl ListenerContext {
-    /// Returns the client whose certificate was presented, if it is valid.
-    pub(super) async fn identify(&self, greeted: &AcceptedClient) -> Option<Arc<Client>> {
-        let id = ClientId::of_certificate(greeted.fingerprint.as_ref()?);
-        recognise(&self.api, id).await
-    }
-
-    /// Serves a connection until either side closes it or the client is revoked.
-    pub(super) async fn serve(
-        &self,
-        greeted: AcceptedClient,
-        client: Option<Arc<Client>>,
-        from: SocketAddr,
-    ) {
-        let id = greeted.fingerprint.as_ref();
-        let id = id.map(ClientId::of_certificate);
-        let expects_browsers =
-            || ui::has_users(&self.api) || self.api.front.has_guests(self.api.control.now());
-        if id.is_none() && !expects_browsers() {
-            tracing::info!(%from, "rejected a client: it has no certificate, and the web UI has no user, session or sign-in link");
-            return;
-        }
-        let (revoked, over) = (CancellationToken::new(), CancellationToken::new());
-        let known = client.as_ref().map(|client| client.id);
-        let pool = client.and_then(|client| self.clients.get(&client.role));
-        let owner = known.map_or(Owner::Address(from.ip()), Owner::Client);
-        let slot = pool.unwrap_or(&self.browsers).admit(owner);
-        let idle = match known {
-            Some(_) => server::IDLE_DEADLINE,
-            None => STRANGER_DEADLINE,
-        };
-        let (listener_context, ended, cut) = (self.clone(), over.clone(), revoked.clone());
-        self.tasks.spawn(async move {
-            let stopped = async {
-                listener_context.stop.cancelled().await;
-                sleep(LAST_ANSWER_DEADLINE).await;
-            };
-            tokio::select! {
-                () = ended.cancelled() => {}
-                () = locked_out(&listener_context.api, known) => cut.cancel(),
-                () = stopped => cut.cancel(),
-            }
-        });
-        let stream = Revocable::new(greeted.stream, revoked, over.drop_guard());
-        let source = RequestSource::Remote(Peer { id, from });
-        server::connection(self.api.clone(), stream, slot, source, idle).await;
-    }
-}
-
-/// Returns the client with this certificate, if it is still valid. A removal on any manager takes
-/// effect immediately.
-async fn recognise(api: &Server, id: ClientId) -> Option<Arc<Client>> {
-    let state = api.identity_state().await;
-    let client = state.client(id)?;
-    (client.expires_at > api.control.now()).then(|| client.clone())
-}
-
-/// Completes when the client is removed or expires. Never completes for a connection without a
-/// known client, which is checked on each request instead.
-async fn locked_out(api: &Server, id: Option<ClientId>) {
-    let Some(id) = id else {
-        return std::future::pending().await;
-    };
-    let mut states = api.control.watch_state();
-    loop {
-        states.mark_unchanged();
-        let expires_at = match api.control.local_state().client(id) {
-            Some(client) => client.expires_at,
-            None => return,
-        };
-        let left = expires_at - api.control.now();
-        if left <= Nanos::ZERO {
-            return;
-        }
-        tokio::select! {
-            changed = states.changed() => if changed.is_err() { return },
-            () = sleep(left.min(LONGEST_WAIT).to_std()) => {}
-        }
-    }
+    pub(super) id: Option<ClientId>,
+    pub(super) from: SocketAddr,
 }
 
 /// Handles one request, with the client's current role.

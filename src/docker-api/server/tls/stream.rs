@@ -9,6 +9,7 @@ use swarmr_net::tls::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_util::sync::{CancellationToken, DropGuard, WaitForCancellationFutureOwned};
 
+#[derive(Debug)]
 pub(super) struct Revocable {
     stream: Stream,
     revoked: CancellationToken,

@@ -80,6 +80,12 @@ impl InProcessClient {
         Self { api }
     }
 
+    /// Returns a client with the permissions of another caller.
+    #[must_use]
+    pub fn for_caller(&self, caller: Caller) -> Self {
+        Self::new(self.api.for_caller(caller))
+    }
+
     pub fn role(&self) -> ClientRole {
         self.api.caller.role()
     }
@@ -147,6 +153,14 @@ impl InProcessClient {
     /// Streams log lines from `since` on.
     pub fn follow_lines(&self, want: &LogQuery, since: Timestamp) -> BoxStream<'static, LogLine> {
         logs::follow_lines(&self.api, want, since)
+    }
+
+    /// Opens the log of one container. Returns `None` if the container no longer exists.
+    pub async fn container_log(
+        &self,
+        query: &logs::ContainerLogQuery,
+    ) -> Result<Option<logs::ContainerLog>, String> {
+        logs::of_container(&self.api, query).await
     }
 
     /// Streams the complete logs as text.
