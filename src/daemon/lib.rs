@@ -152,9 +152,10 @@ async fn serve(
         let _runtime = api_runtime.enter();
         let request = swarmr_control::start(daemon.clone(), &api, stop.clone());
         let ui = Arc::new(WebUi::default());
-        api.spawn(swarmr_docker_api::serve_with_tasks(
-            listener, from_tasks, request, address, ui,
-        ));
+        let (docker, serving) =
+            swarmr_docker_api::start(listener, from_tasks, request.clone(), address, ui);
+        api.spawn(serving);
+        api.spawn(swarmr_kube_api::serve(request, docker));
     }
     api.close();
     tracing::info!(socket = %options.socket.display(), state_dir = %options.state_dir.display(), "ready");

@@ -1,1 +1,28 @@
 //! The server of the Kubernetes API.
+//!
+//! `server` accepts a request, `request` parses it, and `auth` authenticates and authorizes it. One of
+//! the `handlers` then reads views of the state, or plans a write that `store` commits. `pods` serves
+//! the streams to containers, and `maintenance` is the leader's background work.
+
+mod api;
+mod auth;
+mod error;
+mod handlers;
+mod maintenance;
+mod object;
+mod pods;
+mod queues;
+mod request;
+mod server;
+mod store;
+
+pub use self::server::serve;
+
+#[doc(hidden)]
+pub mod fuzzing {
+    //! Entry points for fuzzing.
+
+    pub use crate::pods::fuzzing::spdy;
+}
+
+pub type Response = hyper::Response<swarmr_docker_api::Body>;

@@ -1,0 +1,114 @@
+//! The state that all requests of one listener share. It exists only while the API is on.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use swarmr_access::rbac::Rbac;
+use swarmr_control::request::RequestContext;
+use swarmr_docker_api::InProcessClient;
+use swarmr_kube_model::{Kind, Registry, Status};
+use swarmr_state::State;
+use tokio::sync::watch;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::error;
+use crate::queues::WriteQueues;
+
+/// How long a request waits for the built-in objects to be created.
+const BOOTSTRAP_WAIT: Duration = Duration::from_secs(10);
+
+/// The progress of creating the built-in objects.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Bootstrap {
+    Running,
+    /// The last attempt failed for this reason.
+    Failing(String),
+    Done,
+}
+
+pub(crate) struct Api {
+    /// The context of the API's own writes, from which those of callers are derived.
+    pub(crate) context: RequestContext,
+    pub(crate) docker: InProcessClient,
+    pub(crate) tasks: TaskTracker,
+    /// Cancelled when the listener closes.
+    pub(crate) stop: CancellationToken,
+    pub(crate) queues: WriteQueues,
+    pub(crate) bootstrap: watch::Sender<Bootstrap>,
+    /// With the log index at which its definitions were last written.
+    registry: Mutex<Option<(u64, Arc<Registry>)>>,
+    rbac: Mutex<Option<Arc<Rbac>>>,
+}
+
+impl Api {
+    pub(crate) fn new(
+        context: RequestContext,
+        docker: InProcessClient,
+        tasks: TaskTracker,
+        stop: CancellationToken,
+    ) -> Self {
+        Self {
+            context,
+            docker,
+            tasks,
+            stop,
+            queues: WriteQueues::default(),
+            bootstrap: watch::Sender::new(Bootstrap::Running),
+            registry: Mutex::default(),
+            rbac: Mutex::default(),
+        }
+    }
+
+    /// Returns this manager's latest state, with all namespaces.
+    pub(crate) fn local_state(&self) -> Arc<State> {
+        self.context.control.local_state()
+    }
+
+    /// Returns a state that contains every write acknowledged before the call.
+    pub(crate) async fn read(&self) -> Result<Arc<State>, Status> {
+        let read = self.context.read_unrestricted().await;
+        read.map_err(error::unavailable)
+    }
+
+    pub(crate) fn registry(&self, state: &State) -> Arc<Registry> {
+        let definitions = Kind::CustomResourceDefinition.key();
+        let written = state.documents_written(definitions);
+        let mut cache = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
+        match &*cache {
+            Some((as_of, registry)) if *as_of == written => registry.clone(),
+            _ => {
+                let definitions = state.documents(definitions, None).map(|it| it.json());
+                let registry = Arc::new(Registry::new(definitions));
+                cache.insert((written, registry)).1.clone()
+            }
+        }
+    }
+
+    pub(crate) fn rbac(&self, state: &State) -> Arc<Rbac> {
+        let mut cache = self.rbac.lock().unwrap_or_else(PoisonError::into_inner);
+        match &*cache {
+            Some(rbac) if rbac.is_current(state) => rbac.clone(),
+            _ => cache.insert(Arc::new(Rbac::new(state))).clone(),
+        }
+    }
+
+    /// Waits for the built-in objects.
+    pub(crate) async fn bootstrapped(&self) -> Result<(), Status> {
+        if *self.bootstrap.borrow() == Bootstrap::Done {
+            return Ok(());
+        }
+        let mut progress = self.bootstrap.subscribe();
+        let done = async { progress.wait_for(|it| *it == Bootstrap::Done).await.is_ok() };
+        if timeout(BOOTSTRAP_WAIT, done).await == Ok(true) {
+            return Ok(());
+        }
+        Err(error::service_unavailable(
+            match &*self.bootstrap.borrow() {
+                Bootstrap::Failing(why) => format!("the Kubernetes API cannot start: {why}"),
+                _ => "the Kubernetes API is starting; retry in a moment".to_owned(),
+            },
+        ))
+    }
+}

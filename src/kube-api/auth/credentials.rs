@@ -1,0 +1,114 @@
+//! Client certificates and the tokens of service accounts.
+
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+
+use hyper::HeaderMap;
+use hyper::header::AUTHORIZATION;
+use swarmr_docker_api::listener::Owner;
+use swarmr_kube_model::{Kind, Status};
+use swarmr_spec::{ClientId, Timestamp};
+use swarmr_state::objects::account_token::{AccountToken, ISSUER};
+use swarmr_state::{DocumentKey, State};
+
+use super::Identity;
+use crate::error::unauthorized;
+use crate::object::meta;
+
+#[derive(Clone)]
+pub(crate) enum Credentials {
+    Certificate(ClientId),
+    /// A token whose signature has been verified.
+    Token(AccountToken),
+}
+
+impl Credentials {
+    pub(super) fn of(
+        certificate: Option<ClientId>,
+        headers: &HeaderMap,
+        state: &State,
+    ) -> Result<Self, Status> {
+        if let Some(id) = certificate {
+            return Ok(Self::Certificate(id));
+        }
+        let header = headers.get(AUTHORIZATION).and_then(|it| it.to_str().ok());
+        let bearer = header.and_then(|it| it.split_once(' '));
+        let Some((_, text)) = bearer.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))
+        else {
+            return Err(unauthorized(
+                "the request has neither a client certificate nor a bearer token; run swarmr kubeconfig",
+            ));
+        };
+        let token = verify_token(text.trim(), state)?;
+        match token.audiences.is_empty() || token.audiences.iter().any(|it| it == ISSUER) {
+            true => Ok(Self::Token(token)),
+            false => Err(unauthorized("the token is for another audience")),
+        }
+    }
+
+    pub(crate) fn identify(&self, state: &State, now: Timestamp) -> Result<Identity, Status> {
+        match self {
+            Self::Certificate(id) => match state.client(*id).filter(|it| it.expires_at > now) {
+                Some(client) => Ok(Identity::of_client(client.clone())),
+                None => Err(unauthorized(
+                    "this certificate is no longer valid: ask an admin for a new one (swarmr client create)",
+                )),
+            },
+            Self::Token(token) => {
+                check_token(token, state, now).map_err(unauthorized)?;
+                Ok(Identity::of_account(&token.namespace, &token.account))
+            }
+        }
+    }
+
+    /// Returns the name for the audit log, even if the credentials are no longer valid.
+    pub(crate) fn name(&self, state: &State) -> String {
+        match self {
+            Self::Certificate(id) => state
+                .client(*id)
+                .map_or_else(|| format!("client:{id}"), |it| it.name.clone()),
+            Self::Token(token) => Identity::of_account(&token.namespace, &token.account).name,
+        }
+    }
+
+    /// Returns the client that streams are counted against. The pods of a node share its address.
+    pub(crate) fn owner(&self) -> Owner {
+        match self {
+            Self::Certificate(id) => Owner::Client(*id),
+            Self::Token(token) => {
+                let mut hasher = DefaultHasher::new();
+                (&token.namespace, &token.account, token.task).hash(&mut hasher);
+                Owner::Token(hasher.finish())
+            }
+        }
+    }
+}
+
+pub(crate) fn verify_token(text: &str, state: &State) -> Result<AccountToken, Status> {
+    let token = state.token_key();
+    let token = token.and_then(|key| AccountToken::verify(text, key));
+    token.ok_or_else(|| unauthorized("invalid bearer token"))
+}
+
+fn check_token(token: &AccountToken, state: &State, now: Timestamp) -> Result<(), &'static str> {
+    if token.expires_at.is_some_and(|at| at <= now) {
+        return Err("the token has expired");
+    }
+    let is_alive = |id| state.task(id).is_some_and(|task| !task.has_ended());
+    if !token.task.is_none_or(is_alive) {
+        return Err("the token's pod has ended");
+    }
+    match account_uid(state, &token.namespace, &token.account) {
+        Some(uid) if token.account_uid.is_empty() || token.account_uid == uid => Ok(()),
+        _ => Err("the token's service account does not exist"),
+    }
+}
+
+/// Returns the UID of a service account, if it exists.
+pub(crate) fn account_uid(state: &State, namespace: &str, name: &str) -> Option<String> {
+    let key = DocumentKey::new(Kind::ServiceAccount.key(), namespace, name);
+    let stored = state.document(&key).map(|it| it.content.uid.clone());
+    stored.or_else(|| {
+        let view = swarmr_kube_view::get(state, Kind::ServiceAccount.resource(), namespace, name)?;
+        Some(meta(&view, "uid").to_owned())
+    })
+}

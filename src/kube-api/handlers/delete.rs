@@ -1,0 +1,137 @@
+//! Delete, deletecollection and eviction.
+
+use futures::{StreamExt as _, stream};
+use serde_json::{Value, json};
+use swarmr_control::compute;
+use swarmr_kube_model::{Kind, Status};
+use swarmr_state::State;
+
+use super::{Answer, Call};
+use crate::error;
+use crate::object::{list_version, meta, set};
+use crate::request::{DeleteOptions, ListOptions, Params};
+use crate::store::{self, Outcome, Plan, Transaction, is_current_version};
+
+/// Concurrent deletions of one collection. Raft commits them together.
+const CONCURRENCY: usize = 16;
+
+pub(super) async fn one(call: &Call<'_>, params: &mut Params) -> Result<Answer, Status> {
+    let options = options(call, params)?;
+    let done = remove(call, &call.path.name, &options).await?;
+    let returns_object = matches!(
+        call.resource.kind,
+        Kind::Pod
+            | Kind::Service
+            | Kind::ServiceAccount
+            | Kind::PersistentVolumeClaim
+            | Kind::ResourceQuota
+            | Kind::StorageClass
+    );
+    if done.outcome != Outcome::Removed || returns_object {
+        return Ok(call.answer(200, done.object).with_warnings(done.warnings));
+    }
+    let (resource, uid) = (call.resource, meta(&done.object, "uid"));
+    let mut details = json!({"name": call.path.name, "kind": resource.plural, "uid": uid});
+    if !resource.group.is_empty() {
+        set(&mut details, &["group"], resource.group.as_str().into());
+    }
+    Ok(Answer::new(200, &success("details", details)).with_warnings(done.warnings))
+}
+
+pub(super) async fn collection(
+    call: &Call<'_>,
+    params: &mut Params,
+    list: &ListOptions,
+) -> Result<Answer, Status> {
+    let options = &options(call, params)?;
+    if list.is_exact {
+        return Err(Status::bad_request(
+            "resourceVersionMatch=Exact is not supported for deleting a collection",
+        ));
+    }
+    let (state, resource) = (&call.state, call.resource);
+    let find = || swarmr_kube_view::list(state, resource, call.path.scope(), &list.filter);
+    let objects = compute::run(find).await;
+    let names: Vec<String> = objects.iter().map(|it| meta(it, "name").into()).collect();
+    let results = stream::iter(names)
+        .map(|name| async move { remove(call, &name, options).await.map(|it| it.warnings) })
+        .buffered(CONCURRENCY);
+    let mut warnings = Vec::new();
+    for result in results.collect::<Vec<_>>().await {
+        match result {
+            Ok(own) => warnings.extend(own),
+            Err(status) if status.code == 404 => {}
+            Err(status) => return Err(status),
+        }
+    }
+    let version = list_version(state.index()).to_string();
+    let list = call.format.list(resource, objects, &version, call.now());
+    Ok(Answer::new(200, &list).with_warnings(warnings))
+}
+
+pub(super) async fn evict(call: &Call<'_>, params: &mut Params) -> Result<Answer, Status> {
+    let (write, mut warnings) = (call.write_options(params, false)?, Vec::new());
+    let eviction = call.object(Kind::Eviction.resource(), &write, &mut warnings)?;
+    let mut options = DeleteOptions::parse(eviction["deleteOptions"].clone(), params)?;
+    options.is_dry_run |= write.is_dry_run;
+    options.is_eviction = true;
+    warnings.extend(remove(call, &call.path.name, &options).await?.warnings);
+    Ok(Answer::new(201, &success("code", json!(201))).with_warnings(warnings))
+}
+
+fn success(field: &str, value: Value) -> Value {
+    json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", field: value})
+}
+
+fn options(call: &Call<'_>, params: &mut Params) -> Result<DeleteOptions, Status> {
+    let body = (!call.body.is_empty()).then(|| call.decode()).transpose()?;
+    DeleteOptions::parse(body.map(|it| it.value).unwrap_or_default(), params)
+}
+
+async fn remove(call: &Call<'_>, name: &str, options: &DeleteOptions) -> Result<Plan, Status> {
+    let (resource, namespace) = (call.resource, &call.path.namespace);
+    let transaction = Transaction {
+        name,
+        ..call.transaction(options.is_dry_run)
+    };
+    let plan = |state: &State| {
+        let current = swarmr_kube_view::get(state, resource, namespace, name);
+        let current = current.ok_or_else(|| Status::not_found(resource, name))?;
+        check_preconditions(call, state, &current, options)?;
+        if options.is_eviction
+            && let Some(task) = swarmr_kube_view::pod_task(state, namespace, name)
+            && let Some(why) = swarmr_kube_view::blocking_budget(state, &task)
+        {
+            return Err(error::budget_exhausted(&why));
+        }
+        let now = call.context.control.cluster_time(state);
+        store::delete(state, resource, current, options, now)
+    };
+    transaction.run(plan).await
+}
+
+fn check_preconditions(
+    call: &Call<'_>,
+    state: &State,
+    current: &Value,
+    options: &DeleteOptions,
+) -> Result<(), Status> {
+    let is_stale = |it: &u64| !is_current_version(call.api, state, call.resource, current, *it);
+    let why = if !options.uid.is_empty() && options.uid != meta(current, "uid") {
+        format!(
+            "the UID in the precondition ({}) does not match the UID in record ({}). The object \
+             might have been deleted and then recreated",
+            options.uid,
+            meta(current, "uid")
+        )
+    } else if let Some(version) = options.version.filter(is_stale) {
+        format!(
+            "the ResourceVersion in the precondition ({version}) does not match the \
+             ResourceVersion in record ({}). The object might have been modified",
+            meta(current, "resourceVersion")
+        )
+    } else {
+        return Ok(());
+    };
+    Err(Status::conflict(call.resource, meta(current, "name"), why))
+}

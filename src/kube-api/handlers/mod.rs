@@ -1,0 +1,174 @@
+//! The handlers of authorized requests.
+
+mod delete;
+mod metrics;
+pub(crate) mod public;
+mod read;
+mod reviews;
+mod scale;
+pub(crate) mod streams;
+mod token;
+pub(crate) mod watch;
+mod write;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use serde_json::Value;
+use swarmr_control::request::RequestContext;
+use swarmr_kube_model::{Kind, Resource, Status, decode};
+use swarmr_spec::Timestamp;
+use swarmr_state::State;
+
+use crate::api::Api;
+use crate::auth::Identity;
+use crate::error;
+use crate::object::{meta, set, set_meta, text};
+use crate::request::{Format, ListOptions, Params, ResourcePath};
+use crate::store::Transaction;
+
+/// An authorized request for a resource.
+pub(crate) struct Call<'a> {
+    pub(crate) api: &'a Arc<Api>,
+    /// With the request's caller.
+    pub(crate) context: RequestContext,
+    pub(crate) identity: Identity,
+    /// The state in which the request was authorized. Reads are answered from it.
+    pub(crate) state: Arc<State>,
+    pub(crate) resource: &'a Resource,
+    pub(crate) verb: &'static str,
+    pub(crate) path: &'a ResourcePath,
+    pub(crate) format: Format,
+    pub(crate) content_type: &'a str,
+    pub(crate) user_agent: &'a str,
+    pub(crate) body: Bytes,
+}
+
+/// A response that is not a stream.
+pub(crate) struct Answer {
+    pub(crate) code: u16,
+    pub(crate) json: Vec<u8>,
+    pub(crate) warnings: Vec<String>,
+}
+
+impl Answer {
+    pub(crate) fn new(code: u16, body: &Value) -> Self {
+        Self {
+            code,
+            json: serde_json::to_vec(body).unwrap_or_default(),
+            warnings: Vec::new(),
+        }
+    }
+
+    fn with_warnings(self, warnings: Vec<String>) -> Self {
+        Self { warnings, ..self }
+    }
+}
+
+/// Handles a request other than a watch or a stream. `list` is set for requests to collections.
+pub(crate) async fn handle(
+    call: &Call<'_>,
+    params: &mut Params,
+    list: Option<ListOptions>,
+) -> Result<Answer, Status> {
+    let is_metrics = matches!(call.resource.kind, Kind::PodMetrics | Kind::NodeMetrics);
+    match (call.verb, call.path.subresource.as_str(), list) {
+        (_, _, list) if is_metrics => metrics::read(call, list).await,
+        ("list", "", Some(options)) => read::list(call, &options).await,
+        ("deletecollection", "", Some(options)) => delete::collection(call, params, &options).await,
+        ("get", "" | "status", _) => read::get(call).await,
+        ("create", "", _) if reviews::is_review(call.resource.kind) => {
+            reviews::create(call, params)
+        }
+        ("create", "", _) => write::create(call, params).await,
+        ("update", "" | "status", _) => write::update(call, params).await,
+        ("patch", "" | "status", _) => write::patch(call, params).await,
+        ("delete", "", _) => delete::one(call, params).await,
+        ("get", "scale", _) => scale::get(call),
+        ("update" | "patch", "scale", _) => scale::write(call, params).await,
+        ("create", "eviction", _) => delete::evict(call, params).await,
+        ("create", "token", _) => token::create(call, params),
+        _ => Err(error::method_not_allowed()),
+    }
+}
+
+impl Call<'_> {
+    fn now(&self) -> Timestamp {
+        self.context.control.cluster_time(&self.state)
+    }
+
+    fn not_found(&self) -> Status {
+        Status::not_found(self.resource, &self.path.name)
+    }
+
+    /// Returns the view of the object that the path names.
+    fn view(&self, state: &State) -> Result<Value, Status> {
+        let (namespace, name) = (&self.path.namespace, &self.path.name);
+        swarmr_kube_view::get(state, self.resource, namespace, name).ok_or_else(|| self.not_found())
+    }
+
+    /// Responds with a view.
+    fn answer(&self, code: u16, object: Value) -> Answer {
+        Answer::new(code, &self.format.object(self.resource, object, self.now()))
+    }
+
+    fn transaction(&self, is_dry_run: bool) -> Transaction<'_> {
+        Transaction {
+            api: self.api,
+            context: &self.context,
+            resource: self.resource,
+            namespace: &self.path.namespace,
+            name: &self.path.name,
+            is_dry_run,
+        }
+    }
+
+    /// Checks that the caller may also apply `verb` to the object.
+    fn require(&self, verb: &str, state: &State) -> Result<(), Status> {
+        let attributes = self.path.attributes(verb);
+        self.identity.require(&self.api.rbac(state), &attributes)
+    }
+
+    fn decode(&self) -> Result<decode::Decoded, Status> {
+        decode::body(self.content_type, &self.body)
+    }
+
+    /// Checks that an object has the type of `resource`, and the namespace and name of the path.
+    /// Fills in those that it lacks, except for the name.
+    fn locate(&self, resource: &Resource, object: &mut Value) -> Result<(), Status> {
+        check_type(resource, object)?;
+        let (namespace, name) = (meta(object, "namespace"), meta(object, "name"));
+        if self.resource.namespaced && !namespace.is_empty() && namespace != self.path.namespace {
+            return Err(Status::bad_request(
+                "the namespace of the provided object does not match the namespace sent on the request",
+            ));
+        }
+        if !self.path.name.is_empty() && name != self.path.name {
+            return Err(Status::bad_request(format!(
+                "the name of the object ({name}) does not match the name on the URL ({})",
+                self.path.name
+            )));
+        }
+        set_meta(object, "namespace", self.path.scope());
+        Ok(())
+    }
+}
+
+/// Checks an object's `apiVersion` and `kind`, and fills in missing ones.
+fn check_type(resource: &Resource, object: &mut Value) -> Result<(), Status> {
+    let (kind, version) = (&resource.kind_name, resource.api_version());
+    if !object.is_object() {
+        let why = format!("the request body must be an object of kind {kind}");
+        return Err(Status::bad_request(why));
+    }
+    let sent = [text(&object["kind"]), text(&object["apiVersion"])];
+    if !["", kind].contains(&sent[0]) || !["", &version].contains(&sent[1]) {
+        return Err(Status::bad_request(format!(
+            "{} in version {:?} cannot be handled as a {kind} in version {version:?}",
+            sent[0], sent[1]
+        )));
+    }
+    set(object, &["kind"], kind.as_str().into());
+    set(object, &["apiVersion"], version.into());
+    Ok(())
+}

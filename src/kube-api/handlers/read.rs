@@ -1,0 +1,74 @@
+//! Get and list.
+
+use serde_json::{Value, json};
+use swarmr_control::compute;
+use swarmr_kube_model::{Kind, Status};
+
+use super::{Answer, Call, metrics};
+use crate::error;
+use crate::object::{list_version, needs_conversion};
+use crate::request::{ListOptions, Representation};
+use crate::store::state_at;
+
+pub(super) async fn get(call: &Call<'_>) -> Result<Answer, Status> {
+    let mut objects = [call.view(&call.state)?];
+    add_usage(call, &mut objects).await;
+    let [object] = objects;
+    Ok(call.answer(200, object))
+}
+
+pub(super) async fn list(call: &Call<'_>, options: &ListOptions) -> Result<Answer, Status> {
+    let (resource, scope, filter) = (call.resource, call.path.scope(), &options.filter);
+    let (state, version) = match options.version.filter(|_| options.is_exact) {
+        Some(version) if version / 2 != call.state.index() => {
+            let state = state_at(call.api, version / 2);
+            (state.ok_or_else(|| error::expired(version))?, version)
+        }
+        exact => {
+            let version = exact.unwrap_or(list_version(call.state.index()));
+            (call.state.clone(), version)
+        }
+    };
+    let version = version.to_string();
+    if call.format.representation == Representation::Object
+        && !needs_conversion(resource)
+        && resource.kind != Kind::HorizontalPodAutoscaler
+    {
+        let (api_version, kind) = (json!(resource.api_version()), json!(resource.list_kind()));
+        let mut json = format!(
+            r#"{{"kind":{kind},"apiVersion":{api_version},"metadata":{{"resourceVersion":"{version}"}},"items":"#
+        )
+        .into_bytes();
+        compute::run(|| swarmr_kube_view::write_items(&state, resource, scope, filter, &mut json))
+            .await;
+        json.push(b'}');
+        let (code, warnings) = (200, Vec::new());
+        return Ok(Answer {
+            code,
+            json,
+            warnings,
+        });
+    }
+    let mut objects =
+        compute::run(|| swarmr_kube_view::list(&state, resource, scope, filter)).await;
+    add_usage(call, &mut objects).await;
+    let render = || {
+        Answer::new(
+            200,
+            &call.format.list(resource, objects, &version, call.now()),
+        )
+    };
+    Ok(compute::run(render).await)
+}
+
+/// Adds the current metrics to autoscalers. They are measured, and so not in the state.
+async fn add_usage(call: &Call<'_>, objects: &mut [Value]) {
+    if call.resource.kind == Kind::HorizontalPodAutoscaler
+        && !objects.is_empty()
+        && let Ok(loads) = metrics::loads(call).await
+    {
+        for autoscaler in objects {
+            swarmr_kube_view::metrics::add_current(&call.state, &loads, autoscaler);
+        }
+    }
+}

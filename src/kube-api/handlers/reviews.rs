@@ -1,0 +1,120 @@
+//! Reviews: questions about rights and identities, which store nothing.
+
+use serde_json::{Value, json};
+use swarmr_access::rbac::Attributes;
+use swarmr_kube_model::{FieldError, Kind, Status};
+use swarmr_state::objects::account_token::ISSUER;
+
+use super::{Answer, Call};
+use crate::auth::{Credentials, account_uid, verify_token};
+use crate::object::{set, strings, text};
+use crate::request::Params;
+
+pub(super) const fn is_review(kind: Kind) -> bool {
+    matches!(
+        kind,
+        Kind::SelfSubjectAccessReview
+            | Kind::SelfSubjectRulesReview
+            | Kind::SubjectAccessReview
+            | Kind::LocalSubjectAccessReview
+            | Kind::SelfSubjectReview
+            | Kind::TokenReview
+    )
+}
+
+pub(super) fn create(call: &Call<'_>, params: &mut Params) -> Result<Answer, Status> {
+    let (options, mut warnings) = (call.write_options(params, false)?, Vec::new());
+    let mut review = call.object(call.resource, &options, &mut warnings)?;
+    let (spec, identity) = (&review["spec"], &call.identity);
+    let status = match call.resource.kind {
+        Kind::SelfSubjectReview => {
+            json!({"userInfo": {"username": identity.name, "groups": identity.groups()}})
+        }
+        Kind::SelfSubjectRulesReview => rules(call, text(&spec["namespace"]))?,
+        Kind::TokenReview => token(call, spec)?,
+        _ => access(call, spec)?,
+    };
+    set(&mut review, &["status"], status);
+    if review["metadata"].is_null() {
+        set(&mut review, &["metadata"], json!({}));
+    }
+    Ok(Answer::new(201, &review).with_warnings(warnings))
+}
+
+fn rules(call: &Call<'_>, namespace: &str) -> Result<Value, Status> {
+    if namespace.is_empty() {
+        return Err(Status::bad_request("no namespace on request"));
+    }
+    Ok(match &call.identity.subject {
+        Some(subject) => call.api.rbac(&call.state).rules(subject, namespace),
+        None => json!({"resourceRules": [], "nonResourceRules": [], "incomplete": false}),
+    })
+}
+
+fn access(call: &Call<'_>, spec: &Value) -> Result<Value, Status> {
+    let invalid = |field: &str, why: &str| {
+        let error = FieldError::invalid(format!("spec.{field}"), &spec[field], why);
+        Err(Status::invalid(call.resource, "", vec![error]))
+    };
+    let (resource, path) = (&spec["resourceAttributes"], &spec["nonResourceAttributes"]);
+    if resource.is_null() == path.is_null() {
+        let why = "exactly one of nonResourceAttributes or resourceAttributes must be specified";
+        return invalid("resourceAttributes", why);
+    }
+    let attributes = Attributes {
+        verb: text(&if path.is_null() { resource } else { path }["verb"]),
+        group: text(&resource["group"]),
+        resource: text(&resource["resource"]),
+        subresource: text(&resource["subresource"]),
+        namespace: text(&resource["namespace"]),
+        name: text(&resource["name"]),
+        path: text(&path["path"]),
+    };
+    if call.resource.namespaced && attributes.namespace != call.path.namespace {
+        return invalid(
+            "resourceAttributes",
+            "its namespace must match metadata.namespace",
+        );
+    }
+    let rbac = call.api.rbac(&call.state);
+    let (user, groups) = (text(&spec["user"]), strings(&spec["groups"]));
+    let allowed = match call.resource.kind {
+        Kind::SelfSubjectAccessReview => call.identity.allows(&rbac, &attributes),
+        _ if user.is_empty() && groups.is_empty() => {
+            return invalid("user", "at least one of user or group must be specified");
+        }
+        _ => rbac.allows_named(user, &groups, &attributes),
+    };
+    Ok(json!({"allowed": allowed}))
+}
+
+fn token(call: &Call<'_>, spec: &Value) -> Result<Value, Status> {
+    let (state, text) = (&call.state, text(&spec["token"]));
+    if text.is_empty() {
+        let why = "token is required for TokenReview in authentication";
+        return Err(Status::bad_request(why));
+    }
+    let refused = |why: &str| Ok(json!({"user": {}, "error": why}));
+    let Ok(token) = verify_token(text, state) else {
+        return refused("invalid bearer token");
+    };
+    let or_api = |audiences: Vec<String>| match audiences.is_empty() {
+        true => vec![ISSUER.to_owned()],
+        false => audiences,
+    };
+    let wanted = or_api(strings(&spec["audiences"]));
+    let mut audiences = or_api(token.audiences.clone());
+    audiences.retain(|it| wanted.contains(it));
+    if audiences.is_empty() {
+        return refused("the token is for another audience");
+    }
+    let uid = account_uid(state, &token.namespace, &token.account);
+    match Credentials::Token(token).identify(state, call.context.control.now()) {
+        Ok(identity) => Ok(json!({
+            "authenticated": true,
+            "audiences": audiences,
+            "user": {"username": identity.name, "uid": uid, "groups": identity.groups()},
+        })),
+        Err(status) => refused(&status.message),
+    }
+}

@@ -1,0 +1,77 @@
+//! The `scale` subresource.
+
+use serde_json::{Value, json};
+use swarmr_kube_model::patch::PatchType;
+use swarmr_kube_model::{FieldError, Kind, Resource, Status, managed};
+
+use super::{Answer, Call, write};
+use crate::error;
+use crate::object::{meta, set, set_meta};
+use crate::request::Params;
+
+pub(super) fn get(call: &Call<'_>) -> Result<Answer, Status> {
+    let scale = scale_of(call.resource, &call.view(&call.state)?)?;
+    Ok(Answer::new(200, &scale))
+}
+
+pub(super) async fn write(call: &Call<'_>, params: &mut Params) -> Result<Answer, Status> {
+    let kind = (call.verb == "patch")
+        .then(|| call.patch_type())
+        .transpose()?;
+    let options = call.write_options(params, kind == Some(PatchType::Apply))?;
+    let (parent, resource) = (call.resource, Kind::Scale.resource());
+    let plan = write::run(call, &options, |state, warnings| {
+        let current = call.current(state).ok_or_else(|| call.not_found())?;
+        let before = scale_of(parent, &current.stored)?;
+        let scale = match kind {
+            None => call.object(resource, &options, warnings),
+            Some(PatchType::Apply) => call.configuration(resource, &options, warnings),
+            Some(kind) => call.patched(resource, kind, &before, &options, warnings),
+        }?;
+        call.check_version(state, &scale, &current)?;
+        let replicas = scale["spec"]["replicas"].as_i64();
+        if replicas.is_some_and(|it| it < 0) {
+            let why = "must be greater than or equal to 0";
+            let error = FieldError::invalid("spec.replicas", &json!(replicas), why);
+            return Err(Status::invalid(resource, &call.path.name, vec![error]));
+        }
+        let (update, path) = (call.update(state, &options, true), replicas_path(parent));
+        let mut object = match kind {
+            Some(PatchType::Apply) => {
+                let mut own = json!({"apiVersion": parent.api_version(), "kind": parent.kind_name});
+                set_meta(&mut own, "name", call.path.name.as_str());
+                set(&mut own, &path, json!(replicas));
+                let (before, manager) = (Some(current.requested()), &update.manager);
+                managed::apply(parent, before, &own, manager, options.force)?
+            }
+            _ => {
+                let mut object = current.requested().clone();
+                let replicas = replicas.unwrap_or_default();
+                if replicas != before["spec"]["replicas"].as_i64().unwrap_or_default() {
+                    set(&mut object, &path, json!(replicas));
+                    managed::record_scale(parent, &mut object, &update.manager);
+                }
+                object
+            }
+        };
+        set_meta(&mut object, "uid", meta(&scale, "uid"));
+        update.replace(object, current)
+    })
+    .await?;
+    Ok(Answer::new(200, &scale_of(parent, &plan.object)?).with_warnings(plan.warnings))
+}
+
+fn scale_of(resource: &Resource, object: &Value) -> Result<Value, Status> {
+    swarmr_kube_view::scale(resource, object).ok_or_else(|| {
+        let path = replicas_path(resource).join(".");
+        error::internal(format!(
+            "the spec replicas field \".{path}\" does not exist"
+        ))
+    })
+}
+
+fn replicas_path(resource: &Resource) -> Vec<&str> {
+    let paths = resource.custom.as_ref().and_then(|it| it.scale.as_ref());
+    let path = paths.map_or(".spec.replicas", |it| &it.spec_replicas);
+    path.split('.').filter(|it| !it.is_empty()).collect()
+}

@@ -1,0 +1,196 @@
+//! The subresources that connect a client to a container. This finds the pod and checks the caller's
+//! rights, and [`crate::pods`] carries the bytes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::body::Incoming;
+use hyper::{Method, Request};
+use swarmr_kube_model::{Kind, Status};
+use swarmr_spec::kubernetes::Workload;
+use swarmr_state::{State, Task};
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use super::Call;
+use crate::Response;
+use crate::api::Api;
+use crate::auth::Permit;
+use crate::error;
+use crate::object::{items, text};
+use crate::pods::{self, PodRequest, StreamGuard};
+
+/// How often a stream's token is checked for expiry while the state does not change.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+pub(crate) fn is_stream(subresource: &str) -> bool {
+    matches!(
+        subresource,
+        "log" | "exec" | "attach" | "portforward" | "proxy"
+    )
+}
+
+pub(super) fn account_of(workload: &Workload) -> &str {
+    match workload.service_account.as_str() {
+        "" => "default",
+        name => name,
+    }
+}
+
+/// Serves the request. Cancelling `revoked` cuts its connection.
+pub(crate) async fn connect(
+    call: &Call<'_>,
+    permit: Permit,
+    revoked: CancellationToken,
+    mut request: Request<Incoming>,
+) -> Result<Response, Status> {
+    let subresource = call.path.subresource.as_str();
+    let is_allowed = match subresource {
+        "proxy" => true,
+        "log" => request.method() == Method::GET,
+        _ => matches!(*request.method(), Method::GET | Method::POST),
+    };
+    if !is_allowed {
+        return Err(error::method_not_allowed());
+    }
+    let (scheme, name, port) = match subresource {
+        "proxy" => split_address(&call.path.name)?,
+        _ => ("", call.path.name.as_str(), ""),
+    };
+    let (name, port) = match call.resource.kind {
+        Kind::Service => endpoint(call, name, port)?,
+        _ => (name.to_owned(), port.to_owned()),
+    };
+    let task = task_of(&call.state, &call.path.namespace, &name)?;
+    if subresource != "log" {
+        check_entry(call, &task, &name)?;
+        let (by, pod) = (
+            call.context.caller.name(),
+            format!("{}/{name}", call.path.namespace),
+        );
+        tracing::info!(target: "swarmr::audit", by, pod, subresource, "connected to a pod");
+    }
+    let guard = supervise(call.api, permit, revoked);
+    request.extensions_mut().insert(guard);
+    let pod = PodRequest {
+        context: call.context.clone(),
+        docker: call.api.docker.for_caller(call.context.caller.clone()),
+        state: call.state.clone(),
+        task,
+        name,
+    };
+    match subresource {
+        "log" => pods::log(pod, request).await,
+        "exec" => pods::exec(pod, request).await,
+        "attach" => pods::attach(pod, request).await,
+        "portforward" => pods::port_forward(pod, request).await,
+        _ => {
+            let rest = match request.uri().query() {
+                Some(query) => format!("{}?{query}", call.path.rest),
+                None => call.path.rest.clone(),
+            };
+            pods::proxy(pod, scheme, &port, &rest, request).await
+        }
+    }
+}
+
+/// Splits `[SCHEME:]NAME[:PORT]`.
+fn split_address(address: &str) -> Result<(&str, &str, &str), Status> {
+    match *Vec::from_iter(address.split(':')) {
+        [name] => Ok(("http", name, "")),
+        [name, port] | ["", name, port] => Ok(("http", name, port)),
+        [scheme @ ("http" | "https"), name, port] => Ok((scheme, name, port)),
+        _ => Err(Status::bad_request(format!(
+            "invalid proxy target {address:?}: expected [SCHEME:]NAME[:PORT], with the scheme http or https"
+        ))),
+    }
+}
+
+fn task_of(state: &State, namespace: &str, name: &str) -> Result<Arc<Task>, Status> {
+    let pods = Kind::Pod.resource();
+    swarmr_kube_view::pod_task(state, namespace, name).ok_or_else(|| {
+        match swarmr_kube_view::get(state, pods, namespace, name) {
+            Some(_) => Status::bad_request(format!("pod {name} does not have a host assigned")),
+            None => Status::not_found(pods, name),
+        }
+    })
+}
+
+/// Chooses a ready pod of a Service. Returns its name, and the target of the Service's `port`.
+fn endpoint(call: &Call<'_>, service: &str, port: &str) -> Result<(String, String), Status> {
+    let get = |kind: Kind| {
+        let view =
+            swarmr_kube_view::get(&call.state, kind.resource(), &call.path.namespace, service);
+        view.ok_or_else(|| Status::not_found(kind.resource(), service))
+    };
+    let (view, endpoints) = (get(Kind::Service)?, get(Kind::Endpoints)?);
+    let number = port.parse::<u64>().ok();
+    let mut ports = items(&view["spec"]["ports"]).iter();
+    let wanted = ports.find(|it| match number {
+        Some(number) => it["port"] == number,
+        None => text(&it["name"]) == port,
+    });
+    let wanted = wanted.ok_or_else(|| {
+        error::service_unavailable(format!(
+            "no service port {port:?} found for service {service:?}"
+        ))
+    })?;
+    let mut candidates = Vec::new();
+    for subset in items(&endpoints["subsets"]) {
+        let mut ports = items(&subset["ports"]).iter();
+        if let Some(target) = ports.find(|it| text(&it["name"]) == text(&wanted["name"])) {
+            let pods = items(&subset["addresses"]).iter();
+            let pods = pods.filter_map(|it| it["targetRef"]["name"].as_str());
+            candidates.extend(pods.map(|pod| (pod.to_owned(), target["port"].to_string())));
+        }
+    }
+    match candidates.len() {
+        0 => Err(error::service_unavailable(format!(
+            "no endpoints available for service {service:?}"
+        ))),
+        count => Ok(candidates.swap_remove(rand::random_range(0..count))),
+    }
+}
+
+/// Checks that the caller gains no rights from the token in a pod.
+fn check_entry(call: &Call<'_>, task: &Task, name: &str) -> Result<(), Status> {
+    let Some(workload) = call.state.spec_of(task).and_then(|it| it.workload()) else {
+        return Ok(());
+    };
+    let (rbac, namespace) = (call.api.rbac(&call.state), &call.path.namespace);
+    let checked = (call.identity).require_account(&rbac, namespace, account_of(workload));
+    checked.map_err(|why| Status::forbidden(Kind::Pod.resource(), name, why))
+}
+
+/// Cancels `revoked` if the permit ceases to hold while the returned guard exists.
+fn supervise(api: &Arc<Api>, permit: Permit, revoked: CancellationToken) -> StreamGuard {
+    let ended = CancellationToken::new();
+    let guard = StreamGuard(Arc::new(ended.clone().drop_guard()), revoked.clone());
+    let (tasks, api) = (&api.tasks, api.clone());
+    let supervising = async move {
+        let mut states = api.context.control.watch_state();
+        while permit.check(&api, &api.local_state()).is_ok() && !api.stop.is_cancelled() {
+            let changed = api.stop.run_until_cancelled(states.changed());
+            if let Ok(Some(Err(_))) = timeout(RECHECK_INTERVAL, changed).await {
+                break;
+            }
+        }
+        revoked.cancel();
+    };
+    tasks.spawn(ended.run_until_cancelled_owned(supervising));
+    guard
+}
+
+#[cfg(test)]
+mod tests {
+    use super::split_address;
+
+    #[test]
+    fn a_proxy_target_may_have_a_scheme_and_a_port() {
+        let split = |text| split_address(text).map_err(|it| it.code);
+        assert_eq!(split("web"), Ok(("http", "web", "")));
+        assert_eq!(split("web:metrics"), Ok(("http", "web", "metrics")));
+        assert_eq!(split("https:web:"), Ok(("https", "web", "")));
+        assert_eq!(split("ftp:web:21"), Err(400));
+    }
+}

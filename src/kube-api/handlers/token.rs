@@ -1,0 +1,104 @@
+//! The `token` subresource of service accounts.
+
+use serde_json::{Value, json};
+use swarmr_kube_model::{FieldError, Kind, Status, time};
+use swarmr_spec::{Nanos, TaskId};
+use swarmr_state::objects::account_token::{AccountToken, ISSUER};
+
+use super::{Answer, Call, check_type};
+use crate::error;
+use crate::object::{meta, set, strings, text};
+use crate::request::Params;
+
+const DEFAULT_SECONDS: i64 = 3600;
+const MIN_SECONDS: i64 = 600;
+const MAX_SECONDS: i64 = 1 << 32;
+
+pub(super) fn create(call: &Call<'_>, params: &mut Params) -> Result<Answer, Status> {
+    let (resource, options) = (
+        Kind::TokenRequest.resource(),
+        call.write_options(params, false)?,
+    );
+    let (namespace, name) = (&call.path.namespace, &call.path.name);
+    let decoded = call.decode()?;
+    let mut request = decoded.value;
+    check_type(resource, &mut request)?;
+    let warnings = options.prune(resource, &mut request, &decoded.duplicates)?;
+    let account = call.view(&call.state)?;
+    let rbac = call.api.rbac(&call.state);
+    let allowed = call.identity.require_account(&rbac, namespace, name);
+    allowed.map_err(|why| Status::forbidden(call.resource, name, why))?;
+
+    let invalid = |error| Status::invalid(resource, name, vec![error]);
+    let seconds = request["spec"]["expirationSeconds"].as_i64();
+    let seconds = seconds.unwrap_or(DEFAULT_SECONDS);
+    if !(MIN_SECONDS..=MAX_SECONDS).contains(&seconds) {
+        let why = match seconds < MIN_SECONDS {
+            true => "may not specify a duration less than 10 minutes",
+            false => "may not specify a duration larger than 2^32 seconds",
+        };
+        let error = FieldError::invalid("spec.expirationSeconds", &json!(seconds), why);
+        return Err(invalid(error));
+    }
+    let mut audiences = strings(&request["spec"]["audiences"]);
+    if audiences.is_empty() {
+        audiences.push(ISSUER.to_owned());
+    }
+    let now = call.context.control.now();
+    let expires_at = now + Nanos::from_secs(seconds);
+    set(&mut request, &["spec", "audiences"], json!(audiences));
+    set(&mut request, &["spec", "expirationSeconds"], json!(seconds));
+    let token = AccountToken {
+        namespace: namespace.clone(),
+        account: name.clone(),
+        task: bound_task(call, &request["spec"]["boundObjectRef"])?,
+        account_uid: meta(&account, "uid").to_owned(),
+        audiences,
+        expires_at: Some(expires_at),
+    };
+    let key = call.state.token_key();
+    let key = key.ok_or_else(|| error::internal("the key for tokens is missing".to_owned()))?;
+    let token = match options.is_dry_run {
+        true => String::new(),
+        false => {
+            let (by, account) = (call.context.caller.name(), format!("{namespace}/{name}"));
+            tracing::info!(target: "swarmr::audit", by, account, seconds, "issued a token");
+            token.sign(key)
+        }
+    };
+    let metadata =
+        json!({"name": name, "namespace": namespace, "creationTimestamp": time::format(now)});
+    let status = json!({"token": token, "expirationTimestamp": time::format(expires_at)});
+    set(&mut request, &["metadata"], metadata);
+    set(&mut request, &["status"], status);
+    Ok(Answer::new(201, &request).with_warnings(warnings))
+}
+
+/// Returns the task of the pod with which the token is to expire.
+fn bound_task(call: &Call<'_>, reference: &Value) -> Result<Option<TaskId>, Status> {
+    if reference.is_null() {
+        return Ok(None);
+    }
+    let (state, pods) = (&call.state, Kind::Pod.resource());
+    let (name, uid) = (text(&reference["name"]), text(&reference["uid"]));
+    if reference["kind"] != "Pod" {
+        let error =
+            FieldError::unsupported("spec.boundObjectRef.kind", &reference["kind"], &["Pod"]);
+        let resource = Kind::TokenRequest.resource();
+        return Err(Status::invalid(resource, &call.path.name, vec![error]));
+    }
+    let task = swarmr_kube_view::pod_task(state, &call.path.namespace, name);
+    let task = task.ok_or_else(|| Status::not_found(pods, name))?;
+    if !uid.is_empty() && uid != state.pod_uid(&task) {
+        let why = format!("the UID in the bound object reference ({uid}) is not the pod's");
+        return Err(Status::conflict(pods, name, why));
+    }
+    let workload = state.spec_of(&task).and_then(|it| it.workload());
+    match workload.is_some_and(|it| super::streams::account_of(it) == call.path.name) {
+        true => Ok(Some(task.id)),
+        false => Err(Status::bad_request(format!(
+            "cannot bind token for serviceaccount {:?} to pod running with different serviceaccount name",
+            call.path.name
+        ))),
+    }
+}

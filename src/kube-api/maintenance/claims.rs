@@ -1,0 +1,98 @@
+//! PersistentVolumeClaims: those of StatefulSets' templates, and the removal of deleted ones' volumes.
+
+use swarmr_docker_api::delete_volume_copies;
+use swarmr_kube_model::Kind;
+use swarmr_spec::Nanos;
+use swarmr_spec::kubernetes::claim_volume;
+use swarmr_state::objects::volume::{BindProgress, VolumeAction};
+use swarmr_state::{Document, DocumentWrite, Op, State};
+
+use super::commit;
+use super::pass::{self, Pass};
+use crate::api::Api;
+use crate::object::{has_finalizer, remove_finalizer};
+use crate::store::{replacement, write_of};
+
+const PROTECTION: &str = "kubernetes.io/pvc-protection";
+/// How long a node may take to report a new volume, whose data would otherwise be left behind.
+const LISTED_WITHIN: Nanos = Nanos::from_secs(30);
+
+pub(super) fn reconcile(pass: &mut Pass<'_>) {
+    let (state, resource) = (pass.state, Kind::PersistentVolumeClaim.resource());
+    for claim in swarmr_kube_lower::missing_claims(state) {
+        if !pass.is_full() {
+            pass.add(pass::create(state, resource, claim, pass.now).map(|it| it.write));
+        }
+    }
+    for key in swarmr_kube_lower::surplus_claims(state) {
+        if let Some(claim) = state.document(&key) {
+            pass.delete(claim, None);
+        }
+    }
+    let claims = state.deleting_documents();
+    for claim in claims.filter(|it| it.key.resource == resource.key()) {
+        if !has_finalizer(&claim.json(), PROTECTION) {
+            continue;
+        }
+        let volume = claim_volume(&claim.key.namespace, &claim.key.name);
+        if let Some((service, _)) = state.volume_users(&volume).first() {
+            let why = format!("service {} mounts its volume", service.name());
+            pass.explain(claim, &why);
+        } else if state.volume_tasks(&volume).any(|(it, _)| !it.has_ended()) {
+            continue;
+        } else if state.volume_copies(&volume).next().is_some() {
+            pass.unused_claims.push(claim.clone());
+        } else if let Some(binding) = state.volume_binding(&volume) {
+            if binding.progress == BindProgress::Used
+                && pass.now < claim.meta.updated_at + LISTED_WITHIN
+            {
+                pass.wake_after = pass.wake_after.min(LISTED_WITHIN.to_std());
+                continue;
+            }
+            pass.writes
+                .push(change(state, volume, VolumeAction::Release));
+        } else {
+            pass.edit(claim, |it| remove_finalizer(it, PROTECTION));
+        }
+    }
+}
+
+fn change(state: &State, name: String, action: VolumeAction) -> DocumentWrite {
+    DocumentWrite {
+        effects: vec![Op::ChangeVolume { name, action }],
+        ..write_of(state, Vec::new())
+    }
+}
+
+/// Deletes a claim's data on the nodes. The claim stays until they no longer report it, so that a
+/// new claim of the same name starts empty.
+pub(super) async fn remove_volume(api: &Api, claim: &Document) {
+    let (state, volume) = (
+        api.local_state(),
+        claim_volume(&claim.key.namespace, &claim.key.name),
+    );
+    let removal = async {
+        let mut nodes = state.volume_copies(&volume).filter_map(|id| state.node(id));
+        if let Some(node) = nodes.find(|it| !it.responds()) {
+            let name = &node.description.hostname;
+            return Err(format!(
+                "its data is on node {name}, which does not respond"
+            ));
+        }
+        let mut write = change(&state, volume.clone(), VolumeAction::Remove { node: None });
+        // This fails if the claim has been replaced since the pass.
+        let unchanged = Some(claim.content.clone());
+        write.changes.push(replacement(claim, unchanged));
+        commit(api, write).await.map_err(|it| it.to_string())?;
+        let deleted = delete_volume_copies(&api.context, &state, &volume, None).await;
+        deleted.map_err(|it| it.to_string())
+    };
+    let Err(why) = removal.await else { return };
+    let state = api.local_state();
+    let latest = state.document_by_uid(&claim.content.uid);
+    if let Some(write) = latest.and_then(|it| pass::explanation(&state, it, &why))
+        && let Err(error) = commit(api, write).await
+    {
+        tracing::warn!(%error, why, volume, "cannot remove the volume of a deleted claim");
+    }
+}

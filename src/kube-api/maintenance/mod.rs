@@ -1,0 +1,172 @@
+//! Background work. Every manager first creates the built-in objects. The leader then runs a pass
+//! whenever the state has changed: each step is a function of the state that yields writes.
+
+mod bootstrap;
+mod claims;
+mod contents;
+mod expiry;
+mod owners;
+mod pass;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarmr_control::compute;
+use swarmr_control::request::WriteError;
+use swarmr_state::DocumentWrite;
+use tokio::time::{Instant, sleep, timeout};
+
+use self::pass::Pass;
+use crate::api::{Api, Bootstrap};
+use crate::store::{operation, trial};
+
+/// The shortest pause between two passes, however often the state changes.
+const PASS_INTERVAL: Duration = Duration::from_millis(50);
+/// A pause is at least so many times as long as computing the pass took.
+const PAUSE_FACTOR: u32 = 10;
+/// The longest pause of a follower. It can become the leader without a change of the state.
+const FOLLOWER_INTERVAL: Duration = Duration::from_secs(2);
+const RETRY: Duration = Duration::from_secs(1);
+/// Delay before the nodes are asked again to delete a volume.
+const VOLUME_RETRY: Duration = Duration::from_secs(30);
+/// Maximum number of documents in one log entry, and of their bytes.
+const BATCH: usize = 128;
+const BATCH_BYTES: usize = 512 << 10;
+
+pub(crate) async fn run(api: Arc<Api>) {
+    while let Err(why) = bootstrap::run(&api).await {
+        let failing = Bootstrap::Failing(why.clone());
+        if api.bootstrap.send_replace(failing.clone()) != failing {
+            tracing::warn!(why, "cannot create the built-in Kubernetes objects");
+        }
+        sleep(RETRY).await;
+    }
+    api.bootstrap.send_replace(Bootstrap::Done);
+    let mut states = api.context.control.watch_state();
+    let mut volumes_tried = BTreeMap::new();
+    loop {
+        states.mark_unchanged();
+        let leader = api.context.control.consensus().leader;
+        if leader.is_none() || leader != api.context.here() {
+            sleep(FOLLOWER_INTERVAL).await;
+            continue;
+        }
+        let (pause, wake_after) = lead(&api, &mut volumes_tried).await;
+        sleep(pause).await;
+        if let Ok(Err(_)) = timeout(wake_after, states.changed()).await {
+            return;
+        }
+    }
+}
+
+/// Runs one pass. Returns the pause before the next one, and how long that may wait for a change.
+async fn lead(api: &Api, volumes_tried: &mut BTreeMap<String, Instant>) -> (Duration, Duration) {
+    let is_complete = bootstrap::run(api).await.is_ok();
+    let state = api.local_state();
+    let registry = api.registry(&state);
+    let mut pass = Pass::new(&state, &registry, api.context.control.cluster_time(&state));
+    let began = Instant::now();
+    compute::in_place(|| {
+        owners::collect(&mut pass);
+        // A dependent's owner can be looked up only while the owner's definition exists.
+        let are_dependents_collected = pass.writes.is_empty();
+        owners::finalize(&mut pass);
+        contents::of_namespaces(&mut pass);
+        contents::of_definitions(&mut pass, are_dependents_collected);
+        claims::reconcile(&mut pass);
+        expiry::remove_expired(&mut pass);
+        pass.add_pending_load_balancers();
+    });
+    let pause = PASS_INTERVAL.max(began.elapsed() * PAUSE_FACTOR);
+    let mut wake_after = pass.wake_after;
+    let mut has_failed = !is_complete;
+    for write in batches(pass.writes) {
+        match commit(api, write).await {
+            Ok(()) => {}
+            // The state has changed since the pass, or has to change before this write can succeed.
+            Err(WriteError::Rejected(_) | WriteError::Inadmissible(_)) => {}
+            Err(error) => {
+                tracing::warn!(%error, "cannot commit the maintenance of Kubernetes objects");
+                has_failed = true;
+                break;
+            }
+        }
+    }
+    volumes_tried.retain(|_, at| at.elapsed() < VOLUME_RETRY);
+    for claim in pass.unused_claims {
+        wake_after = wake_after.min(VOLUME_RETRY);
+        if !volumes_tried.contains_key(&claim.content.uid) {
+            volumes_tried.insert(claim.content.uid.clone(), Instant::now());
+            claims::remove_volume(api, &claim).await;
+        }
+    }
+    match has_failed {
+        true => (RETRY, Duration::ZERO),
+        false => (pause, wake_after),
+    }
+}
+
+/// Proposes a write unless a trial shows that it would fail, which would only fill the audit log.
+async fn commit(api: &Api, write: DocumentWrite) -> Result<(), WriteError> {
+    let op = operation(write);
+    trial(&api.context, &api.local_state(), op.clone())?;
+    api.context.propose(op).await.map(drop)
+}
+
+/// Combines the writes that change only documents. Others may depend on each other's effects.
+fn batches(writes: Vec<DocumentWrite>) -> Vec<DocumentWrite> {
+    let is_plain = |it: &DocumentWrite| it.effects.is_empty() && it.guards.is_empty();
+    let size = |it: &DocumentWrite| -> usize {
+        let contents = it.changes.iter().filter_map(|it| it.content.as_ref());
+        contents.map(|it| it.body.expose().len()).sum()
+    };
+    let mut seen = BTreeSet::new();
+    let mut batches: Vec<DocumentWrite> = Vec::new();
+    for write in writes {
+        // A second write of a document is based on an outdated version, and left to the next pass.
+        if !write.changes.iter().all(|it| seen.insert(it.key.clone())) {
+            continue;
+        }
+        let fits = |batch: &&mut DocumentWrite| {
+            is_plain(batch)
+                && batch.changes.len() < BATCH
+                && size(batch) + size(&write) < BATCH_BYTES
+        };
+        match batches.last_mut().filter(|_| is_plain(&write)).filter(fits) {
+            Some(batch) => batch.changes.extend(write.changes),
+            None => batches.push(write),
+        }
+    }
+    batches
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmr_state::{DocumentChange, DocumentKey, Op};
+
+    use super::*;
+
+    fn removal(name: usize, effects: Vec<Op>) -> DocumentWrite {
+        let change = DocumentChange {
+            key: DocumentKey::new("configmaps", "a", &name.to_string()),
+            version: Some(1),
+            content: None,
+        };
+        DocumentWrite {
+            changes: vec![change],
+            effects,
+            ..DocumentWrite::default()
+        }
+    }
+
+    #[test]
+    fn only_writes_without_effects_share_an_entry() {
+        let mut writes: Vec<_> = (0..130).map(|name| removal(name, Vec::new())).collect();
+        writes.push(removal(0, Vec::new()));
+        writes.push(removal(200, vec![Op::NoteBackup]));
+        writes.push(removal(201, Vec::new()));
+        let sizes: Vec<_> = batches(writes).iter().map(|it| it.changes.len()).collect();
+        assert_eq!(sizes, [BATCH, 2, 1, 1]);
+    }
+}

@@ -1,0 +1,142 @@
+//! Access to the metadata of Kubernetes objects, and their resource versions.
+
+use serde_json::{Map, Value};
+use swarmr_kube_model::{Kind, Resource, Status, convert};
+use swarmr_state::DocumentKey;
+
+pub(crate) fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+pub(crate) fn items(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}
+
+pub(crate) fn strings(value: &Value) -> Vec<String> {
+    items(value).iter().map(|it| text(it).to_owned()).collect()
+}
+
+/// Returns a field of the metadata, or an empty string.
+pub(crate) fn meta<'a>(object: &'a Value, field: &str) -> &'a str {
+    text(&object["metadata"][field])
+}
+
+/// Sets the field at `path` and creates its parents, or removes it if `value` is null.
+pub(crate) fn set(object: &mut Value, path: &[&str], value: Value) {
+    let Some((first, rest)) = path.split_first() else {
+        *object = value;
+        return;
+    };
+    if !value.is_null() && !object.is_object() {
+        *object = Map::new().into();
+    }
+    let Some(fields) = object.as_object_mut() else {
+        return;
+    };
+    match (fields.get_mut(*first), value) {
+        (Some(_), Value::Null) if rest.is_empty() => drop(fields.remove(*first)),
+        (Some(field), value) => set(field, rest, value),
+        (None, Value::Null) => {}
+        (None, value) => set(fields.entry(*first).or_insert(Value::Null), rest, value),
+    }
+}
+
+pub(crate) fn set_meta(object: &mut Value, field: &str, value: impl Into<Value>) {
+    set(object, &["metadata", field], value.into());
+}
+
+/// Sets a list in the metadata. An empty one is left out.
+pub(crate) fn set_meta_list(object: &mut Value, field: &str, list: Vec<impl Into<Value>>) {
+    set_meta(object, field, (!list.is_empty()).then_some(list));
+}
+
+pub(crate) fn finalizers(object: &Value) -> Vec<String> {
+    strings(&object["metadata"]["finalizers"])
+}
+
+pub(crate) fn has_finalizer(object: &Value, finalizer: &str) -> bool {
+    let all = items(&object["metadata"]["finalizers"]);
+    all.iter().any(|it| it == finalizer)
+}
+
+pub(crate) fn remove_finalizer(object: &mut Value, finalizer: &str) {
+    let mut rest = finalizers(object);
+    rest.retain(|it| it != finalizer);
+    set_meta_list(object, "finalizers", rest);
+}
+
+pub(crate) fn owner_references(object: &Value) -> &[Value] {
+    items(&object["metadata"]["ownerReferences"])
+}
+
+pub(crate) fn is_deleting(object: &Value) -> bool {
+    !meta(object, "deletionTimestamp").is_empty()
+}
+
+pub(crate) fn key_of(resource: &Resource, object: &Value) -> DocumentKey {
+    let (namespace, name) = (meta(object, "namespace"), meta(object, "name"));
+    DocumentKey::new(resource.key(), namespace, name)
+}
+
+/// Returns whether objects of this resource may be stored in another API version.
+pub(crate) fn needs_conversion(resource: &Resource) -> bool {
+    resource.kind == Kind::Custom || {
+        let stored = resource.kind.resource();
+        stored.group != resource.group || stored.version != resource.version
+    }
+}
+
+/// Converts a view to the API version of `resource`.
+pub(crate) fn from_storage(resource: &Resource, mut object: Value) -> Value {
+    if needs_conversion(resource) {
+        convert::from_storage(resource, &mut object);
+    }
+    object
+}
+
+/// Returns the version of an object that was written by the log entry `index`.
+pub(crate) fn object_version(index: u64) -> String {
+    (2 * index).to_string()
+}
+
+/// Returns the version of a list that includes all changes of the log entry `index`.
+pub(crate) const fn list_version(index: u64) -> u64 {
+    2 * index + 1
+}
+
+/// Parses a resource version. An empty one is `None`.
+pub(crate) fn parse_version(text: &str) -> Result<Option<u64>, Status> {
+    let parsed = (!text.is_empty()).then(|| text.parse()).transpose();
+    parsed.map_err(|_| {
+        Status::bad_request(format!(
+            "invalid resource version: resourceVersion: Invalid value: {text:?}: expected the \
+             resourceVersion of an object or a list"
+        ))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn setting_a_field_creates_its_parents_and_removing_one_does_not() {
+        let mut object = json!({"spec": 1});
+        set(&mut object, &["spec", "a", "b"], json!(2));
+        set(&mut object, &["status", "a"], Value::Null);
+        assert_eq!(object, json!({"spec": {"a": {"b": 2}}}));
+        set(&mut object, &["spec", "a", "b"], Value::Null);
+        assert_eq!(object, json!({"spec": {"a": {}}}));
+    }
+
+    #[test]
+    fn the_last_finalizer_takes_the_list_with_it() {
+        let mut object = json!({"metadata": {"finalizers": ["a", "b"]}});
+        remove_finalizer(&mut object, "a");
+        assert!(has_finalizer(&object, "b") && !has_finalizer(&object, "a"));
+        remove_finalizer(&mut object, "b");
+        assert_eq!(object, json!({"metadata": {}}));
+    }
+}

@@ -1,0 +1,100 @@
+//! Queues for this manager's writers of one object. Concurrent ones would all but one lose the race,
+//! and each attempt costs a log entry.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use swarmr_state::DocumentKey;
+use tokio::sync::OwnedMutexGuard;
+use tokio::time::{Instant, sleep, timeout_at};
+
+/// After so many writes in a row, a queue pauses. The writers on other managers learn of each write
+/// later, and could otherwise never win.
+const WRITES_PER_PAUSE: u32 = 8;
+const PAUSE_MAX: Duration = Duration::from_millis(200);
+
+type Queue = Arc<tokio::sync::Mutex<Streak>>;
+
+/// The writes since a queue was empty or paused.
+struct Streak {
+    writes: u32,
+    since: Instant,
+}
+
+/// The queues that have writers.
+#[derive(Default, Clone)]
+pub(crate) struct WriteQueues(Arc<Mutex<BTreeMap<DocumentKey, (Queue, usize)>>>);
+
+/// A writer's place in a queue, which it leaves when this is dropped.
+pub(crate) struct Turn {
+    queues: WriteQueues,
+    key: DocumentKey,
+    held: Option<OwnedMutexGuard<Streak>>,
+}
+
+impl WriteQueues {
+    /// Waits for the earlier writers. `is_shared` returns whether there are other managers.
+    pub(crate) async fn wait(
+        &self,
+        key: DocumentKey,
+        deadline: Instant,
+        is_shared: impl FnOnce() -> bool,
+    ) -> Option<Turn> {
+        let queue = {
+            let mut all = self.lock();
+            let (queue, writers) = all.entry(key.clone()).or_insert_with(|| {
+                let (writes, since) = (0, Instant::now());
+                (Arc::new(Streak { writes, since }.into()), 0)
+            });
+            *writers += 1;
+            queue.clone()
+        };
+        let (queues, held) = (self.clone(), None);
+        let mut turn = Turn { queues, key, held };
+        let held = timeout_at(deadline, queue.lock_owned()).await.ok()?;
+        let streak = turn.held.insert(held);
+        if streak.writes == WRITES_PER_PAUSE {
+            if is_shared() {
+                sleep((streak.since.elapsed() / 2).min(PAUSE_MAX)).await;
+            }
+            (streak.writes, streak.since) = (0, Instant::now());
+        }
+        streak.writes += 1;
+        Some(turn)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<DocumentKey, (Queue, usize)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        let mut all = self.queues.lock();
+        match all.get_mut(&self.key) {
+            Some((_, writers)) if *writers > 1 => *writers -= 1,
+            _ => drop(all.remove(&self.key)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_writer_waits_only_for_those_of_its_object_and_leaves_nothing_behind() {
+        let queues = WriteQueues::default();
+        let wait = |name| {
+            let key = DocumentKey::new("configmaps", "default", name);
+            queues.wait(key, Instant::now() + Duration::from_millis(1), || false)
+        };
+        let first = wait("a").await.unwrap();
+        assert!(wait("a").await.is_none());
+        assert!(wait("b").await.is_some());
+        drop(first);
+        assert!(wait("a").await.is_some());
+        assert!(queues.lock().is_empty());
+    }
+}

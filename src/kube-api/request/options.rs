@@ -1,0 +1,267 @@
+//! The options of lists, writes and deletions.
+
+use serde_json::{Value, json};
+use swarmr_kube_model::selector::Filter;
+use swarmr_kube_model::{FieldError, Kind, Resource, Status, prune};
+
+use super::Params;
+use crate::error::invalid_option;
+use crate::object::{parse_version, strings, text};
+
+const MAX_MANAGER_BYTES: usize = 128;
+
+/// The options of list, watch and deletecollection.
+pub(crate) struct ListOptions {
+    pub(crate) filter: Filter,
+    pub(crate) version: Option<u64>,
+    pub(crate) is_exact: bool,
+    pub(crate) wants_bookmarks: bool,
+    pub(crate) wants_initial_events: Option<bool>,
+}
+
+impl ListOptions {
+    /// `name` is the object that the path of a watch names, if any.
+    pub(crate) fn parse(
+        resource: &Resource,
+        (verb, name): (&str, &str),
+        params: &mut Params,
+    ) -> Result<Self, Status> {
+        let mut fields = params.text("fieldSelector");
+        if !name.is_empty() {
+            let separator = if fields.is_empty() { "" } else { "," };
+            fields = format!("metadata.name={name}{separator}{fields}");
+        }
+        let filter = Filter::parse(resource, &params.text("labelSelector"), &fields)?;
+        // A server may answer with all objects whatever the limit, and then issues no token.
+        params.number("limit")?;
+        if !params.text("continue").is_empty() {
+            return Err(Status::bad_request(
+                "continue key is not valid: this server returns every list whole, and issues no continue tokens",
+            ));
+        }
+        let version = parse_version(&params.text("resourceVersion"))?;
+        let matching = params.text("resourceVersionMatch");
+        let wants_initial_events = params.flag("sendInitialEvents")?;
+        check_matching(verb == "watch", version, &matching, wants_initial_events)
+            .map_err(|error| invalid_option("ListOptions", &error))?;
+        Ok(Self {
+            filter,
+            version,
+            is_exact: matching == "Exact",
+            wants_bookmarks: params.flag("allowWatchBookmarks")? == Some(true),
+            wants_initial_events,
+        })
+    }
+}
+
+fn check_matching(
+    is_watch: bool,
+    version: Option<u64>,
+    matching: &str,
+    initial_events: Option<bool>,
+) -> Result<(), FieldError> {
+    const FIELD: &str = "resourceVersionMatch";
+    let why = match (is_watch, initial_events, matching, version) {
+        (false, Some(_), ..) => {
+            let why = "sendInitialEvents is forbidden for list";
+            return Err(FieldError::forbidden("sendInitialEvents", why));
+        }
+        (_, None, "", _) | (true, Some(_), "NotOlderThan", _) => return Ok(()),
+        (true, Some(_), ..) => {
+            "sendInitialEvents requires setting resourceVersionMatch to NotOlderThan"
+        }
+        (true, None, ..) => {
+            "resourceVersionMatch is forbidden for watch unless sendInitialEvents is provided"
+        }
+        (false, None, _, None) => {
+            "resourceVersionMatch is forbidden unless resourceVersion is provided"
+        }
+        (false, None, "Exact", Some(0)) => {
+            "resourceVersionMatch \"exact\" is forbidden for resourceVersion \"0\""
+        }
+        (false, None, "Exact" | "NotOlderThan", _) => return Ok(()),
+        (false, None, other, _) => {
+            let supported = ["Exact", "NotOlderThan", ""];
+            return Err(FieldError::unsupported(FIELD, &json!(other), &supported));
+        }
+    };
+    Err(FieldError::forbidden(FIELD, why))
+}
+
+/// The reaction to unknown and duplicate fields.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum FieldValidation {
+    Ignore,
+    Warn,
+    Strict,
+}
+
+/// The options of create, update and patch.
+#[derive(Debug)]
+pub(crate) struct WriteOptions {
+    pub(crate) is_dry_run: bool,
+    pub(crate) manager: String,
+    pub(crate) force: bool,
+    validation: FieldValidation,
+}
+
+impl WriteOptions {
+    pub(crate) fn parse(
+        verb: &str,
+        is_apply: bool,
+        user_agent: &str,
+        params: &mut Params,
+    ) -> Result<Self, Status> {
+        let kind = match verb {
+            "create" => "CreateOptions",
+            "update" => "UpdateOptions",
+            _ => "PatchOptions",
+        };
+        let invalid = |error: FieldError| invalid_option(kind, &error);
+        let validation = match params.text("fieldValidation").as_str() {
+            "" | "Warn" => FieldValidation::Warn,
+            "Ignore" => FieldValidation::Ignore,
+            "Strict" => FieldValidation::Strict,
+            other => {
+                let supported = ["", "Ignore", "Strict", "Warn"];
+                let error = FieldError::unsupported("fieldValidation", &json!(other), &supported);
+                return Err(invalid(error));
+            }
+        };
+        let force = match verb {
+            "patch" => params.flag("force")?,
+            _ => None,
+        };
+        if force.is_some() && !is_apply {
+            let why = "may not be specified for non-apply patch";
+            return Err(invalid(FieldError::forbidden("force", why)));
+        }
+        Ok(Self {
+            is_dry_run: is_dry_run(&params.all("dryRun")).map_err(invalid)?,
+            manager: manager(params.text("fieldManager"), is_apply, user_agent).map_err(invalid)?,
+            force: force == Some(true),
+            validation,
+        })
+    }
+
+    /// Removes unknown fields from an object, and returns the warnings about them and about the
+    /// `duplicates` that decoding found.
+    pub(crate) fn prune(
+        &self,
+        resource: &Resource,
+        object: &mut Value,
+        duplicates: &[String],
+    ) -> Result<Vec<String>, Status> {
+        let unknown = prune(resource, object)?;
+        let unknown = unknown.iter().map(|it| format!("unknown field {it:?}"));
+        let duplicates = duplicates
+            .iter()
+            .map(|it| format!("duplicate field {it:?}"));
+        let problems: Vec<String> = unknown.chain(duplicates).collect();
+        match self.validation {
+            FieldValidation::Strict if !problems.is_empty() => {
+                let (kind, version) = (&resource.kind_name, &resource.version);
+                Err(Status::bad_request(format!(
+                    "{kind} in version {version:?} cannot be handled as a {kind}: strict decoding error: {}",
+                    problems.join(", ")
+                )))
+            }
+            FieldValidation::Warn => Ok(problems),
+            FieldValidation::Strict | FieldValidation::Ignore => Ok(Vec::new()),
+        }
+    }
+}
+
+fn manager(name: String, is_apply: bool, user_agent: &str) -> Result<String, FieldError> {
+    const FIELD: &str = "fieldManager";
+    if name.len() > MAX_MANAGER_BYTES {
+        return Err(FieldError::too_long(FIELD, MAX_MANAGER_BYTES));
+    }
+    if name.contains(char::is_control) {
+        let why = "must have only printable characters";
+        return Err(FieldError::invalid(FIELD, &json!(name), why));
+    }
+    match (name.is_empty(), is_apply) {
+        (false, _) => Ok(name),
+        (true, true) => Err(FieldError::required(FIELD, "is required for apply patch")),
+        (true, false) => {
+            let program = user_agent.chars().take_while(|it| *it != '/');
+            let printable = program.filter(|it| it.is_ascii() && !it.is_control());
+            let program: String = printable.take(MAX_MANAGER_BYTES).collect();
+            Ok(Some(program)
+                .filter(|it| !it.is_empty())
+                .unwrap_or_else(|| "unknown".to_owned()))
+        }
+    }
+}
+
+fn is_dry_run(values: &[String]) -> Result<bool, FieldError> {
+    match values.iter().all(|it| it == "All") {
+        true => Ok(!values.is_empty()),
+        false => Err(FieldError::unsupported("dryRun", &json!(values), &["All"])),
+    }
+}
+
+/// The fate of an object's dependents.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Propagation {
+    Background,
+    Foreground,
+    Orphan,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct DeleteOptions {
+    pub(crate) is_dry_run: bool,
+    pub(crate) propagation: Option<Propagation>,
+    pub(crate) grace_period_s: Option<i64>,
+    /// A precondition, if it is not empty.
+    pub(crate) uid: String,
+    pub(crate) version: Option<u64>,
+    pub(crate) is_eviction: bool,
+}
+
+impl DeleteOptions {
+    /// Reads the options from a body, which may be null, and from the parameters.
+    pub(crate) fn parse(mut body: Value, params: &mut Params) -> Result<Self, Status> {
+        const UNSAFE: &str = "ignoreStoreReadErrorWithClusterBreakingPotential";
+        let invalid = |error: FieldError| invalid_option("DeleteOptions", &error);
+        if !body.is_null()
+            && let Some(field) = prune(Kind::DeleteOptions.resource(), &mut body)?.first()
+        {
+            return Err(invalid(FieldError::forbidden(field, "unknown field")));
+        }
+        if body[UNSAFE] == true || params.flag(UNSAFE)? == Some(true) {
+            return Err(invalid(FieldError::forbidden(UNSAFE, "is not supported")));
+        }
+        let policy = params.text("propagationPolicy");
+        let policy = body["propagationPolicy"].as_str().unwrap_or(&policy);
+        let orphans = params.flag("orphanDependents")?;
+        let propagation = match (policy, body["orphanDependents"].as_bool().or(orphans)) {
+            ("", None) => None,
+            ("Background", None) | ("", Some(false)) => Some(Propagation::Background),
+            ("Foreground", None) => Some(Propagation::Foreground),
+            ("Orphan", None) | ("", Some(true)) => Some(Propagation::Orphan),
+            (other, None) => {
+                let supported = ["Foreground", "Background", "Orphan", "nil"];
+                let error = FieldError::unsupported("propagationPolicy", &json!(other), &supported);
+                return Err(invalid(error));
+            }
+            (other, Some(_)) => {
+                let why = "orphanDependents and deletionPropagation cannot be both set";
+                let error = FieldError::invalid("propagationPolicy", &json!(other), why);
+                return Err(invalid(error));
+            }
+        };
+        let dry_run = [strings(&body["dryRun"]), params.all("dryRun")].concat();
+        let grace_period_s = params.number("gracePeriodSeconds")?;
+        Ok(Self {
+            is_dry_run: is_dry_run(&dry_run).map_err(invalid)?,
+            propagation,
+            grace_period_s: body["gracePeriodSeconds"].as_i64().or(grace_period_s),
+            uid: text(&body["preconditions"]["uid"]).to_owned(),
+            version: parse_version(text(&body["preconditions"]["resourceVersion"]))?,
+            is_eviction: false,
+        })
+    }
+}

@@ -1,0 +1,185 @@
+//! The planning of a deletion: an object is removed at once, or marked until its finalizers are gone.
+
+use serde_json::Value;
+use swarmr_kube_model::{FieldError, Kind, Resource, Status, time};
+use swarmr_spec::Timestamp;
+use swarmr_spec::kubernetes::claim_volume;
+use swarmr_state::{Op, State};
+
+use super::documents::{change, edit, removal, write_of};
+use super::{Outcome, Plan};
+use crate::error::invalid_option;
+use crate::object::{finalizers, is_deleting, key_of, meta, set_meta, set_meta_list};
+use crate::request::{DeleteOptions, Propagation};
+
+pub(crate) const FOREGROUND: &str = "foregroundDeletion";
+pub(crate) const ORPHAN: &str = "orphan";
+pub(crate) const DEFINITION_CLEANUP: &str = "customresourcecleanup.apiextensions.k8s.io";
+/// The most objects that an error lists.
+const LISTED_MAX: usize = 10;
+
+/// Plans the deletion of the object whose view is `current`. The caller has checked the
+/// preconditions.
+pub(crate) fn delete(
+    state: &State,
+    resource: &Resource,
+    mut current: Value,
+    options: &DeleteOptions,
+    now: Timestamp,
+) -> Result<Plan, Status> {
+    let key = key_of(resource, &current);
+    let (document, is_namespace) = (state.document(&key), resource.kind == Kind::Namespace);
+    let (mut write, mut warnings) = removal(state, resource, &current)?;
+    if is_namespace && !is_deleting(&current) {
+        let checked = check_no_swarm_objects(state, &key.name, now);
+        checked.map_err(|why| Status::forbidden(resource, &key.name, why))?;
+    }
+    let finalizers = finalizers_for(resource, &current, options.propagation)?;
+    warnings.extend(grace_period_warning(resource, &current, options));
+    if !is_namespace && (document.is_none() || finalizers.is_empty()) {
+        for effect in &mut write.effects {
+            if let Op::DeleteTask {
+                respect_budget,
+                force,
+                ..
+            } = effect
+            {
+                *respect_budget = options.is_eviction;
+                *force = options.grace_period_s == Some(0);
+            }
+        }
+        if resource.kind == Kind::Pod && !is_deleting(&current) {
+            set_meta(&mut current, "deletionTimestamp", time::format(now));
+        }
+        return Ok(Plan {
+            write: (document.is_some() || !write.effects.is_empty()).then_some(write),
+            outcome: Outcome::Removed,
+            warnings,
+            ..Plan::unchanged(current)
+        });
+    }
+    if is_deleting(&current) && finalizers == self::finalizers(&current) {
+        return Ok(Plan::unchanged(current));
+    }
+    let mark = |object: &mut Value| {
+        set_meta_list(object, "finalizers", finalizers.clone());
+        if is_deleting(object) {
+            return;
+        }
+        set_meta(object, "deletionTimestamp", time::format(now));
+        if !is_namespace {
+            set_meta(object, "deletionGracePeriodSeconds", 0);
+        }
+        let generation = object["metadata"]["generation"].as_i64();
+        set_meta(object, "generation", generation.map(|it| it + 1));
+    };
+    mark(&mut current);
+    let marking = match document {
+        Some(document) => edit(state, resource, document, mark)?,
+        None => {
+            let change = change(state, resource, &mut current, (Vec::new(), None));
+            write_of(state, vec![change])
+        }
+    };
+    Ok(Plan {
+        write: Some(marking),
+        implied: Some(write),
+        warnings,
+        ..Plan::unchanged(current)
+    })
+}
+
+/// Returns the finalizers that the object has once it is marked.
+fn finalizers_for(
+    resource: &Resource,
+    current: &Value,
+    propagation: Option<Propagation>,
+) -> Result<Vec<String>, Status> {
+    let mut all = finalizers(current);
+    if propagation.is_some() {
+        all.retain(|it| it != FOREGROUND && it != ORPHAN);
+    }
+    match propagation {
+        Some(Propagation::Foreground) => all.push(FOREGROUND.to_owned()),
+        Some(Propagation::Orphan) => all.push(ORPHAN.to_owned()),
+        Some(Propagation::Background) | None => {}
+    }
+    let has_pods = matches!(
+        resource.kind,
+        Kind::Deployment | Kind::StatefulSet | Kind::DaemonSet | Kind::Job | Kind::CronJob
+    );
+    if has_pods && all.iter().any(|it| it == ORPHAN) {
+        let why = "pods cannot outlive their workload in swarmr; delete it in the background or foreground";
+        let error = FieldError::forbidden("propagationPolicy", why);
+        return Err(invalid_option("DeleteOptions", &error));
+    }
+    if resource.kind == Kind::CustomResourceDefinition
+        && !is_deleting(current)
+        && !all.iter().any(|it| it == DEFINITION_CLEANUP)
+    {
+        all.push(DEFINITION_CLEANUP.to_owned());
+    }
+    Ok(all)
+}
+
+/// Only pods have a grace period, in Kubernetes too.
+fn grace_period_warning(
+    resource: &Resource,
+    pod: &Value,
+    options: &DeleteOptions,
+) -> Option<String> {
+    let own = pod["spec"]["terminationGracePeriodSeconds"].as_i64()?;
+    let differs = options.grace_period_s.is_some_and(|it| it != own);
+    (resource.kind == Kind::Pod && differs).then(|| {
+        format!(
+            "gracePeriodSeconds does not change how long the containers of pod {} may take to \
+             stop: that is its terminationGracePeriodSeconds, {own}",
+            meta(pod, "name")
+        )
+    })
+}
+
+/// Fails if a namespace has objects that Kubernetes clients can neither see nor delete.
+pub(crate) fn check_no_swarm_objects(
+    state: &State,
+    namespace: &str,
+    now: Timestamp,
+) -> Result<(), String> {
+    let mut found = Vec::new();
+    let mut add = |kind: &str, names: &mut dyn Iterator<Item = &str>| {
+        let own = names.filter(|name| state.namespace_of(name) == namespace);
+        found.extend(own.map(|name| format!("{kind} {name}")));
+    };
+    let services = state.services().filter(|it| it.spec.workload().is_none());
+    add("service", &mut services.map(|it| it.name()));
+    let selectors = state.selector_services().filter(|it| !it.spec.kubernetes);
+    add("selector service", &mut selectors.map(|it| it.name()));
+    let policies = state.network_policies().filter(|it| !it.spec.kubernetes);
+    add("network policy", &mut policies.map(|it| it.name()));
+    add("network", &mut state.networks().map(|it| it.name()));
+    add("network", &mut state.local_networks().map(|it| it.name()));
+    add("secret", &mut state.secrets().map(|it| &*it.spec.name));
+    add("config", &mut state.configs().map(|it| &*it.spec.name));
+    let claims = state.documents(Kind::PersistentVolumeClaim.key(), Some(namespace));
+    let claims = Vec::from_iter(claims.map(|it| claim_volume(namespace, &it.key.name)));
+    let volumes = state.volume_names().into_iter();
+    let mut volumes = volumes.filter(|name| !claims.iter().any(|it| it == name));
+    add("volume", &mut volumes);
+    let clients = state.clients().filter(|it| it.expires_at > now);
+    let clients = clients.map(|it| ("client", &it.name, &it.namespaces));
+    let users = state.users().map(|it| ("user", &it.name, &it.namespaces));
+    let granted = clients
+        .chain(users)
+        .filter(|it| it.2.0.contains_key(namespace));
+    found.extend(granted.map(|(kind, name, _)| format!("{kind} {name}")));
+    let more = match found.len() {
+        0 => return Ok(()),
+        1..=LISTED_MAX => String::new(),
+        all => format!(" and {} more", all - LISTED_MAX),
+    };
+    found.truncate(LISTED_MAX);
+    Err(format!(
+        "it has objects that Kubernetes does not own: {}{more}; remove them with swarmr first",
+        found.join(", ")
+    ))
+}

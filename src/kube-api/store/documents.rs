@@ -1,0 +1,114 @@
+//! The conversion of objects to document writes.
+
+use serde_json::Value;
+use swarmr_kube_lower::Lowered;
+use swarmr_kube_model::{Kind, Resource, Status};
+use swarmr_spec::ServiceId;
+use swarmr_spec::secret::SecretPayload;
+use swarmr_state::{Document, DocumentChange, DocumentContent, DocumentWrite, State};
+
+use crate::object::{finalizers, is_deleting, key_of, meta, owner_references, set, set_meta, text};
+
+/// Returns a write of documents that has no effects.
+pub(crate) const fn write_of(state: &State, changes: Vec<DocumentChange>) -> DocumentWrite {
+    DocumentWrite {
+        changes,
+        effects: Vec::new(),
+        seen: state.index(),
+        guards: Vec::new(),
+    }
+}
+
+/// Returns the change that gives an existing document new content, or removes it.
+pub(crate) fn replacement(document: &Document, content: Option<DocumentContent>) -> DocumentChange {
+    DocumentChange {
+        key: document.key.clone(),
+        version: Some(document.meta.version),
+        content,
+    }
+}
+
+/// Returns the change that stores an object. The object is left as it was.
+pub(super) fn change(
+    state: &State,
+    resource: &Resource,
+    object: &mut Value,
+    (warnings, service): (Vec<String>, Option<ServiceId>),
+) -> DocumentChange {
+    let version = object["metadata"]["resourceVersion"].clone();
+    set_meta(object, "resourceVersion", Value::Null);
+    let fields = object.as_object_mut();
+    // A definition's status is computed when it is written.
+    let is_computed =
+        resource.has_computed_status() && resource.kind != Kind::CustomResourceDefinition;
+    let computed = fields.filter(|_| is_computed);
+    let status = computed.and_then(|it| it.remove("status"));
+    let body = serde_json::to_vec(object).unwrap_or_default();
+    set_meta(object, "resourceVersion", version);
+    if let Some(status) = status {
+        set(object, &["status"], status);
+    }
+    let owners = owner_references(object).iter();
+    let key = key_of(resource, object);
+    DocumentChange {
+        version: state.document(&key).map(|it| it.meta.version),
+        key,
+        content: Some(DocumentContent {
+            uid: meta(object, "uid").to_owned(),
+            body: SecretPayload::new(body),
+            owners: owners.map(|it| text(&it["uid"]).to_owned()).collect(),
+            deleting: is_deleting(object),
+            warnings,
+            service,
+        }),
+    }
+}
+
+/// Returns the final removal of the object whose view is `current`, and the warnings about it.
+pub(crate) fn removal(
+    state: &State,
+    resource: &Resource,
+    current: &Value,
+) -> Result<(DocumentWrite, Vec<String>), Status> {
+    let Lowered {
+        effects,
+        guards,
+        warnings,
+        notices,
+        ..
+    } = swarmr_kube_lower::remove(state, resource, current, rand::random())?;
+    let document = state.document(&key_of(resource, current));
+    let changes = document.map(|it| replacement(it, None));
+    let write = DocumentWrite {
+        effects,
+        guards,
+        ..write_of(state, changes.into_iter().collect())
+    };
+    Ok((write, [warnings, notices].concat()))
+}
+
+/// Returns whether a deleted object has nothing left to wait for. A namespace also waits for its
+/// contents.
+pub(super) fn is_finalized(resource: &Resource, object: &Value) -> bool {
+    is_deleting(object) && finalizers(object).is_empty() && resource.kind != Kind::Namespace
+}
+
+/// Returns the write that changes metadata of a document on which nothing native depends, such as
+/// its finalizers. It removes a deleted object that has none left.
+pub(crate) fn edit(
+    state: &State,
+    resource: &Resource,
+    document: &Document,
+    change_metadata: impl FnOnce(&mut Value),
+) -> Result<DocumentWrite, Status> {
+    let mut object = document.json();
+    change_metadata(&mut object);
+    if is_finalized(resource, &object) {
+        let key = &document.key;
+        let view = swarmr_kube_view::get(state, resource, &key.namespace, &key.name);
+        return Ok(removal(state, resource, &view.unwrap_or(object))?.0);
+    }
+    let kept = (document.content.warnings.clone(), document.content.service);
+    let change = change(state, resource, &mut object, kept);
+    Ok(write_of(state, vec![change]))
+}

@@ -1,0 +1,227 @@
+//! Writes. A [`Plan`] is computed from one state and names the versions that it relies on, so it can
+//! be based on this manager's own state, and is computed again if it loses a race.
+
+mod deletion;
+mod documents;
+mod update;
+mod versions;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::Value;
+use swarmr_control::request::{RequestContext, WriteError};
+use swarmr_kube_model::{Kind, Resource, Status};
+use swarmr_state::{Command, DocumentKey, DocumentWrite, Op, Reply, State};
+use tokio::time::{Instant, sleep};
+
+pub(crate) use self::deletion::{
+    DEFINITION_CLEANUP, FOREGROUND, ORPHAN, check_no_swarm_objects, delete,
+};
+pub(crate) use self::documents::{edit, removal, replacement, write_of};
+pub(crate) use self::update::{Current, Update};
+pub(crate) use self::versions::is_current_version;
+use crate::api::Api;
+use crate::error;
+use crate::object::{meta, object_version, set_meta};
+use crate::queues::Turn;
+
+/// How long a write is retried while it loses races.
+const RETRY_DEADLINE: Duration = Duration::from_secs(20);
+const BACKOFF_MAX: Duration = Duration::from_millis(32);
+/// Number of rejections, other than lost races, that end a write although its trial succeeds.
+const REJECTIONS_MAX: u32 = 16;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    Created,
+    Updated,
+    Removed,
+}
+
+/// A write, and its result if it succeeds.
+pub(crate) struct Plan {
+    /// `None` if nothing changes.
+    pub(crate) write: Option<DocumentWrite>,
+    /// A write that the leader may make because of this one, and that the caller must therefore be
+    /// allowed to make.
+    pub(crate) implied: Option<DocumentWrite>,
+    /// In the stored version. After a commit, it is the view.
+    pub(crate) object: Value,
+    pub(crate) outcome: Outcome,
+    pub(crate) warnings: Vec<String>,
+}
+
+impl Plan {
+    pub(crate) const fn unchanged(object: Value) -> Self {
+        Self {
+            write: None,
+            implied: None,
+            object,
+            outcome: Outcome::Updated,
+            warnings: Vec::new(),
+        }
+    }
+
+    /// Replaces the object with its view in `state`.
+    fn read_back(&mut self, resource: &Resource, state: &State) {
+        let (namespace, name) = (meta(&self.object, "namespace"), meta(&self.object, "name"));
+        let view = swarmr_kube_view::get(state, resource, namespace, name);
+        if let Some(view) = view.filter(|_| self.outcome != Outcome::Removed) {
+            self.object = view;
+        }
+    }
+}
+
+/// One client's write of one object.
+pub(crate) struct Transaction<'a> {
+    pub(crate) api: &'a Api,
+    pub(crate) context: &'a RequestContext,
+    pub(crate) resource: &'a Resource,
+    pub(crate) namespace: &'a str,
+    /// Empty for a creation.
+    pub(crate) name: &'a str,
+    pub(crate) is_dry_run: bool,
+}
+
+impl Transaction<'_> {
+    /// Plans and commits until the write succeeds or fails for good.
+    pub(crate) async fn run(
+        &self,
+        mut plan: impl FnMut(&State) -> Result<Plan, Status>,
+    ) -> Result<Plan, Status> {
+        let deadline = Instant::now() + RETRY_DEADLINE;
+        let _object_turn = match self.name.is_empty() || self.is_dry_run {
+            true => None,
+            false => Some(self.wait_for_turn(self.name, deadline).await?),
+        };
+        let mut scope_turn = None;
+        let (mut state, mut is_fresh) = (self.api.local_state(), false);
+        let (mut races, mut rejections) = (0, 0);
+        loop {
+            let (op, planned) = match self.prepare(&mut plan, &state, rejections > 0) {
+                Ok((Some(op), planned)) => (op, planned),
+                // The leader checks a proposal, but any other answer could rest on a stale state.
+                answer => {
+                    if !is_fresh {
+                        let seen = state.index();
+                        (state, is_fresh) = (self.api.read().await?, true);
+                        if state.index() != seen {
+                            continue;
+                        }
+                    }
+                    return answer.map(|(_, planned)| planned);
+                }
+            };
+            let failed =
+                |error| error::of_write(self.resource, meta(&planned.object, "name"), error);
+            let rejected = match self.context.propose(op).await {
+                Ok(reply) => return Ok(self.committed(planned, &reply)),
+                Err(WriteError::Rejected(rejected)) => rejected,
+                Err(error) => return Err(failed(error)),
+            };
+            match error::is_lost_race(&rejected) {
+                true => races += 1,
+                // A name or port may have been taken meanwhile, which a new plan avoids.
+                false => rejections += 1,
+            }
+            if rejections == REJECTIONS_MAX || Instant::now() >= deadline {
+                return Err(failed(rejected.into()));
+            }
+            // Writers of different objects collide on guards, such as those of a quota.
+            if races == 2 && scope_turn.is_none() {
+                scope_turn = Some(self.wait_for_turn("", deadline).await?);
+            }
+            sleep(backoff(races + rejections)).await;
+            // This manager has applied the rejected entry, and so all that came before the request.
+            (state, is_fresh) = (self.api.local_state(), true);
+        }
+    }
+
+    /// Plans the write, and returns the operation unless there is nothing to propose.
+    fn prepare(
+        &self,
+        plan: &mut impl FnMut(&State) -> Result<Plan, Status>,
+        state: &State,
+        wants_trial: bool,
+    ) -> Result<(Option<Op>, Plan), Status> {
+        let mut planned = plan(state)?;
+        let (write, implied) = (planned.write.take(), planned.implied.take());
+        let Some(op) = write.map(operation) else {
+            return Ok((None, planned));
+        };
+        let failed = |error| error::of_write(self.resource, meta(&planned.object, "name"), error);
+        if let Some(implied) = implied {
+            let authorized = self.context.authorize(&operation(implied));
+            authorized.map_err(|error| failed(error.into()))?;
+        }
+        if !self.is_dry_run {
+            if wants_trial {
+                trial(self.context, state, op.clone()).map_err(failed)?;
+            }
+            return Ok((Some(op), planned));
+        }
+        let after = trial(self.context, state, op).map_err(failed)?;
+        let version = planned.object["metadata"]["resourceVersion"].clone();
+        planned.read_back(self.resource, &after);
+        set_meta(&mut planned.object, "resourceVersion", version);
+        Ok((None, planned))
+    }
+
+    fn committed(&self, mut planned: Plan, reply: &Reply) -> Plan {
+        let mut state = self.api.local_state();
+        if let Reply::Written { version } = *reply {
+            set_meta(
+                &mut planned.object,
+                "resourceVersion",
+                object_version(version),
+            );
+            // Their views are their documents.
+            if matches!(self.resource.kind, Kind::ConfigMap | Kind::Secret) {
+                return planned;
+            }
+            if state.index() != version {
+                state = state_at(self.api, version).unwrap_or(state);
+            }
+        }
+        planned.read_back(self.resource, &state);
+        planned
+    }
+
+    async fn wait_for_turn(&self, name: &str, deadline: Instant) -> Result<Turn, Status> {
+        let key = DocumentKey::new(self.resource.key(), self.namespace, name);
+        let is_shared = || self.context.control.consensus().voters.len() > 1;
+        let turn = self.api.queues.wait(key, deadline, is_shared).await;
+        turn.ok_or_else(|| {
+            let why = "too many clients are writing this object; retry later";
+            error::too_many_requests(why.to_owned(), 1)
+        })
+    }
+}
+
+fn backoff(races: u32) -> Duration {
+    let most = Duration::from_millis(1 << races.min(8)).min(BACKOFF_MAX);
+    most.mul_f64(rand::random())
+}
+
+pub(crate) fn operation(write: DocumentWrite) -> Op {
+    Op::WriteDocuments(Box::new(write))
+}
+
+/// Authorizes and admits an operation, and applies it to a copy of the state.
+pub(crate) fn trial(context: &RequestContext, state: &State, op: Op) -> Result<State, WriteError> {
+    context.authorize(&op)?;
+    RequestContext::admit(&op, state)?;
+    let mut after = state.clone();
+    let now = context.control.cluster_time(state);
+    let command = Command::new(state.to_steady_time(now), op);
+    match after.apply(state.index() + 1, command) {
+        Reply::Rejected(rejected) => Err(context.conceal_rejection(rejected).into()),
+        _ => Ok(after),
+    }
+}
+
+/// Returns the state as of a log index, if this manager still has it.
+pub(crate) fn state_at(api: &Api, index: u64) -> Option<Arc<State>> {
+    api.context.control.states_since(index)?.into_iter().next()
+}

@@ -1,0 +1,268 @@
+//! The steps from a client's object to a planned write, which all creations and updates share.
+
+use serde_json::{Value, json};
+use swarmr_kube_model::managed::{self, Manager};
+use swarmr_kube_model::{FieldError, Kind, Resource, Status, convert, time};
+use swarmr_spec::kubernetes::uid;
+use swarmr_state::{DocumentKey, DocumentScope, DocumentWrite, State};
+
+use super::documents::{change, is_finalized, removal, write_of};
+use super::{Outcome, Plan};
+use crate::object::{
+    from_storage, is_deleting, key_of, meta, needs_conversion, owner_references, set, set_meta,
+};
+
+/// The metadata that only the server writes.
+const SYSTEM_FIELDS: [&str; 7] = [
+    "uid",
+    "resourceVersion",
+    "generation",
+    "creationTimestamp",
+    "deletionTimestamp",
+    "deletionGracePeriodSeconds",
+    "selfLink",
+];
+/// Without vowels and digits that resemble them, so that no words arise.
+const SUFFIX_ALPHABET: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
+const SUFFIX_LENGTH: usize = 5;
+const MAX_PREFIX_LENGTH: usize = 63 - SUFFIX_LENGTH;
+const NAME_ATTEMPTS: usize = 8;
+
+/// The view of an existing object.
+pub(crate) struct Current {
+    pub(crate) stored: Value,
+    converted: Option<Value>,
+}
+
+impl Current {
+    pub(crate) fn get(
+        state: &State,
+        resource: &Resource,
+        namespace: &str,
+        name: &str,
+    ) -> Option<Self> {
+        let stored = swarmr_kube_view::get(state, resource, namespace, name)?;
+        let converted = needs_conversion(resource).then(|| from_storage(resource, stored.clone()));
+        Some(Self { stored, converted })
+    }
+
+    /// Returns the view in the request's API version.
+    pub(crate) fn requested(&self) -> &Value {
+        self.converted.as_ref().unwrap_or(&self.stored)
+    }
+}
+
+/// The context of a creation or an update.
+pub(crate) struct Update<'a> {
+    pub(crate) state: &'a State,
+    pub(crate) resource: &'a Resource,
+    pub(crate) manager: Manager<'a>,
+    /// Whether the object's `managedFields` already reflect this write.
+    pub(crate) is_recorded: bool,
+}
+
+impl Update<'_> {
+    /// Plans the creation of an object, whose type and namespace are set.
+    pub(crate) fn create(&self, mut object: Value) -> Result<Plan, Status> {
+        let (state, resource) = (self.state, self.resource);
+        if !meta(&object, "resourceVersion").is_empty() {
+            let why = "resourceVersion should not be set on objects to be created";
+            return Err(Status::bad_request(why));
+        }
+        for field in SYSTEM_FIELDS {
+            set_meta(&mut object, field, Value::Null);
+        }
+        if self.has_own_status() {
+            set(&mut object, &["status"], Value::Null);
+        }
+        self.check_parents(&object)?;
+        self.complete(&mut object, None);
+        self.generate_name(&mut object);
+        set_meta(&mut object, "uid", uid(rand::random()));
+        let now = time::format(self.manager.now);
+        set_meta(&mut object, "creationTimestamp", now);
+        self.validate(&mut object, None)?;
+        let (namespace, name) = (meta(&object, "namespace"), meta(&object, "name"));
+        if let Some(existing) = swarmr_kube_view::get(state, resource, namespace, name) {
+            let mut status = Status::already_exists(resource, name);
+            if is_deleting(&existing) {
+                status.message.insert_str(0, "object is being deleted: ");
+            }
+            return Err(status);
+        }
+        let mut plan = self.lower(object, None)?;
+        // The object must not outlive a definition that is being deleted at the same time.
+        if let Some(write) = plan.write.as_mut().filter(|_| resource.custom.is_some()) {
+            write.guards.push(DocumentScope {
+                resource: Kind::CustomResourceDefinition.key().to_owned(),
+                namespace: String::new(),
+            });
+        }
+        Ok(plan)
+    }
+
+    /// Plans the replacement of an object. The caller has checked its resource version.
+    pub(crate) fn replace(&self, mut object: Value, current: Current) -> Result<Plan, Status> {
+        let (state, resource, before) = (self.state, self.resource, current.requested());
+        let (name, sent_uid) = (meta(before, "name"), meta(&object, "uid"));
+        if !sent_uid.is_empty() && sent_uid != meta(before, "uid") {
+            let error = FieldError::invalid("metadata.uid", &json!(sent_uid), "field is immutable");
+            return Err(Status::invalid(resource, name, vec![error]));
+        }
+        if self.manager.subresource == "status" {
+            object = self.with_only_status(&object, before)?;
+        } else if self.has_own_status() {
+            set(&mut object, &["status"], before["status"].clone());
+        }
+        for field in SYSTEM_FIELDS {
+            set_meta(&mut object, field, before["metadata"][field].clone());
+        }
+        self.complete(&mut object, Some(before));
+        self.validate(&mut object, Some(before))?;
+        let document = state.document(&key_of(resource, before));
+        if managed::same_except_times(&object, before) {
+            let warnings = document.map(|it| it.content.warnings.clone());
+            return Ok(Plan {
+                warnings: warnings.unwrap_or_default(),
+                ..Plan::unchanged(current.stored)
+            });
+        }
+        // An owner that does not exist has the garbage collector delete the object.
+        let gains_owner = owner_references(&object)
+            .iter()
+            .any(|it| !owner_references(before).contains(it));
+        let implied = gains_owner.then(|| removal(state, resource, &current.stored));
+        let implied = implied.transpose()?.map(|(write, _)| write);
+        let plan = self.lower(object, Some(&current.stored))?;
+        Ok(Plan { implied, ..plan })
+    }
+
+    /// Returns whether writes of the object itself leave its status alone.
+    fn has_own_status(&self) -> bool {
+        self.resource.has_computed_status() || self.resource.has_subresource("status")
+    }
+
+    fn with_only_status(&self, object: &Value, before: &Value) -> Result<Value, Status> {
+        if self.resource.has_computed_status() {
+            if object["status"] == before["status"] {
+                return Ok(before.clone());
+            }
+            let why = "swarmr computes the status of this kind, so clients cannot write it";
+            let errors = vec![FieldError::forbidden("status", why)];
+            return Err(Status::invalid(self.resource, meta(before, "name"), errors));
+        }
+        let mut merged = before.clone();
+        set(&mut merged, &["status"], object["status"].clone());
+        let managed = object["metadata"]["managedFields"].clone();
+        set_meta(&mut merged, "managedFields", managed);
+        Ok(merged)
+    }
+
+    /// Checks that the namespace and the definition of a new object exist and are not being deleted.
+    fn check_parents(&self, object: &Value) -> Result<(), Status> {
+        let (state, resource) = (self.state, self.resource);
+        let (namespace, name) = (meta(object, "namespace"), meta(object, "name"));
+        let is_deleting = |kind: Kind, name: &str| {
+            let document = state.document(&DocumentKey::new(kind.key(), "", name));
+            document.map(|it| it.content.deleting)
+        };
+        if resource.namespaced && state.namespace(namespace).is_none() {
+            return Err(Status::not_found(Kind::Namespace.resource(), namespace));
+        }
+        if resource.namespaced && is_deleting(Kind::Namespace, namespace) == Some(true) {
+            let why = format!(
+                "unable to create new content in namespace {namespace} because it is being terminated"
+            );
+            let mut status = Status::forbidden(resource, name, why);
+            let cause = json!({
+                "reason": "NamespaceTerminating",
+                "message": format!("namespace {namespace} is being terminated"),
+                "field": "metadata.namespace",
+            });
+            set(&mut status.details, &["causes"], json!([cause]));
+            return Err(status);
+        }
+        if resource.custom.is_some()
+            && is_deleting(Kind::CustomResourceDefinition, resource.key()) != Some(false)
+        {
+            let why = "create not allowed while custom resource definition is terminating";
+            return Err(Status::forbidden(resource, name, why));
+        }
+        Ok(())
+    }
+
+    fn generate_name(&self, object: &mut Value) {
+        let prefix = meta(object, "generateName");
+        if prefix.is_empty() || !meta(object, "name").is_empty() {
+            return;
+        }
+        let namespace = meta(object, "namespace");
+        let names = std::iter::repeat_with(|| {
+            let letter = || SUFFIX_ALPHABET[rand::random_range(0..SUFFIX_ALPHABET.len())];
+            let suffix = std::iter::repeat_with(letter).take(SUFFIX_LENGTH);
+            let prefix = prefix.chars().take(MAX_PREFIX_LENGTH);
+            prefix.chain(suffix.map(char::from)).collect::<String>()
+        });
+        let name = names.take(NAME_ATTEMPTS).find(|name| {
+            let key = DocumentKey::new(self.resource.key(), namespace, name);
+            self.state.document(&key).is_none()
+        });
+        set_meta(object, "name", name);
+    }
+
+    fn complete(&self, object: &mut Value, before: Option<&Value>) {
+        swarmr_kube_model::complete(self.resource, object, before);
+        if !self.is_recorded {
+            managed::record_update(self.resource, before, object, &self.manager);
+        }
+    }
+
+    fn validate(&self, object: &mut Value, before: Option<&Value>) -> Result<(), Status> {
+        swarmr_kube_model::prepare(self.resource, object, before);
+        let errors = swarmr_kube_model::validate(self.resource, object, before);
+        match errors.is_empty() {
+            true => Ok(()),
+            false => Err(Status::invalid(self.resource, meta(object, "name"), errors)),
+        }
+    }
+
+    /// Converts a valid object to its document and the native operations.
+    fn lower(&self, mut object: Value, current: Option<&Value>) -> Result<Plan, Status> {
+        let (state, resource) = (self.state, self.resource);
+        if needs_conversion(resource) {
+            convert::to_storage(resource, &mut object);
+        }
+        let document = state.document(&key_of(resource, &object));
+        if let Some(current) = current {
+            if document.is_some_and(|it| it.content.deleting) && is_finalized(resource, &object) {
+                let (write, warnings) = removal(state, resource, current)?;
+                return Ok(Plan {
+                    write: Some(write),
+                    outcome: Outcome::Removed,
+                    warnings,
+                    ..Plan::unchanged(object)
+                });
+            }
+            swarmr_kube_view::remove_computed(state, resource, &mut object);
+        }
+        let lowered =
+            swarmr_kube_lower::write(state, resource, &mut object, current, rand::random())?;
+        let kept = (lowered.warnings.clone(), lowered.service);
+        let change = (lowered.is_stored).then(|| change(state, resource, &mut object, kept));
+        let write = DocumentWrite {
+            effects: lowered.effects,
+            guards: lowered.guards,
+            ..write_of(state, change.into_iter().collect())
+        };
+        Ok(Plan {
+            write: (lowered.is_stored || !write.effects.is_empty()).then_some(write),
+            implied: None,
+            object,
+            outcome: match current {
+                Some(_) => Outcome::Updated,
+                None => Outcome::Created,
+            },
+            warnings: [lowered.warnings, lowered.notices].concat(),
+        })
+    }
+}

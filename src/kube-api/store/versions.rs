@@ -1,0 +1,47 @@
+//! The check of a client's `resourceVersion` against the object that it wants to change.
+
+use serde_json::Value;
+use swarmr_kube_model::{Kind, Resource};
+use swarmr_state::State;
+
+use super::state_at;
+use crate::api::Api;
+use crate::object::{key_of, meta};
+
+/// The parts of an object that clients write, if it is computed from a native one.
+const WRITABLE: [&str; 4] = [
+    "/spec",
+    "/metadata/uid",
+    "/metadata/labels",
+    "/metadata/annotations",
+];
+
+/// Returns whether a client that read `version` knows the last write of the object. A computed
+/// status raises the version too, but must not cause conflicts.
+pub(crate) fn is_current_version(
+    api: &Api,
+    state: &State,
+    resource: &Resource,
+    current: &Value,
+    version: u64,
+) -> bool {
+    let (key, index) = (key_of(resource, current), version / 2);
+    let document = state.document(&key);
+    if index > state.index() || document.is_some_and(|it| index < it.meta.version) {
+        return false;
+    }
+    // Other front ends change nodes and namespaces without writing their documents.
+    if document.is_some() && !matches!(resource.kind, Kind::Node | Kind::Namespace) {
+        return true;
+    }
+    let latest = meta(current, "resourceVersion").parse::<u64>();
+    if latest.is_ok_and(|latest| version >= latest) {
+        return true;
+    }
+    let then = state_at(api, index);
+    let then = then.and_then(|it| swarmr_kube_view::get(&it, resource, &key.namespace, &key.name));
+    then.is_some_and(|then| {
+        let mut parts = WRITABLE.iter();
+        parts.all(|part| then.pointer(part) == current.pointer(part))
+    })
+}
