@@ -18,6 +18,7 @@ mod host_setup;
 mod import;
 mod jobs;
 mod joining;
+mod kubernetes;
 mod leaving;
 mod limits;
 mod loads;

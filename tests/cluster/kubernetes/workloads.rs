@@ -1,0 +1,147 @@
+//! Tests of the subresources of workloads, and of the leader's work for them.
+
+use anyhow::ensure;
+use serde_json::json;
+use testhosts::eventually;
+
+use super::{Cluster, DEPLOYMENTS, PODS, deployment, names};
+use crate::cluster::look::{SOON, converged, run};
+
+#[test]
+fn a_deployment_is_scaled_and_updated_although_its_status_changes() {
+    let cluster = Cluster::start(1);
+    let (admin, path) = (&cluster.admin, format!("{DEPLOYMENTS}/web"));
+    let mut created = cluster.create(DEPLOYMENTS, &deployment("web", 1));
+    cluster.wait_for(&path, "/status/readyReplicas", &json!(1));
+    created["spec"]["replicas"] = json!(2);
+    assert_eq!(
+        admin.put(&path, &created).is(200)["metadata"]["generation"],
+        2
+    );
+    converged(cluster.node(), "web", 2).unwrap();
+
+    let scale = format!("{path}/scale");
+    let scaled = admin
+        .patch(&scale, &json!({"spec": {"replicas": 3}}))
+        .is(200);
+    assert_eq!(
+        (&scaled["kind"], &scaled["spec"]["replicas"]),
+        (&json!("Scale"), &json!(3))
+    );
+    converged(cluster.node(), "web", 3).unwrap();
+    admin
+        .patch(&scale, &json!({"spec": {"replicas": -1}}))
+        .fails(422, "spec.replicas");
+    let status = json!({"status": {"replicas": 9}});
+    admin
+        .patch(&format!("{path}/status"), &status)
+        .fails(422, "computes the status");
+
+    admin
+        .delete(&format!("{path}?propagationPolicy=Orphan"))
+        .fails(422, "cannot outlive");
+    admin
+        .delete(&format!("{path}?propagationPolicy=Foreground"))
+        .is(200);
+    cluster.wait_until_gone(&path);
+    assert!(names(&admin.get(PODS).is(200)).is_empty());
+}
+
+#[test]
+fn an_eviction_respects_a_budget_and_a_deletion_does_not() {
+    let cluster = Cluster::start(1);
+    let (admin, pods) = (&cluster.admin, cluster.deploy("web", 2));
+    let budgets = "/apis/policy/v1/namespaces/default/poddisruptionbudgets";
+    let spec = json!({"minAvailable": 2, "selector": {"matchLabels": {"app": "web"}}});
+    cluster.create(budgets, &json!({"metadata": {"name": "web"}, "spec": spec}));
+    let evict = |pod: &str| {
+        let eviction =
+            json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}});
+        admin.post(&format!("{PODS}/{pod}/eviction"), &eviction)
+    };
+    evict(&pods[0]).fails(429, "disruption budget");
+    admin.delete(&format!("{PODS}/{}", pods[0])).is(200);
+    cluster.wait_until_gone(&format!("{PODS}/{}", pods[0]));
+    cluster.wait_for(
+        &format!("{DEPLOYMENTS}/web"),
+        "/status/readyReplicas",
+        &json!(2),
+    );
+    admin
+        .patch(
+            &format!("{budgets}/web"),
+            &json!({"spec": {"minAvailable": 1}}),
+        )
+        .is(200);
+    evict(&pods[1]).is(201);
+    cluster.wait_until_gone(&format!("{PODS}/{}", pods[1]));
+}
+
+#[test]
+fn a_claim_is_created_for_a_stateful_set_and_takes_its_volume_along_once_unused() {
+    let cluster = Cluster::start(1);
+    let (admin, sets) = (
+        &cluster.admin,
+        "/apis/apps/v1/namespaces/default/statefulsets",
+    );
+    let mut set = deployment("db", 1);
+    let request =
+        json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+    set["spec"]["volumeClaimTemplates"] = json!([{"metadata": {"name": "data"}, "spec": request}]);
+    set["spec"]["template"]["spec"]["containers"][0]["volumeMounts"] =
+        json!([{"name": "data", "mountPath": "/data"}]);
+    cluster.create(sets, &set);
+    cluster.wait_for(&format!("{sets}/db"), "/status/readyReplicas", &json!(1));
+    let claim = "/api/v1/namespaces/default/persistentvolumeclaims/data-db-0";
+    cluster.wait_for(claim, "/status/phase", &json!("Bound"));
+    let data = cluster
+        .node()
+        .state_dir()
+        .join("fake-volumes/pvc-data-db-0");
+    assert!(data.exists());
+
+    admin.delete(claim).is(200);
+    eventually("the claim shows what it waits for", SOON, || {
+        let status = cluster.node().swarmr(&["status"])?;
+        ensure!(format!("{status:?}").contains("data-db-0"), "{status:?}");
+        Ok(())
+    })
+    .unwrap();
+    assert!(data.exists());
+    admin.delete(&format!("{sets}/db")).is(200);
+    cluster.wait_until_gone(claim);
+    assert!(!data.exists());
+}
+
+#[test]
+fn a_finished_job_is_removed_after_its_time_to_live() {
+    let cluster = Cluster::start(1);
+    let jobs = "/apis/batch/v1/namespaces/default/jobs";
+    for (name, seconds) in [("kept", 3600), ("brief", 1)] {
+        let pod =
+            json!({"restartPolicy": "Never", "containers": [{"name": "main", "image": "once:1"}]});
+        let spec = json!({"ttlSecondsAfterFinished": seconds, "template": {"spec": pod}});
+        cluster.create(jobs, &json!({"metadata": {"name": name}, "spec": spec}));
+    }
+    cluster.wait_until_gone(&format!("{jobs}/brief"));
+    cluster.wait_for(&format!("{jobs}/kept"), "/status/succeeded", &json!(1));
+}
+
+#[test]
+fn a_swarm_service_can_be_read_scaled_and_measured_but_not_deleted() {
+    let cluster = Cluster::start(1);
+    let (admin, path) = (&cluster.admin, format!("{DEPLOYMENTS}/legacy"));
+    run(cluster.node(), "service create -d --name legacy busy-50:1");
+    cluster.wait_for(&path, "/status/readyReplicas", &json!(1));
+    admin
+        .patch(&format!("{path}/scale"), &json!({"spec": {"replicas": 2}}))
+        .is(200);
+    converged(cluster.node(), "legacy", 2).unwrap();
+    let refused = admin.delete(&path);
+    assert!(
+        refused.code >= 400 && refused.body.to_string().contains("swarmr"),
+        "{refused:?}"
+    );
+    let metrics = "/apis/metrics.k8s.io/v1beta1/namespaces/default/pods";
+    cluster.wait_for(metrics, "/items/1/kind", &json!("PodMetrics"));
+}
