@@ -22,6 +22,7 @@ pub mod generic;
 pub mod id;
 pub mod image;
 pub mod json_size;
+pub mod kubernetes;
 pub mod local_network;
 pub mod namespace;
 pub mod network;

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ClientId;
 use crate::autopilot::Autopilot;
+use crate::kubernetes::KubernetesApi;
 use crate::nullable::{is_default, nullable};
 use crate::routing::Routing;
 use crate::validate::{Problem, quoted_with};
@@ -99,6 +100,9 @@ pub struct ClusterExtension {
     /// How nodes serve HTTP routes, and where their certificates come from.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub routing: Option<Routing>,
+    /// The managers' TLS listener for Kubernetes clients. Disabled by default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kubernetes_api: Option<KubernetesApi>,
     /// Fields that are unknown to this version. They are rejected in requests but preserved in
     /// stored specs, because a newer manager may have written them.
     #[serde(flatten)]
@@ -132,22 +136,31 @@ impl ClusterExtension {
         };
         let mut found = Vec::new();
         for name in self.other.keys() {
-            let allowed = "expected RemoteAPI, OperatorMounts, OperatorLogDestinations, Autopilot, HoldLevel, DenyTaskHostAccess, DaemonTimeout or Routing";
+            let allowed = "expected RemoteAPI, OperatorMounts, OperatorLogDestinations, Autopilot, HoldLevel, DenyTaskHostAccess, DaemonTimeout, Routing or KubernetesApi";
             found.push(problem("Swarmr".to_owned(), format!("{name:?}"), allowed));
         }
         if let Some(timeout) = self.daemon_timeout.filter(|timeout| timeout.0 < 0) {
             let field = "Swarmr.DaemonTimeout".to_owned();
             found.push(problem(field, timeout.to_string(), "expected 0 or more"));
         }
-        if self.remote_api.as_ref().is_some_and(|api| api.port == 0) {
-            let field = "Swarmr.RemoteAPI.Port".to_owned();
-            found.push(problem(field, "0".to_owned(), "expected 1 to 65535"));
-        }
-        let names = self.remote_api.iter().flat_map(|api| &api.names);
-        for (place, name) in names.enumerate().filter(|(_, name)| !is_host(name)) {
-            let field = format!("Swarmr.RemoteAPI.Names[{place}]");
-            let allowed = "expected an IP address or a DNS name, without a port";
-            found.push(problem(field, format!("{name:?}"), allowed));
+        let remote = self
+            .remote_api
+            .iter()
+            .map(|it| ("RemoteAPI", it.port, &it.names));
+        let kubernetes = self
+            .kubernetes_api
+            .iter()
+            .map(|it| ("KubernetesApi", it.port, &it.names));
+        for (api, port, names) in remote.chain(kubernetes) {
+            if port == 0 {
+                let field = format!("Swarmr.{api}.Port");
+                found.push(problem(field, "0".to_owned(), "expected 1 to 65535"));
+            }
+            for (place, name) in names.iter().enumerate().filter(|(_, name)| !is_host(name)) {
+                let field = format!("Swarmr.{api}.Names[{place}]");
+                let allowed = "expected an IP address or a DNS name, without a port";
+                found.push(problem(field, format!("{name:?}"), allowed));
+            }
         }
         let mounts = self.operator_mounts.iter().enumerate();
         for (place, path) in mounts.filter(|(_, path)| !is_plain_path(path)) {
@@ -166,6 +179,19 @@ impl ClusterExtension {
         found.extend(self.autopilot.iter().flat_map(Autopilot::problems));
         let api_port = self.remote_api.as_ref().map(|api| api.port);
         found.extend(self.routing.iter().flat_map(|it| it.problems(api_port)));
+        if let Some(api) = &self.kubernetes_api
+            && (api_port == Some(api.port)
+                || self
+                    .routing
+                    .as_ref()
+                    .is_some_and(|it| it.problems(Some(api.port)).len() > it.problems(None).len()))
+        {
+            let (field, allowed) = (
+                "Swarmr.KubernetesApi.Port".to_owned(),
+                "the remote API or the HTTP proxy already listens on this port",
+            );
+            found.push(problem(field, api.port.to_string(), allowed));
+        }
         found
     }
 }

@@ -20,7 +20,7 @@ use crate::validate::is_name_char;
 pub const LABEL_PREFIX: &str = "swarmr.taint.";
 
 /// Describes what [`is_key`] and [`is_value`] accept.
-pub(crate) const CHARACTERS: &str = "a key of 1 to 253 letters, digits, '_', '.', '-' and '/', and a \
+pub(crate) const CHARACTERS: &str = "a key of 1 to 317 letters, digits, '_', '.', '-' and '/', and a \
                                      value of up to 63 letters, digits, '_', '.' and '-'";
 
 /// What a taint does to tasks that do not tolerate it.
@@ -128,7 +128,7 @@ impl Toleration {
 }
 
 fn is_key(key: &str) -> bool {
-    (1..=253).contains(&key.len()) && key.chars().all(|char| is_name_char(char) || char == '/')
+    (1..=317).contains(&key.len()) && key.chars().all(|char| is_name_char(char) || char == '/')
 }
 
 fn is_value(value: &str) -> bool {

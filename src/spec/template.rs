@@ -80,8 +80,22 @@ const FILE_STEPS: usize = 2_000_000;
 /// length.
 const STEPS_PER_BYTE: usize = 100;
 
+/// The placeholder for the slot minus 1. It is valid only in the volume names of Kubernetes workloads.
+pub const ORDINAL: &str = "{{.Task.Ordinal}}";
+
 /// Expands every placeholder in `text`. A missing service label expands to the empty string.
 pub fn expand(text: &str, fields: &TemplateFields) -> Result<String, TemplateError> {
+    if text.contains(ORDINAL) {
+        let slot = &fields.task_slot;
+        let ordinal = slot
+            .parse::<u64>()
+            .map_or_else(|_| slot.clone(), |it| it.saturating_sub(1).to_string());
+        return expand_plain(&text.replace(ORDINAL, &ordinal), fields);
+    }
+    expand_plain(text, fields)
+}
+
+fn expand_plain(text: &str, fields: &TemplateFields) -> Result<String, TemplateError> {
     render(text, fields, None).map_err(|error| {
         let placeholder = text[error.action].trim().to_owned();
         let text = text.to_owned();

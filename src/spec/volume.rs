@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use crate::container::Mount;
+use crate::template::ORDINAL;
 use crate::{ContainerSpec, ServiceSpec, TaskSpec};
 
 /// The volume label that holds a mount's `pin` option. Docker's clients drop unknown fields of a
@@ -85,7 +86,7 @@ impl Mount {
             NameScope::Task
         } else if has(".Node") {
             NameScope::Node
-        } else if has(".Task.Slot") || takes_task {
+        } else if has(".Task.Slot") || has(ORDINAL) || takes_task {
             NameScope::Slot
         } else {
             NameScope::Service

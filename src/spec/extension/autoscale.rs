@@ -30,6 +30,9 @@ pub struct Autoscale {
     /// reservation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory_percent: Option<u64>,
+    /// Makes the percentages refer to reservations, even if there are limits.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub of_reservation: bool,
     /// Target number of new connections per second for each task.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub requests_per_s: Option<f64>,
@@ -194,7 +197,8 @@ impl ServiceSpec {
         let running = self
             .containers()
             .filter(|it| it.role != ContainerRole::Init);
-        let is_limited = running.clone().all(|it| amount(it.limits()) > 0);
+        let is_limited = self.autoscale().is_none_or(|it| !it.of_reservation)
+            && running.clone().all(|it| amount(it.limits()) > 0);
         let amounts = running.map(|it| {
             amount(if is_limited {
                 it.limits()

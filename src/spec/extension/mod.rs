@@ -24,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use self::dependency::Dependency;
 use self::init::InitContainer;
 use crate::device::{DeviceMapping, DeviceRequest};
+use crate::kubernetes::Workload;
 use crate::nullable::{is_default, nullable};
 use crate::routing::HttpRoute;
 use crate::schedule::Schedule;
@@ -38,9 +39,9 @@ pub use connections::Connections;
 pub use host::{DeviceRate, DeviceWeight, HostConfig};
 pub use ordered::{Ordered, SlotVolume};
 pub use pod::{
-    ConfigDirectory, ContainerOptions, ContainerRef, ContainerRole, EnvSource, GrpcAction, Hook,
-    HttpAction, NamedPort, PortRef, Probe, ScratchMount, TaskContainer, TaskVolume,
-    TaskVolumeMount, ValueRef, VolumeFile,
+    ConfigDirectory, ContainerOptions, ContainerRef, ContainerRole, EnvSource, FieldFile,
+    GrpcAction, Hook, HttpAction, NamedPort, PodField, PortRef, Probe, PullPolicy, ScratchMount,
+    TaskContainer, TaskVolume, TaskVolumeMount, ValueRef, Variable, VariableValue, VolumeFile,
 };
 pub use port::{PortBinding, PortExtension, ProxyProtocol, overlap};
 pub use replace_after::ReplaceAfter;
@@ -143,6 +144,9 @@ pub struct Extension {
     /// Whether tasks may stop tasks of a lower priority to make room. Defaults to true.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub preempt: Option<bool>,
+    /// The Kubernetes object that owns the service. Only the Kubernetes API sets it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kubernetes: Option<Box<Workload>>,
     /// Fields that are unknown to this version. They are rejected in requests but preserved in
     /// stored specs, because a newer manager may have written them.
     #[serde(flatten)]
@@ -185,6 +189,10 @@ impl Extension {
             && self.fs_group == other.fs_group
             && self.restarts_in_place() == other.restarts_in_place()
             && self.ordered.is_some() == other.ordered.is_some()
+&& match (&self.kubernetes, &other.kubernetes) {
+(Some(own), Some(other)) => own.makes_same_tasks(other),
+(own, other) => own.is_none() && other.is_none(),
+}
     }
 
     /// Returns the main container's options.

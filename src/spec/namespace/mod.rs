@@ -29,8 +29,8 @@ pub const DEFAULT: &str = "default";
 /// The label that holds a namespace's name for namespace selectors. It is implied, not stored.
 pub const NAME_LABEL: &str = "swarmr.namespace";
 
-/// Maximum length of a namespace's name, which leaves room in the names of its objects.
-pub const MAX_NAME_LENGTH: usize = 40;
+/// Maximum length of a namespace's name, as in Kubernetes.
+pub const MAX_NAME_LENGTH: usize = 63;
 
 /// The settings of a namespace.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]

@@ -59,7 +59,7 @@ impl ServiceSpec {
     /// Qualifies the names of the volumes, secrets, configs, services and networks that the spec
     /// refers to, except `keep_networks`. The service's own name must already be qualified.
     pub fn qualify_references(&mut self, namespace: &str, keep_networks: &[String]) {
-        if is_default(namespace) {
+        if is_default(namespace) || self.workload().is_some() {
             return;
         }
         let qualified = |name: &str| qualify(namespace, name);

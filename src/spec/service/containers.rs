@@ -5,7 +5,8 @@ use std::borrow::Cow;
 use super::{Protocol, ResourceRequirements, Resources, ServiceSpec};
 use crate::container::{ContainerSpec, Mount};
 use crate::extension::{
-    ContainerOptions, ContainerRef, ContainerRole, PortRef, TaskContainer, TaskVolume, ValueRef,
+    ContainerOptions, ContainerRef, ContainerRole, PodField, PortRef, TaskContainer, TaskVolume,
+    ValueRef, VariableValue,
 };
 use crate::file::FileReference;
 
@@ -122,16 +123,35 @@ impl ServiceSpec {
     pub fn value_refs(&self) -> impl Iterator<Item = &ValueRef> + Clone {
         let variables = self.containers().flat_map(|it| &it.options.env_from);
         let files = self.task_volumes().iter().flat_map(|it| &it.files);
-        variables.map(|it| &it.from).chain(files.map(|it| &it.from))
+        let ordered = self.containers().flat_map(|it| &it.options.variables);
+        variables
+            .map(|it| &it.from)
+            .chain(ordered.filter_map(|it| it.value.reference()))
+            .chain(files.map(|it| &it.from))
+    }
+
+    /// Returns the fields of the pod that its variables and task volumes hold.
+    pub fn pod_fields(&self) -> impl Iterator<Item = &PodField> {
+        let variables = self.containers().flat_map(|it| &it.options.variables);
+        let variables = variables.filter_map(|it| match &it.value {
+            VariableValue::Field(field) => Some(field),
+            _ => None,
+        });
+        let files = self.task_volumes().iter().flat_map(|it| &it.fields);
+        variables.chain(files.map(|it| &it.field))
     }
 
     pub fn value_refs_mut(&mut self) -> impl Iterator<Item = &mut ValueRef> {
         self.swarmr.iter_mut().flat_map(|extension| {
             let others = extension.containers.iter_mut().map(|it| &mut it.options);
             let options = extension.container.as_deref_mut().into_iter().chain(others);
-            let variables = options
-                .flat_map(|it| &mut it.env_from)
-                .map(|it| &mut it.from);
+            let variables = options.flat_map(|it| {
+                let ordered = it
+                    .variables
+                    .iter_mut()
+                    .filter_map(|it| it.value.reference_mut());
+                it.env_from.iter_mut().map(|it| &mut it.from).chain(ordered)
+            });
             let files = extension
                 .task_volumes
                 .iter_mut()
@@ -143,7 +163,7 @@ impl ServiceSpec {
     /// Returns whether a separate container must own the task's network and IPC namespaces, because
     /// they have to outlive the containers that use them.
     pub fn needs_sandbox(&self) -> bool {
-        !self.other_containers().is_empty() || self.restarts_in_place()
+        !self.other_containers().is_empty() || self.restarts_in_place() || self.workload().is_some()
     }
 
     pub fn restarts_in_place(&self) -> bool {
@@ -162,6 +182,7 @@ impl ServiceSpec {
                     .is_some_and(|it| it != ContainerOptions::none())
                 || !it.task_volumes.is_empty()
                 || it.fs_group.is_some()
+                || self.autoscale().is_some_and(|it| it.of_reservation)
                 || (it.ordered.is_some() && self.task_template.container_spec.hostname.is_empty())
         })
     }
@@ -219,7 +240,7 @@ impl ServiceSpec {
     /// Returns the template of the tasks' host name, which is empty for the engine's default.
     pub fn hostname_template(&self) -> Cow<'_, str> {
         let hostname = &self.task_template.container_spec.hostname;
-        match hostname.is_empty() && self.ordered().is_some() {
+        match hostname.is_empty() && self.ordered().is_some() && self.workload().is_none() {
             true => format!("{}-{{{{.Task.Slot}}}}", self.name.replace('_', "-")).into(),
             false => hostname.into(),
         }

@@ -216,11 +216,13 @@ impl ServiceSpec {
         Backoff::new(policy.unwrap_or(&RestartPolicy::default()), extension)
     }
 
-    /// Whether the service has a virtual IP on its networks (not `dnsrr`).
+    /// Whether the service has a virtual IP on its networks (not `dnsrr`, and no workload).
     pub fn wants_vip(&self) -> bool {
-        self.endpoint_spec
-            .as_ref()
-            .is_none_or(|endpoint| endpoint.mode.unwrap_or_default() == EndpointMode::Vip)
+        self.workload().is_none()
+            && self
+                .endpoint_spec
+                .as_ref()
+                .is_none_or(|endpoint| endpoint.mode.unwrap_or_default() == EndpointMode::Vip)
     }
 
     /// Returns the ports as the user requested them.

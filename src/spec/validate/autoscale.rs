@@ -120,6 +120,8 @@ fn check_targets(spec: &ServiceSpec, autoscale: &Autoscale, found: &mut Findings
                 let allowed = "the target must be greater than 0";
                 found.add(at, target.to_string(), allowed, "use a value such as 100");
             }
+        } else if found.is_workload && target >= 1.0 {
+            // As in Kubernetes, a target has no effect while the pods request nothing.
         } else if !(1.0..=MAX_PERCENT as f64).contains(&target) {
             let allowed = format!("expected 1 to {MAX_PERCENT} percent");
             found.add(at, target.to_string(), &allowed, "use a value such as 60%");

@@ -142,7 +142,13 @@ fn check_swap(at: &str, resources: &ResourceRequirements, found: &mut Findings) 
 }
 
 pub(super) fn check_amounts(at: &str, amounts: &Resources, found: &mut Findings) {
-    if amounts.nano_cpus != 0 && amounts.nano_cpus < MIN_NANO_CPUS {
+    // Kubernetes has no minimum.
+    let is_small = |amount: i64, least: i64| amount != 0 && amount < least;
+    let (least_cpus, least_memory) = match found.is_workload {
+        true => (1, 1),
+        false => (MIN_NANO_CPUS, MIN_MEMORY_BYTES),
+    };
+    if is_small(amounts.nano_cpus, least_cpus) {
         found.add(
             format!("{at}.NanoCPUs"),
             amounts.nano_cpus.to_string(),
@@ -158,7 +164,7 @@ pub(super) fn check_amounts(at: &str, amounts: &Resources, found: &mut Findings)
             "use a number of CPUs such as 0.5",
         );
     }
-    if amounts.memory_bytes != 0 && amounts.memory_bytes < MIN_MEMORY_BYTES {
+    if is_small(amounts.memory_bytes, least_memory) {
         found.add(
             format!("{at}.MemoryBytes"),
             amounts.memory_bytes.to_string(),

@@ -6,7 +6,7 @@ use super::task_volumes::{INNER_PATH, is_inner_path};
 use super::{Findings, Problem, is_name_char, quoted};
 use crate::ServiceSpec;
 use crate::container::{ContainerSpec, Mount, RESERVED_LABELS};
-use crate::template::invalid_placeholder;
+use crate::template::{ORDINAL, invalid_placeholder};
 
 pub(super) fn check_launch(spec: &ServiceSpec, found: &mut Findings) {
     for (container, fields) in spec.containers_with_fields() {
@@ -72,6 +72,13 @@ fn check_environment(at: &str, env: &[String], found: &mut Findings) {
 /// Validates the template in `text`. The error quotes only the invalid placeholder, because the
 /// rest of an environment variable may be a password.
 fn check_template(field: String, text: &str, found: &mut Findings) {
+    // In a workload, braces are plain text, except in the names of volumes.
+    if !found.is_workload {
+        check_placeholders(field, text, found);
+    }
+}
+
+fn check_placeholders(field: String, text: &str, found: &mut Findings) {
     if let Some((placeholder, reason)) = invalid_placeholder(text) {
         let allowed = format!("invalid Go template: {reason}");
         let fix = r#"correct it, or write literal braces as {{"{{"}}"#;
@@ -81,6 +88,13 @@ fn check_template(field: String, text: &str, found: &mut Findings) {
 
 fn check_mount(at: &str, mount: &Mount, found: &mut Findings) {
     check_template(format!("{at}.Source"), &mount.source, found);
+    if found.is_workload && mount.is_named_volume() {
+        check_placeholders(
+            format!("{at}.Source"),
+            &mount.source.replace(ORDINAL, "0"),
+            found,
+        );
+    }
     check_template(format!("{at}.Target"), &mount.target, found);
     for value in mount.clone().volume_templates() {
         check_template(format!("{at}.VolumeOptions"), value, found);

@@ -29,6 +29,7 @@ mod start;
 mod task_volumes;
 #[cfg(test)]
 mod tests;
+mod workload;
 
 use std::fmt;
 
@@ -89,6 +90,8 @@ impl fmt::Display for Problem {
 
 #[derive(Default)]
 struct Findings {
+    /// Whether the spec was created from a Kubernetes workload, which has Kubernetes' wider limits.
+    is_workload: bool,
     problems: Vec<Problem>,
     warnings: Vec<Problem>,
 }
@@ -109,7 +112,10 @@ impl Findings {
 
     /// Runs `check` and records its errors as warnings.
     fn leniently(&mut self, check: impl FnOnce(&mut Self)) {
-        let mut found = Self::default();
+        let mut found = Self {
+            is_workload: self.is_workload,
+            ..Self::default()
+        };
         check(&mut found);
         self.warnings.append(&mut found.problems);
         self.warnings.append(&mut found.warnings);
@@ -133,6 +139,11 @@ impl Findings {
             let allowed = format!("expected at most {most}");
             self.add(field, format!("{count} entries"), &allowed, "remove some");
         }
+    }
+
+    /// Returns the limit for a list of a task's volumes, mounts, files or ports.
+    const fn list_limit(&self, usual: usize) -> usize {
+        if self.is_workload { 16 * usual } else { usual }
     }
 
     /// Reports the second use of a `what` that must be unique.

@@ -254,14 +254,18 @@ fn check_ports<'a>(
     names: &mut BTreeSet<&'a str>,
     found: &mut Findings,
 ) {
-    found.at_most(&format!("{at}.Ports"), ports.len(), MAX_PORTS);
+    found.at_most(
+        &format!("{at}.Ports"),
+        ports.len(),
+        found.list_limit(MAX_PORTS),
+    );
     for (index, port) in ports.iter().enumerate() {
         let at = format!("{at}.Ports[{index}]");
         check_known(&at, &port.other, found);
         check_port(format!("{at}.Port"), &PortRef::Number(port.port), found);
         if !NamedPort::is_name(&port.name) {
             found.add(format!("{at}.Name"), quoted(&port.name), PORT_NAME, "");
-        } else if !names.insert(&port.name) {
+        } else if !names.insert(&port.name) && !found.is_workload {
             found.repeated(
                 format!("{at}.Name"),
                 quoted(&port.name),

@@ -200,7 +200,7 @@ fn check_command(command: &[String], at: &str, found: &mut Findings) {
 }
 
 fn check_duration(field: String, length: Nanos, least: Nanos, found: &mut Findings) {
-    if !(least..=MAX_DURATION).contains(&length) {
+    if length < least || (length > MAX_DURATION && !found.is_workload) {
         let allowed = format!("expected {least} to {MAX_DURATION}");
         found.add(
             field,
@@ -215,7 +215,9 @@ fn check_duration(field: String, length: Nanos, least: Nanos, found: &mut Findin
 fn check_own_port(spec: &ServiceSpec, port: &PortRef, field: String, found: &mut Findings) {
     match port {
         PortRef::Name(name)
-            if NamedPort::is_name(name) && spec.resolve_port(port, Protocol::Tcp).is_none() =>
+            if !found.is_workload
+                && NamedPort::is_name(name)
+                && spec.resolve_port(port, Protocol::Tcp).is_none() =>
         {
             let fix = format!("add --named-port {name}=PORT, or use the number");
             found.add(

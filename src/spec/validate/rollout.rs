@@ -65,7 +65,9 @@ fn check_pace(
         return;
     }
     let at = format!("Swarmr.{name}");
-    check_amount(format!("{at}.MaxSurge"), rolling.max_surge, found);
+    if !found.is_workload {
+        check_amount(format!("{at}.MaxSurge"), rolling.max_surge, found);
+    }
     check_amount(
         format!("{at}.MaxUnavailable"),
         rolling.max_unavailable,
@@ -143,7 +145,10 @@ fn check_ordered(spec: &ServiceSpec, ordered: &Ordered, found: &mut Findings) {
         found,
     );
     let longest = MAX_LABEL_LENGTH - format!("-{MAX_REPLICAS}").len();
-    if spec.task_template.container_spec.hostname.is_empty() && spec.name.len() > longest {
+    if spec.task_template.container_spec.hostname.is_empty()
+        && spec.name.len() > longest
+        && !found.is_workload
+    {
         found.add(
             "Name",
             quoted(&spec.name),

@@ -10,6 +10,7 @@ use super::pod::check_pod;
 use super::rollout::check_rollout;
 use super::routes::check_routes;
 use super::start::{check_dependencies, check_init_containers};
+use super::workload::{check_owned_name, check_workload};
 use super::{Findings, MAX_LABEL_LENGTH, MAX_REPLICAS, Problem, is_name_char};
 use crate::constraint::{Constraint, ParseConstraintError, is_set_based};
 use crate::policy::{RestartPolicy, UpdateConfig};
@@ -29,8 +30,14 @@ pub fn warnings(spec: &ServiceSpec) -> Vec<Problem> {
 }
 
 fn check(spec: &ServiceSpec) -> Findings {
-    let mut found = Findings::default();
-    check_service_name(&spec.name, &mut found);
+    let mut found = Findings {
+        is_workload: spec.workload().is_some(),
+        ..Findings::default()
+    };
+    match found.is_workload {
+        true => check_owned_name(&spec.name, &mut found),
+        false => check_service_name(&spec.name, &mut found),
+    }
     check_replicas(&spec.mode, &mut found);
     check_containers(spec, &mut found);
     if let Some(policy) = &spec.task_template.restart_policy {
@@ -51,6 +58,7 @@ fn check(spec: &ServiceSpec) -> Findings {
         check_init_containers(extension, &mut found);
         check_pod(spec, extension, &mut found);
         check_rollout(spec, extension, &mut found);
+        check_workload(spec, &mut found);
     }
     check_job(spec, &mut found);
     check_endpoint(spec, &mut found);

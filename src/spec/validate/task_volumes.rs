@@ -29,7 +29,11 @@ pub(super) fn is_inner_path(path: &str) -> bool {
 }
 
 pub(super) fn check_task_volumes(spec: &ServiceSpec, found: &mut Findings) {
-    found.at_most("Swarmr.TaskVolumes", spec.task_volumes().len(), MAX_VOLUMES);
+    found.at_most(
+        "Swarmr.TaskVolumes",
+        spec.task_volumes().len(),
+        found.list_limit(MAX_VOLUMES),
+    );
     let mounts = spec.containers().flat_map(|it| &it.options.volume_mounts);
     let mounted: BTreeSet<&String> = mounts.map(|it| &it.name).collect();
     let mut names = BTreeSet::new();
@@ -50,7 +54,7 @@ pub(super) fn check_task_volumes(spec: &ServiceSpec, found: &mut Findings) {
         }
         if let Some(size) = volume.size_bytes {
             let field = format!("{at}.SizeBytes");
-            if !volume.memory || !volume.files.is_empty() {
+            if !volume.memory || !volume.is_scratch() {
                 let allowed = "only a scratch volume in memory can have a size";
                 found.add(field, size.to_string(), allowed, "remove it");
             } else if size == 0 || i64::try_from(size).is_err() {
@@ -63,17 +67,31 @@ pub(super) fn check_task_volumes(spec: &ServiceSpec, found: &mut Findings) {
 }
 
 fn check_files(volume: &TaskVolume, at: &str, found: &mut Findings) {
-    found.at_most(&format!("{at}.Files"), volume.files.len(), MAX_FILES);
-    let all: BTreeSet<&str> = volume.files.iter().map(|it| it.path.as_str()).collect();
-    let mut seen = BTreeSet::new();
+    let count = volume.files.len() + volume.fields.len();
+    found.at_most(&format!("{at}.Files"), count, found.list_limit(MAX_FILES));
+    let mut entries = Vec::new();
     for (index, file) in volume.files.iter().enumerate() {
-        let (at, path) = (format!("{at}.Files[{index}]"), &file.path);
+        let at = format!("{at}.Files[{index}]");
         check_known(&at, &file.other, found);
         check_value_ref(&format!("{at}.From"), &file.from, found);
+        entries.push((at, file.path.as_str(), file.mode(), file.is_all_keys()));
+    }
+    for (index, file) in volume.fields.iter().enumerate() {
+        entries.push((
+            format!("{at}.Fields[{index}]"),
+            &file.path,
+            file.mode(),
+            false,
+        ));
+    }
+    let all: BTreeSet<&str> = entries.iter().filter(|it| !it.3).map(|it| it.1).collect();
+    let mut seen = BTreeSet::new();
+    for (at, path, mode, is_directory) in entries {
         let field = format!("{at}.Path");
         // The agent keeps the directory's versions under names that start with two dots.
         let is_plain = !path.starts_with("..") && path.split('/').all(|it| !matches!(it, "" | "."));
-        if !is_inner_path(path) || !is_plain {
+        let is_valid = (is_inner_path(path) && is_plain) || (is_directory && path.is_empty());
+        if !is_valid {
             let allowed = "expected a relative file path that does not start with .., and has no \
                            empty, . or .. components";
             found.add(
@@ -82,7 +100,7 @@ fn check_files(volume: &TaskVolume, at: &str, found: &mut Findings) {
                 allowed,
                 "use a path such as conf.d/site.conf",
             );
-        } else if !seen.insert(path) {
+        } else if !seen.insert(path) && !found.is_workload {
             found.repeated(field, quoted(path), "path");
         } else if path
             .match_indices('/')
@@ -95,21 +113,26 @@ fn check_files(volume: &TaskVolume, at: &str, found: &mut Findings) {
                 "rename one of them",
             );
         }
-        if file.mode() > 0o777 {
+        if mode > 0o777 {
             let allowed = "expected permission bits, such as 292 for 0444";
-            found.add(format!("{at}.Mode"), file.mode().to_string(), allowed, "");
+            found.add(format!("{at}.Mode"), mode.to_string(), allowed, "");
         }
     }
 }
 
 pub(super) fn check_value_ref(at: &str, reference: &ValueRef, found: &mut Findings) {
     check_known(at, &reference.other, found);
-    check_name(
-        &format!("{at}.Name"),
-        reference.kind,
-        &reference.name,
-        found,
-    );
+    let (field, name) = (format!("{at}.Name"), &reference.name);
+    if !reference.kubernetes {
+        check_name(&field, reference.kind, name, found);
+    } else if name.len() > MAX_KEY_BYTES || name.contains(|it: char| it == '/' || it.is_control()) {
+        found.add(
+            field,
+            quoted(name),
+            "expected the name of a ConfigMap or Secret in the pod's namespace",
+            "",
+        );
+    }
     if reference.key.len() > MAX_KEY_BYTES || reference.key.contains(char::is_control) {
         let allowed = format!("expected at most {MAX_KEY_BYTES} bytes, without control characters");
         found.add(format!("{at}.Key"), quoted(&reference.key), &allowed, "");
@@ -123,8 +146,9 @@ pub(super) fn check_volume_mounts(
     found: &mut Findings,
 ) {
     let mounts = &container.options.volume_mounts;
-    if mounts.is_empty() || mounts.len() > MAX_MOUNTS {
-        found.at_most(&format!("{at}.VolumeMounts"), mounts.len(), MAX_MOUNTS);
+    let most = found.list_limit(MAX_MOUNTS);
+    if mounts.is_empty() || mounts.len() > most {
+        found.at_most(&format!("{at}.VolumeMounts"), mounts.len(), most);
         return;
     }
     let normalized = |path: &str| path.trim_end_matches('/').to_owned();
@@ -163,7 +187,9 @@ pub(super) fn check_volume_mounts(
         let (field, path) = (format!("{at}.SubPath"), &mount.sub_path);
         if !is_inner_path(path) {
             found.add(field, quoted(path), INNER_PATH, "");
-        } else if volume.is_some_and(|it| !may_contain(it, path.trim_end_matches('/'))) {
+        } else if !found.is_workload
+            && volume.is_some_and(|it| !may_contain(it, path.trim_end_matches('/')))
+        {
             found.add(
                 field,
                 quoted(path),

@@ -333,7 +333,7 @@ fn invalid_namespaces_are_refused() {
         ),
         (json!({"Name": "a_b"}), "Name"),
         (json!({"Name": "Team"}), "Name"),
-        (json!({"Name": "a".repeat(41)}), "Name"),
+        (json!({"Name": "a".repeat(64)}), "Name"),
         (json!({"Labels": {"swarmr.namespace": "other"}}), "Labels"),
         (json!({"Quota": {"NanoCPUs": -1}}), "Quota"),
         (json!({"Quota": {"Cpu": 1}}), "Quota.Cpu"),

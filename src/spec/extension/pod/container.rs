@@ -7,7 +7,7 @@ use std::str::FromStr;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{EnvSource, Hook, NamedPort, Probe, TaskVolumeMount};
+use super::{EnvSource, Hook, NamedPort, Probe, TaskVolumeMount, Variable};
 use crate::ContainerSpec;
 use crate::extension::HostConfig;
 use crate::nullable::{is_default, nullable};
@@ -85,9 +85,29 @@ pub struct ContainerOptions {
     /// Port names for probes, hooks, selector services and network policies.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub ports: Vec<NamedPort>,
+    /// When the image is pulled. This field and the following ones apply only to Kubernetes pods.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pull_policy: Option<PullPolicy>,
+    /// Refuses to start the container as root.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub run_as_non_root: bool,
+    /// Closes the standard input when the first attached client detaches.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub stdin_once: bool,
+    /// The environment, in order. A later variable replaces an earlier one of the same name.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub variables: Vec<Variable>,
     /// Fields that are unknown to this version.
     #[serde(flatten)]
     pub other: BTreeMap<String, serde_json::Value>,
+}
+
+/// When a node pulls a container's image.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum PullPolicy {
+    Always,
+    IfNotPresent,
+    Never,
 }
 
 impl ContainerOptions {
@@ -106,6 +126,10 @@ impl ContainerOptions {
             env_from: Vec::new(),
             volume_mounts: Vec::new(),
             ports: Vec::new(),
+            pull_policy: None,
+            run_as_non_root: false,
+            stdin_once: false,
+            variables: Vec::new(),
             other: BTreeMap::new(),
         };
         &NONE

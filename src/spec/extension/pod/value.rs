@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::file::FileKind;
+use crate::namespace::DEFAULT;
 use crate::nullable::{is_default, nullable};
 use crate::parse::{self, OptionList, ParseError};
 
@@ -27,14 +29,85 @@ pub struct ValueRef {
     /// Omits the value if the object or key does not exist. By default, the task waits for it.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub optional: bool,
+    /// Refers to a ConfigMap or Secret in the namespace of a Kubernetes pod.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub kubernetes: bool,
     /// Fields that are unknown to this version.
     #[serde(flatten)]
     pub other: BTreeMap<String, serde_json::Value>,
 }
 
+/// The values in the document of a ConfigMap or Secret.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct DocumentData {
+    #[serde(deserialize_with = "nullable")]
+    data: BTreeMap<String, Option<String>>,
+    #[serde(deserialize_with = "nullable")]
+    binary_data: BTreeMap<String, Option<String>>,
+}
+
 impl ValueRef {
+    /// Returns the name under which an assignment lists the object, for a task in `namespace`.
+    pub fn assigned_name(&self, namespace: &str) -> String {
+        match (self.kubernetes, namespace) {
+            (false, _) => self.name.clone(),
+            (true, "") => format!("{DEFAULT}/{}", self.name),
+            (true, _) => format!("{namespace}/{}", self.name),
+        }
+    }
+
+    /// Returns the resource of the document that a Kubernetes reference names.
+    pub const fn resource(&self) -> &'static str {
+        match self.kind {
+            FileKind::Secret => "secrets",
+            FileKind::Config => "configmaps",
+        }
+    }
+
+    /// Names the object for messages.
+    pub fn subject(&self) -> String {
+        let kind = match (self.kubernetes, self.kind) {
+            (true, FileKind::Secret) => "Secret",
+            (true, FileKind::Config) => "ConfigMap",
+            (false, kind) => kind.word(),
+        };
+        format!("{kind} {}", self.name)
+    }
+
+    /// Returns all keys and values in the document of a ConfigMap or Secret, ordered by key. The error
+    /// never contains any of the payload.
+    pub fn extract_all(&self, payload: &[u8]) -> Result<Vec<(String, Vec<u8>)>, String> {
+        let corrupt = || format!("{} is corrupt: write it again", self.subject());
+        let document: DocumentData = serde_json::from_slice(payload).map_err(|_| corrupt())?;
+        let mut values = BTreeMap::new();
+        for (entries, is_encoded) in [
+            (document.data, self.kind == FileKind::Secret),
+            (document.binary_data, true),
+        ] {
+            for (key, text) in entries {
+                let text = text.unwrap_or_default();
+                let value = match is_encoded {
+                    true => BASE64_STANDARD
+                        .decode(text.replace(['\r', '\n'], ""))
+                        .map_err(|_| corrupt())?,
+                    false => text.into_bytes(),
+                };
+                values.insert(key, value);
+            }
+        }
+        Ok(values.into_iter().collect())
+    }
+
     /// Returns the value in `payload`. The error never contains any of the payload.
     pub fn extract(&self, payload: &[u8]) -> Result<Vec<u8>, String> {
+        if self.kubernetes {
+            let mut values = self.extract_all(payload)?.into_iter();
+            let found = values
+                .find(|(key, _)| *key == self.key)
+                .map(|(_, value)| value);
+            return found.ok_or_else(|| format!("{} has no key {:?}", self.subject(), self.key));
+        }
         if self.key.is_empty() {
             return Ok(payload.to_vec());
         }

@@ -7,7 +7,7 @@ use std::str::FromStr;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{ContainerOptions, ValueRef};
+use super::{ContainerOptions, FieldFile, ValueRef};
 use crate::file::FileKind;
 use crate::nullable::{is_default, nullable};
 use crate::parse::{self, OptionList, ParseError};
@@ -27,9 +27,19 @@ pub struct TaskVolume {
     pub size_bytes: Option<u64>,
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub files: Vec<VolumeFile>,
+    /// Files that hold fields of a Kubernetes pod.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub fields: Vec<FieldFile>,
     /// Fields that are unknown to this version.
     #[serde(flatten)]
     pub other: BTreeMap<String, serde_json::Value>,
+}
+
+impl TaskVolume {
+    /// Returns whether it starts empty and is writable.
+    pub const fn is_scratch(&self) -> bool {
+        self.files.is_empty() && self.fields.is_empty()
+    }
 }
 
 /// One file of a task volume.
@@ -50,6 +60,11 @@ pub struct VolumeFile {
 }
 
 impl VolumeFile {
+    /// Returns whether it stands for all keys of a ConfigMap or Secret, as files in the directory `path`.
+    pub const fn is_all_keys(&self) -> bool {
+        self.from.kubernetes && self.from.key.is_empty()
+    }
+
     pub fn mode(&self) -> u32 {
         self.mode.unwrap_or(crate::file::MODE)
     }
@@ -69,6 +84,9 @@ pub struct TaskVolumeMount {
     /// Mounts this path within the volume instead of its root.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub sub_path: String,
+    /// Expands `$(NAME)` in `SubPath` from the variables of a Kubernetes container.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub expand_sub_path: bool,
     /// Fields that are unknown to this version.
     #[serde(flatten)]
     pub other: BTreeMap<String, serde_json::Value>,
@@ -101,7 +119,7 @@ impl ScratchMount {
     /// `size` apply to the volume, so one of its mounts is enough to set them.
     pub fn add_to(&self, volumes: &mut Vec<TaskVolume>, options: &mut ContainerOptions) {
         // If a directory of files has this name, validation reports the duplicate.
-        let mut scratch = volumes.iter_mut().filter(|it| it.files.is_empty());
+        let mut scratch = volumes.iter_mut().filter(|it| it.is_scratch());
         match scratch.find(|it| it.name == self.name) {
             Some(volume) => {
                 volume.memory |= self.memory;
