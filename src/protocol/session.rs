@@ -146,7 +146,9 @@ mod tests {
                 exit_code: 1,
                 reason: long.clone(),
                 finished_at: Timestamp(0),
+                ..PreviousContainer::default()
             }),
+            ..ContainerReport::default()
         };
         let report = shortened(TaskReport {
             node: NodeId::from_bits(1),

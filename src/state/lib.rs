@@ -37,10 +37,14 @@ pub use allocate::routes::route_conflict;
 pub use audit::log::AuditLog;
 pub use audit::record::Record;
 pub use command::origin::Origin;
-pub use command::{Change, Command, Op, Reply};
+pub use command::{Change, Command, DocumentChange, DocumentWrite, Op, Reply};
 pub use objects::alert::Alert;
 pub use objects::client::Client;
 pub use objects::cluster::Cluster;
+pub use objects::document::{
+    Document, DocumentContent, DocumentKey, DocumentScope, TaskMetadata, run_job_name, run_job_uid,
+    token_key_document,
+};
 use objects::files::Files;
 pub use objects::files::{Config, File, FileSpec, Secret};
 pub use objects::job::Job;
@@ -62,9 +66,12 @@ pub use objects::usage::Usage;
 pub use objects::user::{Session, User};
 pub use objects::webhook::Webhook;
 pub use store::difference::Difference;
+use store::document_users::DocumentUsers;
+use store::documents::Documents;
 pub use store::find::{AnyNetwork, FindError, Named};
 use store::namespace_index::NamespaceIndex;
 use store::route_index::RouteIndex;
+pub use store::route_index::RouteOwner;
 use store::selector_index::SelectorIndex;
 use store::service_index::ServiceIndex;
 use store::tasks::Tasks;
@@ -114,6 +121,9 @@ pub struct State {
     selector_services: Table<String, SelectorService>,
     /// Keyed by name.
     network_policies: Table<String, NetworkPolicy>,
+    documents: Documents,
+    /// Only the tasks that have any.
+    task_metadata: Table<TaskId, TaskMetadata>,
     backed_up_at: Option<Timestamp>,
     trail: AuditLog,
     /// Nodes that are drained. This field and the following ones are indexes, which are rebuilt
@@ -134,6 +144,7 @@ pub struct State {
     namespace_index: NamespaceIndex,
     /// Services, including removed ones, with a spec whose tasks keep needing secrets and configs.
     file_followers: OrdSet<ServiceId>,
+    document_users: DocumentUsers,
     /// Services whose tasks are to be rebalanced across the nodes.
     balanced: OrdSet<ServiceId>,
     /// The reverse dependency index: pairs of a service's name and the ID of a service that depends
@@ -167,6 +178,13 @@ impl State {
         self.cluster.as_ref()
     }
 
+    /// Returns the root certificates that a client must trust, in PEM.
+    pub fn cluster_ca(&self) -> String {
+        self.cluster()
+            .map(|it| it.trusted_roots())
+            .unwrap_or_default()
+    }
+
     /// Returns the host paths that operators may mount.
     pub fn operator_mounts(&self) -> &[String] {
         let cluster = self.cluster.as_ref();
@@ -189,6 +207,10 @@ impl State {
 
     pub fn service(&self, id: ServiceId) -> Option<&Arc<Service>> {
         self.services.get(&id)
+    }
+
+    pub fn service_named(&self, name: &str) -> Option<&Arc<Service>> {
+        self.services.get(self.service_names.get(name)?)
     }
 
     /// All services, by id.
@@ -296,12 +318,19 @@ impl State {
     }
 
     /// Returns a service, even if it has been removed and only its tasks remain.
-    pub(crate) fn service_or_departed(&self, id: ServiceId) -> Option<&Arc<Service>> {
+    pub fn service_or_departed(&self, id: ServiceId) -> Option<&Arc<Service>> {
         self.services.get(&id).or_else(|| self.departed.get(&id))
     }
 
-    pub(crate) fn services_and_departed(&self) -> impl Iterator<Item = &Arc<Service>> {
+    /// Returns all services, followed by the removed ones that still have tasks.
+    pub fn services_and_departed(&self) -> impl Iterator<Item = &Arc<Service>> {
         self.services.values().chain(self.departed.values())
+    }
+
+    /// Returns the log index at which a service or one of its tasks last changed, or that of the snapshot
+    /// from which this state was loaded.
+    pub fn service_changed(&self, id: ServiceId) -> u64 {
+        self.touched.last_change(id)
     }
 
     /// Returns a service's current spec and the specs of its unfinished tasks.

@@ -79,6 +79,7 @@ impl Pod {
             started_at: Some(Timestamp(0)),
             exit_code: None,
             previous: None,
+            ..ContainerReport::default()
         };
         let main = ContainerReport {
             name: "main".to_owned(),
@@ -92,6 +93,7 @@ impl Pod {
                 exit_code: 3,
                 reason: String::new(),
                 finished_at: Timestamp(0),
+                ..PreviousContainer::default()
             }),
             ..sidecar.clone()
         };

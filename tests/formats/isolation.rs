@@ -134,7 +134,9 @@ fn report() -> Op {
                 exit_code: 137,
                 reason: "out of memory".to_owned(),
                 finished_at: Timestamp(800),
+                ..PreviousContainer::default()
             }),
+            ..ContainerReport::default()
         }],
     };
     Op::Report(vec![TaskReport {
@@ -228,7 +230,8 @@ pub(super) fn operations() -> Vec<Op> {
     ]
 }
 
-fn state() -> State {
+/// Returns a cluster of one node at level 3, after `operations`.
+pub(super) fn state_after(operations: Vec<Op>) -> State {
     let mut first = add_node(1, Role::Manager);
     first.description.release = Some(Release {
         level: ClusterVersion::THIRD,
@@ -244,7 +247,7 @@ fn state() -> State {
         }]),
     ];
     let mut state = State::default();
-    for op in [setup, operations()].concat() {
+    for op in [setup, operations].concat() {
         let text = format!("{op:?}");
         let reply = state.apply(state.index() + 1, Command::new(Timestamp(1_000), op));
         let is_refused = matches!(reply, Reply::Rejected(_) | Reply::Planned { taken: 0, .. });
@@ -255,7 +258,10 @@ fn state() -> State {
 
 #[test]
 fn isolation_state_is_written_as_its_releases_understand_it() {
-    let (state, mut group) = (state(), Group::open("isolation", Form::Named));
+    let (state, mut group) = (
+        state_after(operations()),
+        Group::open("isolation", Form::Named),
+    );
     let again = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {
         Ok(State::from_snapshot(bytes)?.to_snapshot()?)
     };

@@ -3,6 +3,7 @@
 //! own tests.
 
 mod isolation;
+mod kubernetes;
 mod later;
 mod messages;
 mod networking;

@@ -28,6 +28,7 @@ fn every_operation_is_written_as_its_releases_understand_it() {
         vec![Op::SetClockOffset(swarmr_spec::Nanos::from_secs(-3_600))],
         super::routing::operations(),
         super::isolation::operations(),
+        super::kubernetes::operations(),
     ]
     .concat();
     let (mut changes, mut steers) = (Vec::<Change>::new(), Vec::new());

@@ -32,6 +32,7 @@ fn retries_are_written_as_their_releases_understand_them() {
             resources: Vec::new(),
             devices: Vec::new(),
             delay: Some(delay),
+            pod: None,
         };
         hold(&mut group, name, &assigned);
     }

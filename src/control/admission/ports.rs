@@ -1,7 +1,7 @@
 //! Ports that are reserved for the nodes.
 
 use swarmr_spec::ServiceSpec;
-use swarmr_spec::network::TUNNEL_PORT;
+
 use swarmr_spec::selector::SelectorServiceSpec;
 use swarmr_spec::service::Protocol;
 use swarmr_spec::validate::Problem;
@@ -40,37 +40,11 @@ fn reserved(
     (number, protocol): (u16, Protocol),
     state: &State,
 ) -> Option<Problem> {
-    let purpose = purpose(number, protocol, state)?;
+    let purpose = state.reserved_port(protocol, number)?;
     Some(Problem {
         field: field(),
         got: format!("{number}/{protocol}"),
         allowed: format!("the nodes reserve this port for {purpose}"),
         fix: "publish a different port".to_owned(),
     })
-}
-
-/// Returns what the nodes use a port for, or `None` if it is not reserved.
-fn purpose(number: u16, protocol: Protocol, state: &State) -> Option<&'static str> {
-    let cluster = state.cluster()?;
-    let number = Some(number).filter(|number| *number != 0)?;
-    let is_dialled = || {
-        state
-            .nodes()
-            .any(|node| port_of(&node.addr) == Some(number))
-    };
-    match protocol {
-        Protocol::Udp if number == cluster.data_path_port => Some("unencrypted overlay networks"),
-        Protocol::Udp if number == TUNNEL_PORT => Some("encrypted overlay networks"),
-        Protocol::Udp if is_dialled() => Some("control traffic between nodes"),
-        Protocol::Tcp => {
-            let remote = cluster.spec.remote_api()?;
-            (remote.port == number).then_some("remote API clients")
-        }
-        Protocol::Udp | Protocol::Sctp => None,
-    }
-}
-
-/// Returns the port of `HOST:PORT`.
-fn port_of(addr: &str) -> Option<u16> {
-    addr.rsplit_once(':')?.1.parse().ok()
 }

@@ -87,6 +87,7 @@ fn report(task: TaskId, sequence: u64, (ready, restarts): (bool, u32)) -> Op {
         started_at: None,
         exit_code: None,
         previous: None,
+        ..ContainerReport::default()
     };
     let detail = TaskDetail {
         sequence,

@@ -126,6 +126,8 @@ const fn reason(waiting: &Waiting) -> &'static str {
         Waiting::Quota(_) => "quota",
         Waiting::Ordered(_) => "ordered",
         Waiting::Recreate => "recreate",
+        Waiting::Claim(_) => "claim",
+        Waiting::MinReady(_) => "min-ready",
         Waiting::Preempting { .. } => "preempting",
     }
 }

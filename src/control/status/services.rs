@@ -164,7 +164,7 @@ fn stuck(task: &Task) -> Option<(&'static Kind, String)> {
     }
     match task.waiting.as_deref() {
         // These are transient.
-        Some(Waiting::RestartDelay(_) | Waiting::Predecessor(_)) => None,
+        Some(Waiting::RestartDelay(_) | Waiting::Predecessor(_) | Waiting::MinReady(_)) => None,
         // These wait for other tasks, which are reported if they are stuck.
         Some(Waiting::Ordered(_) | Waiting::Recreate | Waiting::Preempting { .. }) => None,
         Some(waiting @ Waiting::Quota(_)) => Some((QUOTA_REACHED, waiting.to_string())),

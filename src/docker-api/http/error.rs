@@ -191,6 +191,9 @@ impl From<Rejected> for ApiError {
             | Rejected::LevelTooLow { .. }
             | Rejected::Volume { .. }
             | Rejected::RouteConflict { .. }
+            | Rejected::DocumentChanged { .. }
+            | Rejected::OwnedByDocument { .. }
+            | Rejected::Budget { .. }
             | Rejected::Conflict { .. }
             | Rejected::QuotaExceeded(_)
             | Rejected::InUse {
@@ -225,7 +228,9 @@ impl From<Rejected> for ApiError {
         };
         let mut error = Self::new(status, rejected.to_string());
         error.body.code = match rejected {
-            Rejected::Stale { .. } | Rejected::ConditionFailed { .. } => Some(ErrorCode::Stale),
+            Rejected::Stale { .. }
+            | Rejected::ConditionFailed { .. }
+            | Rejected::DocumentChanged { .. } => Some(ErrorCode::Stale),
             Rejected::NoCluster => Some(ErrorCode::NotInCluster),
             Rejected::ClusterExists => Some(ErrorCode::AlreadyInCluster),
             Rejected::Denied { .. } => Some(ErrorCode::Denied),
@@ -248,6 +253,8 @@ impl From<Rejected> for ApiError {
             | Rejected::RouteConflict { .. }
             | Rejected::Conflict { .. }
             | Rejected::QuotaExceeded(_)
+            | Rejected::OwnedByDocument { .. }
+            | Rejected::Budget { .. }
             | Rejected::ManagerTooOld { .. } => Some(ErrorCode::Conflict),
             _ => None,
         };

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use swarmr_spec::network::TUNNEL_PORT;
 use swarmr_spec::service::{PortConfig, Protocol, PublishMode};
 use swarmr_spec::{ServiceId, ServiceSpec};
 
@@ -101,4 +102,24 @@ impl State {
 /// Returns the ports for which a spec names the published number.
 fn fixed_ports(spec: &ServiceSpec) -> impl Iterator<Item = &PortConfig> {
     spec.ports().iter().filter(|port| port.published_port != 0)
+}
+
+impl State {
+    /// Returns what the nodes use a port for, or `None` if it is not reserved.
+    pub fn reserved_port(&self, protocol: Protocol, port: u16) -> Option<&'static str> {
+        let cluster = self.cluster().filter(|_| port != 0)?;
+        let port_of = |addr: &str| addr.rsplit_once(':')?.1.parse().ok();
+        let is_dialled = || self.nodes().any(|node| port_of(&node.addr) == Some(port));
+        let (remote, kubernetes) = (cluster.spec.remote_api(), cluster.spec.kubernetes_api());
+        match protocol {
+            Protocol::Udp if port == cluster.data_path_port => Some("unencrypted overlay networks"),
+            Protocol::Udp if port == TUNNEL_PORT => Some("encrypted overlay networks"),
+            Protocol::Udp if is_dialled() => Some("control traffic between nodes"),
+            Protocol::Tcp if remote.is_some_and(|it| it.port == port) => Some("remote API clients"),
+            Protocol::Tcp if kubernetes.is_some_and(|it| it.port == port) => {
+                Some("the Kubernetes API")
+            }
+            Protocol::Tcp | Protocol::Udp | Protocol::Sctp => None,
+        }
+    }
 }

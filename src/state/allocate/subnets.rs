@@ -121,9 +121,16 @@ impl State {
 
     /// The first subnet of the pools that overlaps neither a network nor a `used` range.
     pub(super) fn free_subnet(&self, used: &UsedRanges) -> Result<Subnet, Rejected> {
-        let (pools, prefix) = self.cluster.as_ref().map_or((&[][..], 24), |cluster| {
-            (cluster.address_pools.as_slice(), cluster.subnet_prefix)
-        });
+        self.first_free_subnet(used, self.cluster().map_or(24, |it| it.subnet_prefix))
+    }
+
+    /// Returns a subnet of the address pools with this prefix length that no network or host uses.
+    pub fn free_subnet_sized(&self, prefix: u8) -> Option<Subnet> {
+        self.first_free_subnet(&self.used_ranges(), prefix).ok()
+    }
+
+    fn first_free_subnet(&self, used: &UsedRanges, prefix: u8) -> Result<Subnet, Rejected> {
+        let pools = self.cluster().map_or(&[][..], |it| &it.address_pools);
         let is_recent = self.level() >= ClusterVersion::THIRD;
         let start = match is_recent && pools == [DEFAULT_POOL] {
             true => DEFAULT_POOL_START,

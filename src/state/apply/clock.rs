@@ -14,6 +14,7 @@ use swarmr_spec::{Nanos, ServiceId, TaskId, Timestamp};
 use crate::command::Reply;
 use crate::objects::clock::ClockAdjustment;
 use crate::objects::cluster::Cluster;
+use crate::objects::document::Document;
 use crate::objects::drain_blocker::DrainBlocker;
 use crate::objects::job::{Job, Record};
 use crate::objects::meta::Meta;
@@ -106,6 +107,16 @@ impl State {
         each(&mut self.namespaces, |it| jump.meta(&mut it.meta));
         each(&mut self.selector_services, |it| jump.meta(&mut it.meta));
         each(&mut self.network_policies, |it| jump.meta(&mut it.meta));
+        for document in self.all_documents().cloned().collect::<Vec<_>>() {
+            let mut meta = document.meta;
+            jump.meta(&mut meta);
+            if meta != document.meta {
+                self.documents.insert(Arc::new(Document {
+                    meta,
+                    ..Document::clone(&document)
+                }));
+            }
+        }
     }
 }
 
@@ -283,6 +294,7 @@ impl Jump {
 fn end_of(waiting: &mut Waiting) -> Option<&mut Timestamp> {
     match waiting {
         Waiting::RestartDelay(until)
+        | Waiting::MinReady(until)
         | Waiting::Leaving(DrainBlocker::Delay(until))
         | Waiting::NodeDown(Replacement::At(until)) => Some(until),
         Waiting::CrashLoop(crash_loop) => Some(&mut crash_loop.until),
@@ -297,6 +309,7 @@ fn end_of(waiting: &mut Waiting) -> Option<&mut Timestamp> {
         | Waiting::Quota(_)
         | Waiting::Ordered(_)
         | Waiting::Recreate
+        | Waiting::Claim(_)
         | Waiting::Preempting { .. }
         | Waiting::NodeDown(_) => None,
     }

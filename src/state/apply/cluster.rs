@@ -68,6 +68,7 @@ impl State {
         let life = cluster.certificate_life();
         if cluster.spec.denies_task_host_access() != spec.denies_task_host_access()
             || cluster.spec.routing() != spec.routing()
+            || cluster.spec.kubernetes_api() != spec.kubernetes_api()
         {
             self.touched.everything(index);
         }

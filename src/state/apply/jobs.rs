@@ -108,6 +108,8 @@ pub(super) fn respecified(
     let Some(job) = service.job.as_mut() else {
         return;
     };
+    let workloads = old.workload().zip(service.spec.workload());
+    let keeps_template = workloads.is_some_and(|(old, new)| old.template == new.template);
     match (old.schedule(), service.spec.schedule()) {
         (before, Some(schedule)) => {
             if before.is_none_or(|before| schedule.retimes(before)) {
@@ -115,6 +117,8 @@ pub(super) fn respecified(
             }
             job.close_standing_runs();
         }
+        // A Kubernetes Job runs once, and stays finished.
+        (_, None) if keeps_template => {}
         (_, None) if redeploys => {
             job.replace_live_runs(at, completed);
             job.start(Cause::Updated, service.spec_version, true, at);

@@ -7,6 +7,8 @@ mod clients;
 mod clock;
 mod cluster;
 mod condition;
+mod condition_documents;
+mod documents;
 mod files;
 mod indexes;
 mod jobs;
@@ -15,6 +17,7 @@ mod namespaces;
 mod network_policies;
 mod networks;
 mod nodes;
+mod ownership;
 mod placement;
 mod plan;
 mod quotas;
@@ -34,6 +37,7 @@ mod service_actions;
 mod service_checks;
 mod services;
 mod standalone;
+mod task_actions;
 mod tasks;
 mod tokens;
 mod users;
@@ -60,20 +64,30 @@ impl State {
         let steady = command.at.max(self.steady_clock() + Nanos(1));
         let at = self.to_cluster_time(steady);
         let Some(origin) = command.origin else {
-            return self.execute(index, at, command.op);
+            return self.execute_unless_owned(index, at, command.op);
         };
         let subject = self.subject(&command.op);
         if let Some(reply) = self.trail.answered(&origin, &subject) {
             return reply;
         }
-        let reply = self.execute(index, at, command.op);
+        let reply = self.execute_unless_owned(index, at, command.op);
         // Not recorded, so that the proposer can authorize the operation again and retry it.
-        if matches!(reply, Reply::Rejected(Rejected::ConditionFailed { .. })) {
+        if matches!(
+            reply,
+            Reply::Rejected(Rejected::ConditionFailed { .. } | Rejected::DocumentChanged { .. })
+        ) {
             return reply;
         }
         self.clock = self.to_cluster_time(steady);
         self.trail.add(at, *origin, subject, &reply);
         reply
+    }
+
+    fn execute_unless_owned(&mut self, index: u64, at: Timestamp, op: Op) -> Reply {
+        match self.check_ownership(&op) {
+            Ok(()) => self.execute(index, at, op),
+            Err(rejected) => Reply::Rejected(rejected),
+        }
     }
 
     fn execute(&mut self, index: u64, at: Timestamp, op: Op) -> Reply {
@@ -285,6 +299,15 @@ impl State {
                 self.write_network_policy(index, at, version, *spec)
             }
             Op::RemoveNetworkPolicy { name } => self.remove_network_policy(index, &name),
+            Op::WriteDocuments(write) => self.write_documents(index, at, *write),
+            Op::DeleteTask {
+                task,
+                respect_budget,
+                force,
+            } => self.remove_task(index, at, task, respect_budget, force),
+            Op::SetTaskMetadata { task, metadata } => {
+                self.set_task_metadata(index, at, task, *metadata)
+            }
         };
         match applied {
             Ok(reply) => {

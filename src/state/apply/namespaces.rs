@@ -10,6 +10,7 @@ use swarmr_spec::{ServiceSpec, Timestamp};
 use super::{Applied, not_found, written_meta};
 use crate::State;
 use crate::command::Reply;
+use crate::objects::document::DocumentKey;
 use crate::objects::meta::Meta;
 use crate::objects::namespace::{Namespace, prefix_of};
 use crate::objects::rejected::{Kind, Rejected};
@@ -55,6 +56,14 @@ impl State {
         if !self.namespaces.contains_key(name) {
             return Err(not_found(Kind::Namespace, &name));
         }
+        if let Some(document) = self.documents_in(name).next() {
+            return Err(Rejected::OwnedByDocument {
+                kind: Kind::Namespace,
+                name: name.to_owned(),
+                document: document.key.to_string(),
+                command: format!("kubectl delete namespace {name}"),
+            });
+        }
         let mut users = self.objects_with_prefix(name);
         let clients = self.clients().filter(|it| it.expires_at > at);
         let clients = clients.map(|it| (Kind::Client, &it.name, &it.namespaces));
@@ -71,6 +80,8 @@ impl State {
             });
         }
         self.namespaces.remove(name);
+        self.change_document(index, at, DocumentKey::new("namespaces", "", name), None);
+        self.documents.forget_namespace(name);
         if self.namespaces.is_empty() {
             self.rebuild_namespace_index();
         }
@@ -143,7 +154,11 @@ impl State {
         for spec in specs {
             names.extend(self.planned_volumes(service.id, spec));
             names.extend(spec.named_volumes().map(|it| it.source.clone()));
-            names.extend(spec.value_refs().map(|it| it.name.clone()));
+            names.extend(
+                spec.value_refs()
+                    .filter(|it| !it.kubernetes)
+                    .map(|it| it.name.clone()),
+            );
             let dependencies = spec.swarmr.iter().flat_map(|it| &it.depends_on);
             names.extend(dependencies.map(|it| it.service.clone()));
             let routes = self.effective_routes(spec);

@@ -10,6 +10,7 @@ use swarmr_spec::{Availability, Mode, Nanos, NodeId, NodeSpec, Role, ServiceId, 
 use super::{Applied, check_version, not_found};
 use crate::State;
 use crate::command::{AddNode, NodeObservation, Reply};
+use crate::objects::document::DocumentKey;
 use crate::objects::level::ClusterVersion;
 use crate::objects::meta::Meta;
 use crate::objects::node::{Node, NodeState, NodeStatus, RaftMember, Shutdown};
@@ -139,6 +140,8 @@ impl State {
                 service: service.map_or_else(String::new, |service| service.name().to_owned()),
             });
         }
+        let document = DocumentKey::new("nodes", "", &self.kubernetes_node_name(node));
+        self.change_document(index, at, document, None);
         let lost: Vec<_> = self
             .tasks_on(id)
             .filter(|task| !task.has_ended())

@@ -141,7 +141,7 @@ impl Op {
         match self {
             Self::UpdateCluster { spec, .. } | Self::ChangeRoot { spec, .. }
                 if spec.denies_task_host_access()
-                    || spec.sets_routing()
+                    || spec.sets_routing() || spec.kubernetes_api().is_some()
                     || !spec.operator_log_destinations().is_empty()
                     || spec.daemon_timeout() != ClusterSpec::DAEMON_TIMEOUT =>
             {
@@ -236,7 +236,7 @@ impl Op {
             | Self::WriteSelectorService { .. }
             | Self::RemoveSelectorService { .. }
             | Self::WriteNetworkPolicy { .. }
-            | Self::RemoveNetworkPolicy { .. }
+            | Self::RemoveNetworkPolicy { .. } | Self::WriteDocuments(_) | Self::DeleteTask { .. } | Self::SetTaskMetadata { .. }
             | Self::NoteSilences(_) => ClusterVersion::THIRD,
         }
     }

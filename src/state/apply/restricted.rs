@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarmr_spec::NetworkId;
+use swarmr_spec::kubernetes::NETWORK;
 use swarmr_spec::namespace::NamespaceRoles;
 use swarmr_spec::secret::SecretPayload;
 
@@ -13,6 +14,7 @@ use crate::objects::files::{FileSpec, Files};
 use crate::objects::network::{Holder, Network};
 use crate::objects::node::Node;
 use crate::objects::routing::{RouteAuthority, RouteCertificates};
+use crate::store::documents::Documents;
 use crate::{State, Table};
 
 impl State {
@@ -43,6 +45,14 @@ impl State {
             volume_moves: filtered(&self.volume_moves, |it| {
                 it.volumes.keys().all(|name| owns(name))
             }),
+            documents: Documents::new(
+                namespaces
+                    .0
+                    .keys()
+                    .flat_map(|it| self.documents_in(it))
+                    .cloned(),
+                Vec::new(),
+            ),
             backed_up_at: self.backed_up_at,
             ..Self::default()
         };
@@ -51,6 +61,11 @@ impl State {
         let services = view.services_and_departed();
         let tasks = services.flat_map(|service| self.tasks_of(service.id));
         view.tasks = tasks.cloned().collect();
+        let metadata = self
+            .task_metadata
+            .iter()
+            .filter(|(id, _)| view.task(**id).is_some());
+        view.task_metadata = metadata.map(|(id, it)| (*id, it.clone())).collect();
         self.copy_networks(&mut view, owns);
         for node in self.nodes() {
             let node = view.restricted_node(node, owns);
@@ -95,7 +110,12 @@ impl State {
     /// attached its services.
     fn copy_networks(&self, view: &mut Self, owns: impl Fn(&str) -> bool) {
         let shared = view.namespaces().flat_map(|it| &it.spec.shared_networks);
-        let shared: BTreeSet<&str> = shared.map(String::as_str).collect();
+        let mut shared: BTreeSet<&str> = shared.map(String::as_str).collect();
+        shared.extend(
+            self.cluster()
+                .and_then(|it| it.spec.kubernetes_api())
+                .map(|_| NETWORK),
+        );
         let specs = (view.services_and_departed()).flat_map(|it| view.specs_in_use(it));
         let used: BTreeSet<NetworkId> = specs
             .flat_map(|spec| self.all_networks_of(spec))

@@ -24,8 +24,12 @@ impl State {
             return self.roll_back_to(index, at, id, revision);
         }
         let mut service = Service::clone(service);
+        let is_workload = service.spec.workload().is_some();
         let changed = match steer {
             ServiceAction::Promote { from, to_the_end } => promote(&mut service, from, to_the_end)?,
+            // A workload's document says whether it is paused, also while it has no rollout.
+            ServiceAction::Pause if is_workload => pause(&mut service).unwrap_or(false),
+            ServiceAction::Resume if is_workload => resume(&mut service, at).unwrap_or(false),
             ServiceAction::Pause => pause(&mut service)?,
             ServiceAction::Resume => resume(&mut service, at)?,
             ServiceAction::Restart { seen } => restart(&mut service, index, at, seen)?,
@@ -162,7 +166,14 @@ pub(super) fn start_restart(service: &mut Service, index: u64, at: Timestamp) {
         restart: true,
         ..Rollout::started(RolloutState::Updating, index, at, "restart in progress")
     };
-    service.rollout = Some(restart.follows(service.rollout.as_ref()));
+    service.rollout = Some(
+        restart.follows(
+            service
+                .rollout
+                .as_ref()
+                .filter(|_| service.spec.workload().is_none()),
+        ),
+    );
 }
 
 fn stop(service: &mut Service) -> Result<bool, Rejected> {
@@ -170,7 +181,8 @@ fn stop(service: &mut Service) -> Result<bool, Rejected> {
         service.spec.mode,
         Mode::ReplicatedJob(_) | Mode::GlobalJob(_)
     );
-    if is_job {
+    // A Kubernetes Job can be suspended.
+    if is_job && service.spec.workload().is_none() {
         return Err(not_now(
             service,
             "jobs end by themselves; remove it instead",

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarmr_spec::extension::Rebalance;
+use swarmr_spec::kubernetes::WorkloadKind;
 use swarmr_spec::service::Mode;
 use swarmr_spec::{NetworkId, ServiceId, ServiceSpec, Timestamp};
 
@@ -44,7 +45,10 @@ impl State {
                 name: spec.name,
             });
         }
-        self.check_no_selector_named(&spec.name)?;
+        // A workload has no DNS name.
+        if spec.workload().is_none() {
+            self.check_no_selector_named(&spec.name)?;
+        }
         self.check_networks(&spec)?;
         self.check_files(&spec)?;
         self.check_dependencies(&spec)?;
@@ -122,7 +126,10 @@ impl State {
         service.record_initial_revision();
         // A lower partition continues the last update, and so keeps its rollback target.
         let continues = !redeploys && self.releases_partition(&service, &spec);
-        service.previous = previous(&service, &spec, redeploys, continues);
+        // A workload is rolled back by a write of its earlier template.
+        let is_workload = spec.workload().is_some();
+        service.previous = previous(&service, &spec, redeploys, continues).filter(|_| !is_workload);
+        let rolls = service.job.is_none() && !spec.is_workload_of(WorkloadKind::Pod);
         let old = std::mem::replace(&mut service.spec, Arc::new(spec));
         service.endpoint = endpoint;
         service.scaling = scaling;
@@ -149,10 +156,11 @@ impl State {
         if joins_network {
             service.renewed = index;
         }
-        if (redeploys || (continues && service.rollout.is_none())) && service.job.is_none() {
+        if (redeploys || (continues && service.rollout.is_none())) && rolls {
             let target = service.spec_version;
             let update = Rollout::started(RolloutState::Updating, target, at, "update in progress");
-            service.rollout = Some(update.follows(service.rollout.as_ref()));
+            service.rollout =
+                Some(update.follows(service.rollout.as_ref().filter(|_| !is_workload)));
         }
         let completed = completed_by_run(self.tasks_of(id));
         jobs::respecified(&mut service, &old, redeploys, &completed, at);
@@ -205,7 +213,9 @@ impl State {
                 self.change_task(index, at, task, |task| task.desired = DesiredState::Remove);
             }
         }
-        let networks: BTreeSet<NetworkId> = self.networks_of(&service.spec).into_iter().collect();
+        let mut networks: BTreeSet<NetworkId> =
+            self.networks_of(&service.spec).into_iter().collect();
+        networks.extend(self.host_pod_network(&service.spec));
         self.settle_gateways(&networks);
         self.touch_waiting(index);
         if self.tasks_of(id).next().is_none() {
@@ -245,7 +255,7 @@ impl State {
 
     pub(super) fn put_service(&mut self, index: u64, service: Service) {
         let id = service.id;
-        let networks: BTreeSet<NetworkId> = self
+        let mut networks: BTreeSet<NetworkId> = self
             .networks_of(&service.spec)
             .into_iter()
             .chain(
@@ -271,6 +281,8 @@ impl State {
         self.index_service(id, former.as_deref());
         self.index_balance(id);
         self.index_dependencies(id, former.as_ref().map(|former| former.spec.as_ref()));
+        let specs = former.iter().chain([&service]).map(|it| &*it.spec);
+        networks.extend(specs.filter_map(|it| self.host_pod_network(it)));
         self.settle_gateways(&networks);
         self.reconcile_bindings(
             index,

@@ -78,6 +78,9 @@ impl State {
         let Some(task) = self.tasks.remove(id) else {
             return false;
         };
+        if self.task_metadata.contains_key(&id) {
+            self.task_metadata.remove(&id);
+        }
         if let Some(share) = Share::of(&task) {
             self.touched.load(share.node, index);
             self.index_task_usage(&task, false);

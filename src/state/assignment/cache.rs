@@ -11,12 +11,14 @@ use swarmr_spec::{NetworkId, NodeId, ServiceId, TaskId};
 
 use super::changes::Changes;
 use super::parts::{NetworkTables, PublishedTable, TaskTables, set};
+use super::pods::PodContext;
 use super::policy_tables::PolicyCache;
 use super::routing_tables::RoutingTables;
-use super::selectors::SelectorCache;
+use super::selector_tables::SelectorCache;
 use super::spec_counts::SpecCounts;
-use super::tasks::{assigned_task, is_over};
+use super::tasks::is_over;
 use super::{AssignmentParts, Stamp};
+use crate::objects::selector::route_id;
 use crate::{State, Task};
 
 /// Keeps the assignments of all nodes up to date.
@@ -32,6 +34,7 @@ pub struct AssignmentCache {
     routing: RoutingTables,
     selectors: SelectorCache,
     policies: PolicyCache,
+    pods: PodContext,
 }
 
 #[derive(Debug, Default)]
@@ -58,9 +61,23 @@ impl AssignmentCache {
             changes.tasks.extend(changed);
             self.drained.clone_from(drained);
         }
+        let pods = state.pod_context();
+        if self.pods != pods {
+            changes.tasks.extend(state.pod_tasks());
+            self.pods = pods;
+        }
         self.update_tasks(&old, state, &changes.tasks);
         self.update_held(&old, state, &changes.tasks);
         for (network, name, selector) in self.selectors.update(&old, state, &changes.services) {
+            if old.has_routes() || state.has_routes() {
+                let stored = state.selector_service(&name).zip(selector.as_ref());
+                let routed = stored.and_then(|(it, assigned)| state.routed_members(it, assigned));
+                set(
+                    &mut self.routing.services,
+                    route_id(&name),
+                    routed.map(Arc::new),
+                );
+            }
             let tables = self.networks.entry(network).or_default();
             set(&mut tables.selectors, name, selector.map(Arc::new));
         }
@@ -128,7 +145,9 @@ impl AssignmentCache {
             if let Some((node, task)) = after {
                 let own = self.nodes.entry(node).or_default();
                 own.counts.add(task);
-                let assigned = |node: &Arc<_>| Arc::new(assigned_task(task, node, &self.drained));
+                let assigned = |node: &Arc<_>| {
+                    Arc::new(state.assigned_task(task, node, &self.drained, &self.pods))
+                };
                 set(&mut own.tables.tasks, *id, state.node(node).map(assigned));
                 specs.insert((node, (task.service, task.spec_version)));
             }

@@ -76,6 +76,7 @@ impl State {
             services: self.services.clone(),
             departed: self.departed.clone(),
             tasks: self.tasks.clone(),
+            task_metadata: self.task_metadata.clone(),
             networks: self.networks.clone(),
             local_networks: self.local_networks.clone(),
             route_index: self.route_index.clone(),
@@ -101,7 +102,9 @@ pub(crate) fn readdressed_services(old: &State, new: &State) -> BTreeSet<Service
         Some((task.node, task.spec_version, task.attachments.clone()))
     };
     let tasks = new.changed_tasks(old).into_iter();
-    let tasks = tasks.filter(|&(old, new)| placed(old) != placed(new));
+    let is_relabelled = |task: &Arc<Task>| old.task_metadata(task.id) != new.task_metadata(task.id);
+    let tasks =
+        tasks.filter(|&(old, new)| placed(old) != placed(new) || new.is_some_and(is_relabelled));
     (services.filter_map(either).map(|it| it.id))
         .chain(tasks.filter_map(either).map(|it| it.service))
         .collect()
@@ -147,5 +150,6 @@ fn affects_tasks(&(old, new): &Difference<'_, Node>) -> bool {
         old.is_down() != new.is_down()
             || old.spec.labels != new.spec.labels
             || old.description != new.description
+            || old.data_path_addr != new.data_path_addr
     })
 }

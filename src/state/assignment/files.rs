@@ -5,12 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use swarmr_spec::config::Templating;
+use swarmr_spec::extension::ValueRef;
 use swarmr_spec::file::{FileId, FileKind};
 use swarmr_spec::secret::SecretPayload;
-use swarmr_spec::{ServiceId, ServiceSpec};
+use swarmr_spec::{ConfigId, SecretId, ServiceId, ServiceSpec};
 
 use super::spec_counts::SpecCounts;
 use crate::State;
+use crate::objects::document::DocumentKey;
+use crate::objects::pod::hashed;
 use crate::store::file_followers::follows_files;
 
 /// Limit on the payloads in one assignment: half of a session's maximum message size.
@@ -66,14 +69,44 @@ impl State {
     }
 
     pub(super) fn assigned_named_files(&self, specs: &SpecCounts) -> Vec<NamedFile> {
-        let references = (self.following_specs(specs)).flat_map(|(_, spec)| spec.value_refs());
-        let names: BTreeSet<(FileKind, &str)> =
-            references.map(|it| (it.kind, it.name.as_str())).collect();
-        let named = names.into_iter().filter_map(|(kind, name)| {
-            let (id, name) = (self.file_named(kind, name)?, name.to_owned());
-            Some(NamedFile { kind, name, id })
-        });
-        named.collect()
+        let mut named = BTreeMap::new();
+        for (_, spec) in self.following_specs(specs) {
+            let namespace = self.namespace_of(&spec.name);
+            for reference in spec.value_refs() {
+                let id = match reference.kubernetes {
+                    true => self.document_file(namespace, reference).map(|it| it.id),
+                    false => self.file_named(reference.kind, &reference.name),
+                };
+                named.extend(
+                    id.map(|id| ((reference.kind, reference.assigned_name(namespace)), id)),
+                );
+            }
+        }
+        named
+            .into_iter()
+            .map(|((kind, name), id)| NamedFile { kind, name, id })
+            .collect()
+    }
+
+    /// Returns the document of a ConfigMap or Secret as a file, whose ID changes with every write.
+    fn document_file(&self, namespace: &str, reference: &ValueRef) -> Option<AssignedFile> {
+        let document = self.document(&DocumentKey::new(
+            reference.resource(),
+            namespace,
+            &reference.name,
+        ))?;
+        let bits = hashed(&format!(
+            "{} {} {}",
+            document.key, document.content.uid, document.meta.version
+        ));
+        Some(AssignedFile {
+            id: match reference.kind {
+                FileKind::Secret => SecretId::from_bits(bits).into(),
+                FileKind::Config => ConfigId::from_bits(bits).into(),
+            },
+            is_template: false,
+            data: Some(document.content.body.clone()),
+        })
     }
 
     /// Returns the specs of a node's unfinished tasks that keep needing their files.
@@ -95,11 +128,23 @@ impl State {
         given: &BTreeMap<FileId, AssignedFile>,
     ) -> Vec<AssignedFile> {
         let is_given = |id| given.get(&id).is_some_and(|file| file.data.is_some());
-        let named = spec.value_refs();
+        let named = spec.value_refs().filter(|it| !it.kubernetes);
         let named = named.filter_map(|it| self.file_named(it.kind, &it.name));
         let ids: BTreeSet<FileId> = spec.files().map(|file| file.id).chain(named).collect();
         let missing = ids.into_iter().filter(|id| !is_given(*id));
-        missing.filter_map(|id| self.assigned_file(id)).collect()
+        let namespace = self.namespace_of(&spec.name);
+        let documents = spec
+            .value_refs()
+            .filter(|it| it.kubernetes)
+            .filter_map(|it| self.document_file(namespace, it));
+        let documents: BTreeMap<FileId, AssignedFile> = documents
+            .filter(|it| !is_given(it.id))
+            .map(|it| (it.id, it))
+            .collect();
+        missing
+            .filter_map(|id| self.assigned_file(id))
+            .chain(documents.into_values())
+            .collect()
     }
 
     fn assigned_file(&self, id: FileId) -> Option<AssignedFile> {

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use swarmr_spec::ServiceId;
 use swarmr_spec::secret::SecretPayload;
+use swarmr_spec::{ServiceId, ServiceSpec};
 
 use super::spec_counts::SpecCounts;
 use crate::State;
@@ -40,7 +40,7 @@ impl State {
                 continue;
             };
             for registry in registries(spec) {
-                if let Some(login) = self.login_of(service, registry) {
+                if let Some(login) = self.login_of(service, spec, registry) {
                     logins.insert((service.id, registry), login);
                 }
             }
@@ -48,9 +48,15 @@ impl State {
         logins.into_values().collect()
     }
 
-    fn login_of(&self, service: &Service, registry: &str) -> Option<AssignedLogin> {
-        let (auth, helper) = match service.logins.get(registry) {
-            Some(auth) => (Some(auth.clone()), None),
+    fn login_of(
+        &self,
+        service: &Service,
+        spec: &ServiceSpec,
+        registry: &str,
+    ) -> Option<AssignedLogin> {
+        let own = self.pull_secret_auth(spec, registry);
+        let (auth, helper) = match own.or_else(|| service.logins.get(registry).cloned()) {
+            Some(auth) => (Some(auth), None),
             None => match &self.registries.get(registry)?.credential {
                 Credential::Login { auth, .. } => (Some(auth.clone()), None),
                 Credential::Helper(helper) => (None, Some(helper.clone())),

@@ -8,23 +8,27 @@ mod cache;
 pub(crate) mod changes;
 mod delta;
 mod files;
+mod label_groups;
 mod logins;
 mod map_delta;
 mod networks;
 mod parts;
+mod pods;
 mod policies;
 mod policy_tables;
 mod published;
+mod pull_secrets;
 mod request_share;
 mod routing;
 mod routing_tables;
+mod selector_tables;
 mod selectors;
 mod spec_counts;
 mod splice;
 mod tasks;
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -42,7 +46,7 @@ use crate::objects::task::Task;
 use crate::objects::tunnel::{AssignedTunnel, TunnelPeer};
 use crate::objects::volume::AssignedTransfer;
 use spec_counts::SpecCounts;
-use tasks::{assigned_task, is_over};
+use tasks::is_over;
 
 pub use cache::AssignmentCache;
 pub use delta::{AssignmentDelta, DeltaMismatch};
@@ -50,6 +54,7 @@ pub use files::{AssignedFile, NamedFile};
 pub use logins::AssignedLogin;
 pub use networks::{AssignedNetwork, NetworkEndpoint, NetworkService, Peer, SHORT_ID, ServicePort};
 pub use parts::AssignmentParts;
+pub use pods::AssignedPod;
 pub use policies::{AddressBlock, AssignedPolicy, AssignedRule, PortRange};
 pub use published::PublishedPort;
 pub use routing::{AssignedCertificate, AssignedRoute, AssignedRouting, RouteBackend};
@@ -138,6 +143,9 @@ pub struct Assignment {
     /// The IPv6 addresses of all nodes. They are sent only while network policies exist.
     #[serde(default, skip_serializing_if = "is_default")]
     pub node_addresses6: Vec<Ipv6Addr>,
+    /// The managers' listeners for the Kubernetes API, if this node is on the pods' network.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub kubernetes_api: Vec<SocketAddr>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -182,6 +190,7 @@ impl State {
         let mut specs = SpecCounts::default();
         tasks.iter().for_each(|task| specs.add(task));
         let rest = self.assignment_without_tables(node, &specs)?;
+        let pods = self.pod_context();
         let mut assignment = Assignment {
             stamp,
             specs: specs
@@ -190,7 +199,7 @@ impl State {
                 .collect(),
             tasks: tasks
                 .iter()
-                .map(|task| assigned_task(task, this, drained))
+                .map(|task| self.assigned_task(task, this, drained, &pods))
                 .collect(),
             published: self.published_ports(),
             routing: self.assigned_routing(this),
@@ -248,6 +257,7 @@ impl State {
                 false => Vec::new(),
             },
             logins: self.assigned_logins(specs),
+            kubernetes_api: self.assigned_kubernetes_api(node),
             tasks: Vec::new(),
             networks: self
                 .networks()

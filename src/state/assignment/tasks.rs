@@ -1,6 +1,6 @@
 //! The tasks in an assignment, and the specs that they refer to.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -10,10 +10,11 @@ use swarmr_spec::nullable::is_default;
 use swarmr_spec::service::{PortConfig, PublishMode};
 use swarmr_spec::{ServiceId, ServiceSpec, TaskId};
 
+use super::pods::{AssignedPod, PodContext};
 use crate::State;
 use crate::objects::level::ClusterVersion;
 use crate::objects::node::Node;
-use crate::objects::service::Service;
+
 use crate::objects::task::{Attachment, DesiredState, PreparationDelay, Slot, Task};
 
 /// A service and a version of its spec.
@@ -59,6 +60,9 @@ pub struct AssignedTask {
     /// Set while the agent must wait before it prepares the task.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub delay: Option<PreparationDelay>,
+    /// Set for the tasks of Kubernetes workloads.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod: Option<Arc<AssignedPod>>,
 }
 
 /// A device for a task.
@@ -103,19 +107,6 @@ impl State {
     pub(super) fn spec_by_key(&self, (service, version): SpecKey) -> Option<&Arc<ServiceSpec>> {
         self.service_or_departed(service)?.spec_at(version)
     }
-
-    /// Returns a service's tasks that occupy nodes, grouped by their spec.
-    pub(super) fn placed_tasks_by_spec<'a>(
-        &'a self,
-        service: &'a Service,
-    ) -> impl Iterator<Item = (&'a ServiceSpec, Vec<&'a Task>)> {
-        let mut groups: BTreeMap<u64, Vec<&Task>> = BTreeMap::new();
-        for task in self.tasks_of(service.id).filter(|it| it.occupies_node()) {
-            groups.entry(task.spec_version).or_default().push(task);
-        }
-        let groups = groups.into_iter();
-        groups.filter_map(|(version, tasks)| Some((&**service.spec_at(version)?, tasks)))
-    }
 }
 
 /// Returns whether the task can be left out of the assignment. An agent treats a missing task as
@@ -124,43 +115,52 @@ pub(super) fn is_over(task: &Task) -> bool {
     task.desired == DesiredState::Remove && task.has_ended()
 }
 
-pub(super) fn assigned_task(task: &Task, node: &Node, drained: &BTreeSet<TaskId>) -> AssignedTask {
-    let claims = task.claims.as_deref().cloned().unwrap_or_default();
-    let devices = claims.devices.iter().filter_map(|claimed| {
-        let has = |device: &&Device| device.kind == claimed.kind && device.id == claimed.id;
-        Some(AssignedDevice {
-            device: node.description.devices.iter().find(has)?.clone(),
-            request: claimed.request,
-        })
-    });
-    AssignedTask {
-        devices: devices.collect(),
-        resources: claims.generic,
-        id: task.id,
-        service: task.service,
-        slot: task.slot,
-        spec_version: task.spec_version,
-        want: match task.desired {
-            // A finished task never runs again, whatever its desired state.
-            DesiredState::Ready | DesiredState::Running if task.has_ended() => {
-                DesiredPhase::Stopped
-            }
-            DesiredState::Ready => DesiredPhase::Ready,
-            DesiredState::Running => DesiredPhase::Running,
-            // The task was replaced while its node was down. If that node returns, it keeps the
-            // task running until the planner has decided whether to reinstate it.
-            DesiredState::Shutdown if task.may_be_reinstated() => DesiredPhase::Running,
-            DesiredState::Shutdown | DesiredState::Remove
-                if !drained.contains(&task.id) && !task.has_ended() =>
-            {
-                DesiredPhase::Draining
-            }
-            DesiredState::Shutdown => DesiredPhase::Stopped,
-            DesiredState::Remove => DesiredPhase::Removed,
-        },
-        attachments: task.attachments.to_vec(),
-        delay: task
-            .preparation_delay()
-            .filter(|_| node.description.level() >= ClusterVersion::THIRD),
+impl State {
+    pub(super) fn assigned_task(
+        &self,
+        task: &Task,
+        node: &Node,
+        drained: &BTreeSet<TaskId>,
+        pods: &PodContext,
+    ) -> AssignedTask {
+        let claims = task.claims.as_deref().cloned().unwrap_or_default();
+        let devices = claims.devices.iter().filter_map(|claimed| {
+            let has = |device: &&Device| device.kind == claimed.kind && device.id == claimed.id;
+            Some(AssignedDevice {
+                device: node.description.devices.iter().find(has)?.clone(),
+                request: claimed.request,
+            })
+        });
+        AssignedTask {
+            devices: devices.collect(),
+            resources: claims.generic,
+            id: task.id,
+            service: task.service,
+            slot: task.slot,
+            spec_version: task.spec_version,
+            want: match task.desired {
+                // A finished task never runs again, whatever its desired state.
+                DesiredState::Ready | DesiredState::Running if task.has_ended() => {
+                    DesiredPhase::Stopped
+                }
+                DesiredState::Ready => DesiredPhase::Ready,
+                DesiredState::Running => DesiredPhase::Running,
+                // The task was replaced while its node was down. If that node returns, it keeps the
+                // task running until the planner has decided whether to reinstate it.
+                DesiredState::Shutdown if task.may_be_reinstated() => DesiredPhase::Running,
+                DesiredState::Shutdown | DesiredState::Remove
+                    if !drained.contains(&task.id) && !task.has_ended() =>
+                {
+                    DesiredPhase::Draining
+                }
+                DesiredState::Shutdown => DesiredPhase::Stopped,
+                DesiredState::Remove => DesiredPhase::Removed,
+            },
+            attachments: task.attachments.to_vec(),
+            delay: task
+                .preparation_delay()
+                .filter(|_| node.description.level() >= ClusterVersion::THIRD),
+            pod: self.assigned_pod(task, pods).map(Arc::new),
+        }
     }
 }

@@ -3,10 +3,11 @@
 
 use std::borrow::Cow;
 
-use swarmr_spec::{Availability, NodeId, NodeSpec, Role, ServiceId};
+use swarmr_spec::{Availability, NodeId, NodeSpec, Role, ServiceId, TaskId};
 
 use crate::State;
-use crate::command::{Op, ServiceAction, ServiceChange};
+use crate::command::{DocumentChange, Op, ServiceAction, ServiceChange};
+
 use crate::objects::rotation::RootChange;
 use crate::objects::volume::VolumeAction;
 
@@ -24,6 +25,23 @@ impl Subject {
             action: action.into(),
             id: id.to_string(),
             name: name.into(),
+        }
+    }
+
+    fn of_document(change: &DocumentChange) -> Self {
+        let verb = match (&change.content, change.version) {
+            (Some(content), Some(_)) if !content.deleting => "update",
+            (Some(_), None) => "create",
+            _ => "delete",
+        };
+        Self {
+            action: format!("{} {verb}", change.key.resource).into(),
+            id: change
+                .content
+                .as_ref()
+                .map(|it| it.uid.clone())
+                .unwrap_or_default(),
+            name: change.key.path(),
         }
     }
 
@@ -159,6 +177,18 @@ impl State {
             }
             Op::RemoveNetworkPolicy { name } => Subject::new("network policy rm", &"", &**name),
 
+            Op::WriteDocuments(write) => match (write.changes.first(), write.effects.first()) {
+                (Some(change), _) => Subject::of_document(change),
+                (None, Some(effect)) => self.subject(effect),
+                (None, None) => Subject::new("manage", &"", ""),
+            },
+            Op::DeleteTask {
+                task,
+                respect_budget: true,
+                ..
+            } => self.about_task("pods evict", *task),
+            Op::DeleteTask { task, .. } => self.about_task("pods delete", *task),
+            Op::SetTaskMetadata { task, .. } => self.about_task("pods update", *task),
             Op::ChangeVolume { name, action } => {
                 let action = match action {
                     VolumeAction::Bind { .. } => "volume bind",
@@ -198,6 +228,17 @@ impl State {
     fn about_node(&self, action: &'static str, id: NodeId) -> Subject {
         let hostname = self.node(id).map(|node| &*node.description.hostname);
         Subject::new(action, &id, hostname.unwrap_or_default())
+    }
+
+    fn about_task(&self, action: &'static str, id: TaskId) -> Subject {
+        let name = self.task(id).map(|task| {
+            format!(
+                "{}/{}",
+                self.namespace_of_service(task.service),
+                self.pod_name(task)
+            )
+        });
+        Subject::new(action, &id, name.unwrap_or_default())
     }
 
     fn about_service(&self, action: &'static str, id: ServiceId) -> Subject {

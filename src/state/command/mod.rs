@@ -4,6 +4,7 @@
 //! a new variant or a field with a default.
 
 mod change;
+mod documents;
 pub mod origin;
 
 use std::net::Ipv4Addr;
@@ -25,6 +26,7 @@ use swarmr_spec::{
 use self::origin::{Origin, Refusal};
 use crate::objects::alert::{Alert, AlertKey};
 use crate::objects::cluster::{Authority, JoinTokens};
+use crate::objects::document::TaskMetadata;
 use crate::objects::level::ClusterVersion;
 use crate::objects::node::{NodeDescription, NodeState};
 use crate::objects::registry::Credential;
@@ -41,6 +43,7 @@ use crate::objects::volume::{TransferReport, VolumeAction};
 use crate::objects::webhook::{Delivered, WebhookSpec};
 
 pub use change::{Change, NewTask};
+pub use documents::{DocumentChange, DocumentWrite};
 
 /// One replicated log entry.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -379,6 +382,21 @@ pub enum Op {
     },
     RemoveNetworkPolicy {
         name: String,
+    },
+    /// A write of the Kubernetes API.
+    WriteDocuments(Box<DocumentWrite>),
+    /// Stops and removes a task. The planner fills its slot again.
+    DeleteTask {
+        task: TaskId,
+        /// Whether it is an eviction, which the service's disruption budget may refuse.
+        respect_budget: bool,
+        /// Whether to stop waiting for the task if its node is down.
+        force: bool,
+    },
+    /// Replaces the labels and annotations that were set on one task.
+    SetTaskMetadata {
+        task: TaskId,
+        metadata: Box<TaskMetadata>,
     },
 }
 

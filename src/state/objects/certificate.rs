@@ -85,6 +85,15 @@ impl Cluster {
         removed.filter(move |id| !is_to_be_told(*id))
     }
 
+    /// Returns the root certificates that a client must trust, in PEM. During a rotation, there are two.
+    pub(crate) fn trusted_roots(&self) -> String {
+        let next = self.rotation.iter().map(|it| &it.next.authority);
+        let roots = [&self.authority].into_iter().chain(next);
+        roots
+            .flat_map(|it| [it.root_pem.trim_end(), "\n"])
+            .collect()
+    }
+
     pub fn trust(&self, state: &State) -> AssignedTrust {
         let managers = state.nodes().filter(|node| node.is_manager());
         AssignedTrust {

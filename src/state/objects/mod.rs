@@ -1,5 +1,6 @@
 //! The replicated objects and their parts.
 
+pub mod account_token;
 pub mod alert;
 pub mod certificate;
 pub mod claims;
@@ -9,6 +10,7 @@ pub mod cluster;
 pub mod condition;
 pub mod container;
 pub mod dependency;
+pub mod document;
 pub mod drain_blocker;
 pub mod fence;
 pub mod files;
@@ -22,6 +24,7 @@ pub mod namespace;
 pub mod network;
 pub mod network_policy;
 pub mod node;
+pub mod pod;
 pub mod quota;
 pub mod registry;
 pub mod registry_auth;
@@ -35,6 +38,7 @@ pub mod service;
 pub mod standalone;
 pub mod task;
 mod task_detail;
+pub mod task_labels;
 pub mod token;
 pub mod tunnel;
 pub mod usage;

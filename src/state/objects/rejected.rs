@@ -167,6 +167,23 @@ pub enum Rejected {
     /// A write contradicts a namespace, a selector service or a network policy.
     #[error("{problem}")]
     Conflict { problem: String },
+    #[error("{name} changed during the request: nothing was changed; try again")]
+    DocumentChanged { name: String },
+    #[error("{kind} {name} is managed through the Kubernetes API ({document}): use \"{command}\"")]
+    OwnedByDocument {
+        kind: Kind,
+        name: String,
+        document: String,
+        command: String,
+    },
+    #[error(
+        "the disruption budget of service {name} needs {required} available tasks, and it has {available}: try again when more are ready"
+    )]
+    Budget {
+        name: String,
+        available: u64,
+        required: u64,
+    },
 }
 
 /// Returns Docker's wording for an attempt to change an immutable field. Docker's clients match on
@@ -203,6 +220,7 @@ pub enum Kind {
     Namespace,
     SelectorService,
     NetworkPolicy,
+    Document,
 }
 
 impl Kind {
@@ -225,6 +243,7 @@ impl Kind {
             Self::Namespace => "namespace",
             Self::SelectorService => "selector service",
             Self::NetworkPolicy => "network policy",
+            Self::Document => "Kubernetes object",
         }
     }
 }

@@ -89,8 +89,20 @@ impl Service {
 
     /// Records the current spec. A change of scale alone is merged into the newest revision.
     pub(crate) fn record_revision(&mut self, at: Timestamp, cause: RevisionCause) {
+        // As in Kubernetes, a workload has one revision for each template.
+        let same_template = |revision: &Revision| {
+            let both = revision.spec.workload().zip(self.spec.workload());
+            both.is_some_and(|(old, new)| old.template_hash == new.template_hash)
+        };
+        let is_merged = self.revisions.last().is_some_and(|newest| {
+            same_template(newest) || differs_in_scale_only(&newest.spec, &self.spec)
+        });
+        if !is_merged {
+            self.revisions.retain(|it| !same_template(it));
+        }
+
         if let Some(newest) = self.revisions.last_mut()
-            && differs_in_scale_only(&newest.spec, &self.spec)
+            && is_merged
         {
             newest.spec = self.spec.clone();
             newest.spec_version = self.spec_version;

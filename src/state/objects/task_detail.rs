@@ -45,6 +45,16 @@ pub struct ContainerReport {
     pub exit_code: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub previous: Option<PreviousContainer>,
+    /// Kubernetes' word for `reason`, such as `CrashLoopBackOff`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub code: String,
+    /// Whether it runs and has passed its startup probe.
+    #[serde(skip_serializing_if = "is_default")]
+    pub started: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub finished_at: Option<Timestamp>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub image_id: String,
 }
 
 /// The state of one container of a task.
@@ -65,4 +75,9 @@ pub struct PreviousContainer {
     pub exit_code: i64,
     pub reason: String,
     pub finished_at: Timestamp,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub started_at: Option<Timestamp>,
+    /// As in [`ContainerReport::code`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub code: String,
 }

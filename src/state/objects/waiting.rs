@@ -44,6 +44,10 @@ pub enum Waiting {
     Recreate,
     /// Tasks on this node are stopping, and their room is kept for it.
     Preempting { node: NodeId },
+    /// This PersistentVolumeClaim does not exist, or is being deleted.
+    Claim(String),
+    /// It is ready, but counts as available only from this time.
+    MinReady(Timestamp),
 }
 
 /// When a task on a node that is down will be replaced.
@@ -145,6 +149,13 @@ impl fmt::Display for Waiting {
             Self::Quota(wait) => wait.fmt(f),
             Self::Ordered(slot) => {
                 write!(f, "waiting for slot {slot}, because the service is ordered")
+            }
+            Self::Claim(name) => write!(
+                f,
+                "waiting for PersistentVolumeClaim {name:?}, which does not exist or is being deleted"
+            ),
+            Self::MinReady(until) => {
+                write!(f, "ready, and available from {}", until.whole_seconds())
             }
             Self::Recreate => f.write_str("waiting for all old tasks to stop"),
             Self::Preempting { node } => {

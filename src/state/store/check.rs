@@ -9,6 +9,7 @@ use swarmr_spec::routing::CertificateSource;
 use swarmr_spec::service::{Protocol, PublishMode};
 use swarmr_spec::{NetworkId, ServiceId};
 
+use super::documents::Documents;
 use crate::State;
 use crate::objects::network::{Holder, Network};
 use crate::objects::service::Service;
@@ -63,6 +64,7 @@ pub fn check(state: &State) -> Vec<Violation> {
     certificates(state, &mut found);
     sessions(state, &mut found);
     webhooks(state, &mut found);
+    documents(state, &mut found);
     found.violations
 }
 
@@ -156,6 +158,12 @@ fn indexes(state: &State, found: &mut Violations) {
         fresh.file_followers == state.file_followers,
         "file_followers",
     );
+    same(
+        fresh.document_users == state.document_users,
+        "document_users",
+    );
+    let documents = Documents::new(state.all_documents().cloned(), state.documents.writes());
+    same(documents == state.documents, "documents");
     same(fresh.balanced == state.balanced, "balanced");
     same(fresh.dependents == state.dependents, "dependents");
     same(fresh.network_names == state.network_names, "network_names");
@@ -275,14 +283,18 @@ fn selectors(state: &State, found: &mut Violations) {
     for selector in state.selector_services() {
         let object = Object("selector service", selector.name());
         found.unless(
-            !state.service_names.contains_key(selector.name()),
+            (state
+                .service_names
+                .get(selector.name())
+                .and_then(|id| state.service(*id)))
+            .is_none_or(|it| it.spec.workload().is_some()),
             object,
             || "has the name of a service".to_owned(),
         );
         let is_allocated = state.network(selector.network).is_some_and(|network| {
             let offset = selector.address.and_then(|it| network.subnet.offset(it));
             let holder = offset.and_then(|offset| network.held.get(&offset));
-            holder == (!selector.spec.headless).then_some(&Holder::Selector)
+            holder == selector.spec.wants_vip().then_some(&Holder::Selector)
         });
         found.unless(is_allocated, object, || {
             format!("is not allocated in network {}", selector.network)
@@ -396,6 +408,22 @@ fn webhooks(state: &State, found: &mut Violations) {
                 format!("uses secret {secret}, which does not exist")
             });
         }
+    }
+}
+
+fn documents(state: &State, found: &mut Violations) {
+    for document in state.all_documents() {
+        let namespace = &document.key.namespace;
+        found.unless(
+            namespace.is_empty() || state.namespace(namespace).is_some(),
+            &document.key,
+            || "is in a namespace that does not exist".to_owned(),
+        );
+    }
+    for id in state.task_metadata.keys() {
+        found.unless(state.task(*id).is_some(), Object("task", id), || {
+            "has metadata, but does not exist".to_owned()
+        });
     }
 }
 

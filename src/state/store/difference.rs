@@ -15,6 +15,7 @@ use crate::objects::routing::RouteCertificate;
 use crate::objects::selector::SelectorService;
 use crate::objects::service::Service;
 use crate::objects::task::Task;
+use crate::objects::volume::Volume;
 use crate::{State, Table};
 
 /// An object's old and new value. Each is `None` if the object did not exist in that state.
@@ -84,6 +85,13 @@ impl State {
         former: &'a Self,
     ) -> impl Iterator<Item = Difference<'a, NetworkPolicy>> {
         between(&former.network_policies, &self.network_policies)
+    }
+
+    pub fn changed_volumes<'a>(
+        &'a self,
+        former: &'a Self,
+    ) -> impl Iterator<Item = Difference<'a, Volume>> {
+        between(&former.volumes, &self.volumes)
     }
 
     /// Returns the changed certificates of routes, ordered by host.

@@ -90,7 +90,11 @@ impl Op {
             | Self::CreateUser { .. }
             | Self::WriteNamespace { version: None, .. }
             | Self::WriteSelectorService { .. }
-            | Self::CreateWebhook { .. } => true,
+            | Self::SetTaskMetadata { .. } | Self::CreateWebhook { .. } => true,
+Self::WriteDocuments(write) => match write.changes.as_slice() {
+[first, ..] => matches!(&first.content, Some(content) if !content.deleting),
+[] => false,
+},
             Self::Conditional { op, .. } => op.takes_room(),
             Self::SteerService { steer, .. } => {
                 !matches!(steer, ServiceAction::Pause | ServiceAction::Stop)
@@ -121,6 +125,7 @@ impl Op {
             | Self::RemoveNamespace { .. }
             | Self::RemoveSelectorService { .. }
             | Self::RemoveNetworkPolicy { .. }
+| Self::DeleteTask { .. }
             // An admin may have to sign in to free space.
             | Self::CreateSession { .. }
             | Self::RemoveSession { .. }

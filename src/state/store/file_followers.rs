@@ -1,9 +1,12 @@
 //! The index of the services whose tasks need their secrets and configs for as long as they live,
 //! so that other clusters never look for such tasks.
 
+use std::sync::Arc;
+
 use swarmr_spec::file::{FileId, FileKind};
 use swarmr_spec::{ServiceId, ServiceSpec};
 
+use super::document_users::DocumentUsers;
 use crate::State;
 use crate::objects::service::Service;
 
@@ -15,7 +18,7 @@ pub(crate) fn follows_files(spec: &ServiceSpec) -> bool {
 /// Returns whether a variable or a directory of `spec` refers to a secret or config by name.
 pub(crate) fn names_file(spec: &ServiceSpec, kind: FileKind, name: &str) -> bool {
     spec.value_refs()
-        .any(|it| it.kind == kind && it.name == name)
+        .any(|it| !it.kubernetes && it.kind == kind && it.name == name)
 }
 
 impl State {
@@ -38,6 +41,7 @@ impl State {
 
     /// Updates the index after the stored specs of a service changed, or the service was deleted.
     pub(crate) fn index_file_follower(&mut self, id: ServiceId) {
+        self.index_document_users(id);
         match self.service_or_departed(id).is_some_and(|it| follows(it)) {
             true => drop(self.file_followers.insert(id)),
             false => drop(self.file_followers.remove(&id)),
@@ -47,6 +51,19 @@ impl State {
     pub(crate) fn rebuild_file_followers(&mut self) {
         let followers = self.services_and_departed().filter(|it| follows(it));
         self.file_followers = followers.map(|it| it.id).collect();
+        self.document_users = DocumentUsers::default();
+        for id in self.file_followers.clone() {
+            self.index_document_users(id);
+        }
+    }
+
+    /// Returns the services of Kubernetes workloads, including removed ones that still have tasks.
+    pub(crate) fn workload_services(&self) -> impl Iterator<Item = &Arc<Service>> {
+        let services = self
+            .file_followers
+            .iter()
+            .filter_map(|id| self.service_or_departed(*id));
+        services.filter(|it| it.spec.workload().is_some())
     }
 }
 

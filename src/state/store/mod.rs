@@ -3,6 +3,8 @@
 pub mod check;
 pub(crate) mod difference;
 pub mod disk_pressure;
+pub(crate) mod document_users;
+pub(crate) mod documents;
 pub(crate) mod file_followers;
 pub(crate) mod find;
 pub(crate) mod namespace_index;

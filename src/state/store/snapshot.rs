@@ -4,13 +4,15 @@ use std::io::{Read, Write};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use swarmr_spec::Timestamp;
+use swarmr_spec::{TaskId, Timestamp};
 
+use super::documents::Documents;
 use crate::audit::log::{self, AuditLog};
 use crate::encoding::codec::{self, DecodeError};
 use crate::objects::alert::Alert;
 use crate::objects::client::Client;
 use crate::objects::cluster::Cluster;
+use crate::objects::document::{Document, DocumentScope, TaskMetadata};
 use crate::objects::files::{Config, Secret};
 use crate::objects::local_network::LocalNetwork;
 use crate::objects::namespace::Namespace;
@@ -84,6 +86,12 @@ struct Stored {
     selector_services: Vec<Arc<SelectorService>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     network_policies: Vec<Arc<NetworkPolicy>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    documents: Vec<Arc<Document>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    document_writes: Vec<(DocumentScope, u64)>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    task_metadata: Vec<(TaskId, Arc<TaskMetadata>)>,
 }
 
 impl State {
@@ -125,6 +133,9 @@ impl State {
             namespaces: self.namespaces.values().cloned().collect(),
             selector_services: self.selector_services.values().cloned().collect(),
             network_policies: self.network_policies.values().cloned().collect(),
+            documents: self.all_documents().cloned().collect(),
+            document_writes: self.documents.writes(),
+            task_metadata: self.task_metadata.clone().into_iter().collect(),
         };
         codec::encode_into(&stored, output)
     }
@@ -169,6 +180,8 @@ impl State {
             namespaces: table(stored.namespaces, |it| it.name().to_owned()),
             selector_services: table(stored.selector_services, |it| it.name().to_owned()),
             network_policies: table(stored.network_policies, |it| it.name().to_owned()),
+            documents: Documents::new(stored.documents, stored.document_writes),
+            task_metadata: stored.task_metadata.into_iter().collect(),
             ..Self::default()
         };
         state.rebuild_indexes();

@@ -71,6 +71,10 @@ impl Touched {
         self.order.range(first..).map(|(_, service)| *service)
     }
 
+    pub(crate) fn last_change(&self, service: ServiceId) -> u64 {
+        self.services.get(&service).copied().unwrap_or(0)
+    }
+
     /// Returns the log index of the last change that can affect any node's assignment.
     pub const fn assignments(&self) -> u64 {
         self.assignments

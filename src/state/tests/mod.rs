@@ -10,6 +10,7 @@ mod fence;
 mod files;
 mod host_networks;
 mod isolation;
+mod kubernetes;
 mod level;
 mod networks;
 mod recovery;

@@ -225,7 +225,8 @@ fn slot_filter(service: &Service, name: &str) -> impl Fn(&Slot) -> bool + use<> 
     for start in (0..name.len()).filter(|_| is_per_slot) {
         let prefixes =
             (start + 1..=name.len()).map_while(|end| name.get(start..end)?.parse::<u64>().ok());
-        numbers.extend(prefixes);
+        // A name holds the slot, or its ordinal.
+        numbers.extend(prefixes.flat_map(|it| [it, it.saturating_add(1)]));
     }
     move |slot| !is_per_slot || slot.number().is_none_or(|number| numbers.contains(&number))
 }

@@ -7,6 +7,7 @@ use super::super::isolation::{
     app, cluster, cpus, operator_in, readiness, selector, with_http_port, with_variable,
     with_volume, write_namespace, write_policy, write_selector,
 };
+use super::super::kubernetes::{change, write};
 use super::super::*;
 use super::operations::{some_op, some_secret_op};
 use super::routing::some_routes;
@@ -14,6 +15,7 @@ use super::{Dice, few, pick};
 use crate::command::{Change, ServiceChange};
 use crate::objects::task::TaskState;
 use crate::store::check::check;
+use crate::{DocumentKey, TaskMetadata};
 
 const NAMESPACES: [&str; 3] = ["a", "b", "default"];
 const SERVICES: [&str; 4] = ["a_s1", "a_s2", "b_s3", "s4"];
@@ -84,6 +86,15 @@ pub(super) fn some_isolation_op(state: &State, (kind, dice): Dice) -> Op {
             let mut spec = selector(name, pick(&SELECTORS, b), pick(&PORTS, c));
             (spec.headless, spec.publish_not_ready) = (d % 4 == 0, e % 4 == 0);
             spec.network = pick(&["back", "back", "back", "ingress"], f).to_owned();
+            let routes = [
+                "a.test=80",
+                "a.test=80,exact",
+                "b.test=80,weight=1",
+                "*=80,basic-auth=c1",
+            ];
+            if (f / 4).is_multiple_of(2) {
+                spec.routes = vec![pick(&routes, e / 4).parse().unwrap()];
+            }
             write_selector(state, spec)
         }
         5 | 6 => write_policy(
@@ -137,7 +148,47 @@ pub(super) fn some_isolation_op(state: &State, (kind, dice): Dice) -> Op {
             readiness(state, (known, pick(&states, c)), d.into(), e % 4 > 0)
         }
         20 => some_secret_op(state, dice),
+        21 => some_kubernetes_op(state, known, dice),
         _ => some_op(state, (f, dice)),
+    }
+}
+
+fn some_kubernetes_op(state: &State, task: TaskId, [a, _, c, d, e, f]: [u8; 6]) -> Op {
+    match c % 4 {
+        0 => Op::DeleteTask {
+            task,
+            respect_budget: d % 2 == 0,
+            force: e % 2 == 0,
+        },
+        1 => {
+            let labels = [(
+                "app".to_owned(),
+                pick(&[None, Some("x"), Some("y")], d).map(str::to_owned),
+            )]
+            .into();
+            Op::SetTaskMetadata {
+                task,
+                metadata: Box::new(TaskMetadata {
+                    labels,
+                    ..TaskMetadata::default()
+                }),
+            }
+        }
+        _ => {
+            let key = DocumentKey::new("secrets", pick(&NAMESPACES, a), pick(&["d1", "d2"], d));
+            let body = if e % 3 == 0 {
+                serde_json::Value::Null
+            } else {
+                e.into()
+            };
+            let effect = (f % 2 == 0).then(|| Op::RemoveService {
+                id: service(few(f / 2, 4)),
+            });
+            write(
+                vec![change(state, key, &body)],
+                effect.into_iter().collect(),
+            )
+        }
     }
 }
 

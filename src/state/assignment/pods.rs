@@ -1,0 +1,163 @@
+//! The part of an assignment that tells a pod who it is and how to reach the Kubernetes API.
+
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use swarmr_spec::extension::PodField;
+use swarmr_spec::kubernetes::NETWORK;
+use swarmr_spec::nullable::is_default;
+use swarmr_spec::secret::SecretPayload;
+use swarmr_spec::service::Labels;
+use swarmr_spec::{NodeId, TaskId};
+
+use crate::objects::account_token::AccountToken;
+use crate::{State, Task};
+
+/// The name and port of the Service that leads to the API.
+const API_SERVICE: (&str, u16) = ("kubernetes", 443);
+
+/// The values of the downward API for one task of a workload.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AssignedPod {
+    pub name: String,
+    pub namespace: String,
+    pub uid: String,
+    pub hostname: String,
+    pub node_name: String,
+    pub labels: Labels,
+    #[serde(skip_serializing_if = "is_default")]
+    pub annotations: Labels,
+    /// The host and port of the API: the `kubernetes` Service, or a manager for the host's network.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub api: Option<(String, u16)>,
+    /// Set while the task lives, if its spec uses it. `None` in the copy that an agent saves.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub token: Option<SecretPayload>,
+    /// All trusted root certificates, if the spec uses them.
+    pub cluster_ca: Arc<str>,
+}
+
+/// The inputs of every [`AssignedPod`] that belong to neither its task nor its service.
+#[derive(Debug, PartialEq, Eq, Default)]
+pub(super) struct PodContext {
+    node_names: BTreeMap<NodeId, String>,
+    service_address: Option<Ipv4Addr>,
+    listeners: Vec<(NodeId, SocketAddr)>,
+    token_key: Option<SecretPayload>,
+    cluster_ca: Arc<str>,
+}
+
+impl State {
+    pub(super) fn pod_context(&self) -> PodContext {
+        if self.workload_services().next().is_none() {
+            return PodContext::default();
+        }
+        let service = self
+            .selector_service(API_SERVICE.0)
+            .filter(|it| it.spec.api_server);
+        PodContext {
+            node_names: self
+                .nodes()
+                .map(|it| (it.id, self.kubernetes_node_name(it)))
+                .collect(),
+            service_address: service.and_then(|it| it.address),
+            listeners: self.kubernetes_listeners(),
+            token_key: self.token_key().map(|key| SecretPayload::new(key.to_vec())),
+            cluster_ca: self.cluster_ca().into(),
+        }
+    }
+
+    /// Returns the tasks that have an [`AssignedPod`].
+    pub(super) fn pod_tasks(&self) -> impl Iterator<Item = TaskId> {
+        let tasks = self.workload_services().flat_map(|it| self.tasks_of(it.id));
+        tasks.map(|task| task.id)
+    }
+
+    pub(super) fn assigned_pod(&self, task: &Task, context: &PodContext) -> Option<AssignedPod> {
+        // Clusters without workloads skip the lookup of each task's spec.
+        let node_name = context.node_names.get(&task.node?)?;
+        let spec = self.spec_of(task)?;
+        let account = &spec.workload()?.service_account;
+        let namespace = self.namespace_of(&spec.name);
+        let uses = |field: PodField| spec.pod_fields().any(|it| *it == field);
+        let key = context
+            .token_key
+            .as_ref()
+            .filter(|_| !task.has_ended() && uses(PodField::Token));
+        let token = key.map(|key| {
+            let token = AccountToken {
+                namespace: namespace.to_owned(),
+                account: if account.is_empty() {
+                    "default"
+                } else {
+                    account
+                }
+                .to_owned(),
+                task: Some(task.id),
+                ..AccountToken::default()
+            };
+            SecretPayload::new(token.sign(key.expose()))
+        });
+        let api = match spec.uses_nodes_network() {
+            true => {
+                let own = context.listeners.iter().find(|it| Some(it.0) == task.node);
+                own.or(context.listeners.first()).map(|it| it.1)
+            }
+            false => context
+                .service_address
+                .map(|it| SocketAddr::from((it, API_SERVICE.1))),
+        };
+        Some(AssignedPod {
+            name: self.pod_name(task),
+            namespace: namespace.to_owned(),
+            uid: self.pod_uid(task),
+            hostname: self.pod_hostname(task),
+            node_name: node_name.clone(),
+            labels: self.pod_labels(task),
+            annotations: self.pod_annotations(task),
+            api: api.map(|it| (it.ip().to_string(), it.port())),
+            token,
+            cluster_ca: match uses(PodField::ClusterCa) {
+                true => context.cluster_ca.clone(),
+                false => Arc::default(),
+            },
+        })
+    }
+
+    /// Returns the managers' listeners, if `node` is on the pods' network.
+    pub(super) fn assigned_kubernetes_api(&self, node: NodeId) -> Vec<SocketAddr> {
+        let network = self
+            .network_names
+            .get(NETWORK)
+            .and_then(|id| self.network(*id));
+        match network.and_then(|it| it.gateway(node)) {
+            Some(_) => self
+                .kubernetes_listeners()
+                .into_iter()
+                .map(|it| it.1)
+                .collect(),
+            None => Vec::new(),
+        }
+    }
+
+    /// Returns the address of the API on each manager. Those that are down come last.
+    fn kubernetes_listeners(&self) -> Vec<(NodeId, SocketAddr)> {
+        let Some(api) = self.cluster().and_then(|it| it.spec.kubernetes_api()) else {
+            return Vec::new();
+        };
+        let mut managers: Vec<_> = self.nodes().filter(|it| it.member.is_some()).collect();
+        managers.sort_by_key(|it| it.is_down());
+        let listeners = managers.into_iter().map(|node| {
+            // Pods reach it over IPv4.
+            let address = node
+                .addr
+                .parse()
+                .map_or(node.data_path_addr, |it: SocketAddrV4| *it.ip());
+            (node.id, SocketAddr::from((address, api.port)))
+        });
+        listeners.collect()
+    }
+}

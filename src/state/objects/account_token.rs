@@ -1,0 +1,90 @@
+//! The tokens of service accounts: JWTs with Kubernetes' claims, signed with HMAC-SHA256.
+
+use aws_lc_rs::hmac;
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine as _};
+use serde_json::{Value, json};
+use swarmr_spec::{Nanos, TaskId, Timestamp};
+
+/// The issuer of all tokens, and the audience of those for the API.
+pub const ISSUER: &str = "https://kubernetes.default.svc.cluster.local";
+
+const HEADER: &str = r#"{"alg":"HS256","typ":"JWT"}"#;
+const SECOND: i64 = Nanos::from_secs(1).0;
+
+/// The claims of a token.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct AccountToken {
+    pub namespace: String,
+    pub account: String,
+    /// The task with whose end the token expires.
+    pub task: Option<TaskId>,
+    /// Empty for any account of this name.
+    pub account_uid: String,
+    /// Empty for the API itself.
+    pub audiences: Vec<String>,
+    /// Rounded down to seconds in the token.
+    pub expires_at: Option<Timestamp>,
+}
+
+impl AccountToken {
+    /// Returns the token. The same claims and key give the same text.
+    pub fn sign(&self, key: &[u8]) -> String {
+        let mut claims = json!({
+            "iss": ISSUER,
+            "sub": format!("system:serviceaccount:{}:{}", self.namespace, self.account),
+            "aud": if self.audiences.is_empty() { json!([ISSUER]) } else { json!(self.audiences) },
+            "kubernetes.io": {
+                "namespace": self.namespace,
+                "serviceaccount": {"name": self.account, "uid": self.account_uid},
+            },
+        });
+        if let Some(task) = self.task {
+            claims["swarmr.io/task"] = task.to_string().into();
+        }
+        if let Some(end) = self.expires_at {
+            claims["exp"] = (end.0 / SECOND).into();
+        }
+        let signed = format!(
+            "{}.{}",
+            BASE64.encode(HEADER),
+            BASE64.encode(claims.to_string())
+        );
+        let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), signed.as_bytes());
+        format!("{signed}.{}", BASE64.encode(tag))
+    }
+
+    /// Returns the claims of a token that was signed with `key`. The caller checks whether they
+    /// still hold.
+    pub fn verify(text: &str, key: &[u8]) -> Option<Self> {
+        let (signed, tag) = text.rsplit_once('.')?;
+        let key = hmac::Key::new(hmac::HMAC_SHA256, key);
+        hmac::verify(&key, signed.as_bytes(), &BASE64.decode(tag).ok()?).ok()?;
+        let claims: Value =
+            serde_json::from_slice(&BASE64.decode(signed.split_once('.')?.1).ok()?).ok()?;
+        let string = |value: &Value| value.as_str().map(str::to_owned);
+        let own = &claims["kubernetes.io"];
+        let audiences: Vec<String> = claims["aud"]
+            .as_array()?
+            .iter()
+            .filter_map(string)
+            .collect();
+        Some(Self {
+            namespace: string(&own["namespace"])?,
+            account: string(&own["serviceaccount"]["name"])?,
+            account_uid: string(&own["serviceaccount"]["uid"])?,
+            task: claims["swarmr.io/task"]
+                .as_str()
+                .map(str::parse)
+                .transpose()
+                .ok()?,
+            audiences: if audiences == [ISSUER] {
+                Vec::new()
+            } else {
+                audiences
+            },
+            expires_at: claims["exp"]
+                .as_i64()
+                .map(|it| Timestamp(it.saturating_mul(SECOND))),
+        })
+    }
+}
