@@ -43,6 +43,12 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
     /// Subscribes to the states that this manager applies. A slow receiver sees only the latest.
     fn watch_state(&self) -> watch::Receiver<Arc<State>>;
 
+    /// Returns the newest state whose log index is at most `index`, followed by up to 256 later ones, one
+    /// for each entry. Returns `None` if this manager's history does not reach back that far.
+    fn states_since(&self, _index: u64) -> Option<Vec<Arc<State>>> {
+        None
+    }
+
     /// Performs a linearizable read: the state contains every write acknowledged before the call.
     async fn read(&self) -> Result<Arc<State>, Unavailable>;
 

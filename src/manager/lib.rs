@@ -6,6 +6,7 @@
 //! | `follow_leadership` | `Manager`    | starts and stops a `leader` as terms begin and end      |
 //! | `unresponsive`      | `Manager`    | tracks which nodes are unresponsive, and since when     |
 //! | `clock`             | `Manager`    | keeps the steady time in step with the leader's         |
+//! | `history`           | `Manager`    | frees old states while no entries arrive                |
 //! | `leader::Leader`    | one term     | plans, proposes and assigns; nothing else schedules     |
 //! | `leader::members`   | one term     | reconciles the Raft group with the nodes' roles         |
 //! | `leader::autopilot` | one term     | changes roles when managers are chosen automatically    |
@@ -20,6 +21,7 @@ mod clock;
 mod clone_detection;
 mod control;
 pub mod force_new_cluster;
+mod history;
 mod join;
 mod leader;
 pub mod loads;
@@ -100,6 +102,7 @@ pub struct Manager {
     raft: watch::Sender<Option<Raft>>,
     leading: watch::Receiver<Option<LeaderHandle>>,
     grants: Arc<Grants>,
+    history: Arc<history::History>,
     loads: Arc<LoadReader>,
     tracker: TaskTracker,
     stop: CancellationToken,
@@ -123,6 +126,7 @@ impl Manager {
     ) -> Result<Arc<Self>, swarmr_raft::StartError> {
         let (mut machine, states) = StateMachine::new();
         let notifier = machine.limit_notifications();
+        let history = machine.history();
         let transport = QuicTransport::new(pool.clone(), config.introduced.subscribe());
         let raft_config = Config {
             id: config.raft_id,
@@ -139,6 +143,8 @@ impl Manager {
         let store = Store::new(here, raft.clone(), states, pool, clock.clone(), missing);
         let (tracker, stop) = (TaskTracker::new(), CancellationToken::new());
         tracker.spawn(stop.clone().run_until_cancelled_owned(notifier));
+        let expiry = history.clone().expire_when_idle();
+        tracker.spawn(stop.clone().run_until_cancelled_owned(expiry));
         store.clock().load(&config.dir).await;
         tracker.spawn(clock::follow(
             store.clone(),
@@ -163,6 +169,7 @@ impl Manager {
             raft: watch::Sender::new(Some(raft)),
             leading,
             grants: Arc::default(),
+            history,
             loads,
             tracker,
             stop,
@@ -204,6 +211,12 @@ impl Manager {
 
     pub fn state(&self) -> Arc<State> {
         self.store.state()
+    }
+
+    /// Returns the state as of log index `index` and up to 256 later ones, or `None` if the history does not
+    /// reach back that far. There is a history only while the Kubernetes API is on.
+    pub fn states_since(&self, index: u64) -> Option<Vec<Arc<State>>> {
+        self.history.since(index)
     }
 
     pub async fn serve_raft(&self, connection: Connection) {

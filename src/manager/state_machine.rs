@@ -12,6 +12,7 @@ use swarmr_state::encoding::codec;
 use swarmr_state::{Command, State};
 use tokio::sync::watch;
 
+use crate::history::History;
 use crate::publisher::Publisher;
 
 /// Owns the one mutable `State` of a manager.
@@ -19,6 +20,9 @@ use crate::publisher::Publisher;
 pub(crate) struct StateMachine {
     state: State,
     published: Publisher<Arc<State>>,
+    history: Arc<History>,
+    /// The newest state of the history. `None` while the Kubernetes API is off.
+    recorded: Option<Arc<State>>,
 }
 
 impl StateMachine {
@@ -28,6 +32,8 @@ impl StateMachine {
         let machine = Self {
             state: State::default(),
             published,
+            history: Arc::default(),
+            recorded: None,
         };
         (machine, watch)
     }
@@ -40,6 +46,27 @@ impl StateMachine {
     /// Starts from a state that is already decoded.
     pub(crate) fn replace(&mut self, state: State) {
         self.state = state;
+        self.history.clear();
+        self.record(0);
+    }
+
+    pub(crate) fn history(&self) -> Arc<History> {
+        self.history.clone()
+    }
+
+    /// Adds the state after an entry of `bytes` bytes to the history, if the Kubernetes API is on.
+    fn record(&mut self, bytes: usize) {
+        if self
+            .state
+            .cluster()
+            .is_some_and(|it| it.spec.kubernetes_api().is_some())
+        {
+            let state = self.recorded.insert(Arc::new(self.state.clone()));
+            self.history
+                .push(state.clone(), bytes, Instant::now().into());
+        } else if self.recorded.take().is_some() {
+            self.history.clear();
+        }
     }
 }
 
@@ -55,11 +82,15 @@ impl Machine for StateMachine {
         })?;
         let reply = self.state.apply(index, command);
         self.state.check_level().map_err(refuse)?;
+        self.record(data.len());
         codec::encode(&reply).map(Bytes::from).map_err(refuse)
     }
 
     fn published(&mut self, _last_index: u64) {
-        let state = Arc::new(self.state.clone());
+        let state = self
+            .recorded
+            .clone()
+            .unwrap_or_else(|| Arc::new(self.state.clone()));
         self.published.publish(state, Instant::now());
     }
 
@@ -81,7 +112,7 @@ impl Machine for StateMachine {
     fn restore_from(&mut self, _last_index: u64, input: &mut dyn io::Read) -> io::Result<()> {
         let state = State::read_snapshot(input).map_err(io::Error::other)?;
         state.check_level().map_err(refuse)?;
-        self.state = state;
+        self.replace(state);
         Ok(())
     }
 }

@@ -128,6 +128,10 @@ impl Control for Daemon {
         self.states.subscribe()
     }
 
+    fn states_since(&self, index: u64) -> Option<Vec<Arc<State>>> {
+        self.manager().ok()?.states_since(index)
+    }
+
     async fn read(&self) -> Result<Arc<State>, Unavailable> {
         let manager = self.manager_soon().await?;
         self.on_node(manager.store().read()).await

@@ -318,7 +318,9 @@ fn settle(op: &Op, reply: Reply, lost: String) -> Result<Reply, ProposeError> {
             | Op::RemoveNode { .. },
         ) => Ok(Reply::Done),
         // The lost attempt itself may have advanced the version.
-        (Reply::Rejected(Rejected::Stale { .. }), _) => Err(ProposeError::Unknown(lost)),
+        (Reply::Rejected(Rejected::Stale { .. } | Rejected::DocumentChanged { .. }), _) => {
+            Err(ProposeError::Unknown(lost))
+        }
         _ => Ok(reply),
     }
 }
