@@ -22,7 +22,7 @@ pub(crate) use cluster::{cluster, init, join};
 pub(crate) use file::{config, config_update, secret, secret_update};
 pub(crate) use network::{local_network, network};
 pub(crate) use registry::{registry, registry_name};
-pub(crate) use service::{service, service_warnings, with_name};
+pub(crate) use service::{decode_service, service, service_warnings, with_name};
 pub(crate) use user::{user, user_update, without_password};
 pub(crate) use webhook::webhook;
 

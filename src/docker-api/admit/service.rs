@@ -12,15 +12,8 @@ use crate::http::lenient::{decode, is_trivial, parse, shape};
 
 /// Decodes a service spec into its stored form, except that network names are not resolved.
 /// `stored` is the spec that it replaces.
-pub(crate) fn service(
-    mut value: Value,
-    stored: Option<&ServiceSpec>,
-) -> Result<ServiceSpec, ApiError> {
-    shape::SERVICE.conform(&mut value)?;
-    refuse_unbuilt_service(&value)?;
-    let mut problems = read_mode(&mut value);
-    let mut spec: ServiceSpec = decode(value)?;
-    normalise(&mut spec);
+pub(crate) fn service(value: Value, stored: Option<&ServiceSpec>) -> Result<ServiceSpec, ApiError> {
+    let (spec, mut problems) = decode_service(value)?;
     check_service_spec(&spec, stored)?;
     problems.extend(validate(&spec));
     if let Some(stored) = stored {
@@ -31,6 +24,16 @@ pub(crate) fn service(
     } else {
         Err(ApiError::invalid("service", problems))
     }
+}
+
+/// Decodes and normalizes a service spec without validating it. Also returns the problems of its mode.
+pub(crate) fn decode_service(mut value: Value) -> Result<(ServiceSpec, Vec<Problem>), ApiError> {
+    shape::SERVICE.conform(&mut value)?;
+    refuse_unbuilt_service(&value)?;
+    let problems = read_mode(&mut value);
+    let mut spec: ServiceSpec = decode(value)?;
+    normalise(&mut spec);
+    Ok((spec, problems))
 }
 
 /// Returns warnings about probable mistakes in a body that [`service`] has accepted.

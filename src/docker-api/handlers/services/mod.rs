@@ -6,6 +6,7 @@ mod mounts;
 mod names;
 mod namespace;
 mod planning;
+mod workload;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -123,7 +124,23 @@ pub(crate) async fn update(api: &Api, req: &BufferedRequest, name: &str) -> Hand
             "invalid registryAuthFrom: got {auth_from:?}, expected spec or previous-spec"
         )));
     }
-    let service = api.read().await?.find_service(name)?.clone();
+    let state = api.read().await?;
+    let service = state.find_service(name)?.clone();
+    if is_workload_update(req, &service) {
+        let op = workload::update(&state, &service, version, &req.body)?;
+        let notice = match &op {
+            Op::UpdateService { change, .. } => admission::autoscale::replica_notice(
+                &service,
+                spec_after(&service, change),
+                version,
+            ),
+            _ => None,
+        };
+        api.propose(op).await?;
+        return reply::ok(&ServiceUpdated {
+            warnings: notice.map(|it| vec![it]),
+        });
+    }
     let mut change = change(api, req, &service).await?;
     let mut warnings = resolve_forced_update(api, req, &service.spec, &mut change).await?;
     let image = &spec_after(&service, &change)
@@ -151,6 +168,11 @@ pub(crate) async fn update(api: &Api, req: &BufferedRequest, name: &str) -> Hand
     warnings.extend(tokio::try_join!(updated, missing.map(Ok))?.1);
     let warnings = Some(warnings).filter(|warnings| !warnings.is_empty());
     reply::ok(&ServiceUpdated { warnings })
+}
+
+fn is_workload_update(req: &BufferedRequest, service: &Service) -> bool {
+    service.spec.workload().is_some()
+        && matches!(req.query.get("rollback"), None | Some("" | "none"))
 }
 
 /// Returns the warnings from resolving the tags of a spec's images.

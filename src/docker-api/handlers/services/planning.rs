@@ -64,6 +64,11 @@ pub(crate) async fn plan(api: &Api, req: &BufferedRequest, name: Option<&str>) -
                     let op = actions::change(&state, &service, steer_verb(verb)?, &req.query)?;
                     (mounts::missing(api, &service.spec), op)
                 }
+                None if super::is_workload_update(req, &service) => {
+                    let op =
+                        super::workload::update(&state, &service, service.meta.version, &req.body)?;
+                    (mounts::missing(api, &service.spec), op)
+                }
                 None => {
                     let mut change = change(api, req, &service).await?;
                     image_warnings =
