@@ -28,7 +28,7 @@ impl Policy<'_> {
     /// Authorizes a change to a secret or config. The operator must be allowed to create every spec
     /// that `uses` any version of the file, including rollback targets. Otherwise it could replace a
     /// script that runs as root on the node.
-    fn file_users(
+    pub(crate) fn file_users(
         &self,
         services: &[&Arc<Service>],
         uses: impl Fn(&ServiceSpec) -> bool,

@@ -7,9 +7,12 @@
 //!
 //! A caller's roles can be limited to namespaces. It may then make only the requests that are
 //! [namespace-aware](is_namespace_aware), and its operations pass [`namespaced_proposal`].
+//!
+//! Requests to the Kubernetes API pass [`rbac`] first. Their operations are then checked like any other.
 
 mod allow_list;
 mod container;
+mod document;
 mod file;
 mod host_config;
 mod image;
@@ -20,6 +23,7 @@ mod node_update;
 pub mod nodes;
 mod policy;
 mod proposal;
+pub mod rbac;
 mod route;
 mod service;
 mod table;
@@ -33,7 +37,7 @@ pub use container::{
 pub use image::import_source;
 pub use namespace::{conceal, conceal_rejection, delegate, dry_run, is_namespace_aware};
 pub use policy::Policy;
-pub use proposal::{namespaced_proposal, proposal};
+pub use proposal::{account_proposal, namespaced_proposal, proposal};
 pub use service::service;
 pub use table::{BodyCheck, Rule, rule, rules};
 

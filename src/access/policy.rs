@@ -5,6 +5,7 @@ use std::cell::OnceCell;
 use swarmr_spec::namespace::NamespaceRoles;
 use swarmr_state::State;
 
+use crate::rbac::Rbac;
 use crate::volume::HostVolume;
 
 /// The cluster's state and the admin's allow lists, against which an operator's request is checked.
@@ -13,11 +14,14 @@ pub struct Policy<'a> {
     pub(crate) state: &'a State,
     /// The caller's roles, if they are limited to namespaces.
     pub(crate) namespaces: Option<&'a NamespaceRoles>,
+    /// The caller's user name, if it is a service account.
+    pub(crate) account: Option<&'a str>,
     /// The host paths that operators may mount.
     pub(crate) mounts: &'a [String],
     pub(crate) log_destinations: &'a [String],
     /// Collected on first use, because that scans all nodes and services.
     pub(crate) host_volumes: OnceCell<Vec<HostVolume<'a>>>,
+    pub(crate) rbac: OnceCell<Rbac>,
 }
 
 impl<'a> Policy<'a> {
@@ -36,10 +40,19 @@ impl<'a> Policy<'a> {
         Self {
             state,
             namespaces: None,
+            account: None,
             mounts: &[],
             log_destinations: &[],
             host_volumes: OnceCell::new(),
+            rbac: OnceCell::new(),
         }
+    }
+
+    /// Names the service account that the caller is, if any. Its own rights, instead of an operator's,
+    /// then determine the accounts whose workloads it may control.
+    #[must_use]
+    pub fn acting_as(self, account: Option<&'a str>) -> Self {
+        Self { account, ..self }
     }
 
     /// Limits the policy to a caller's namespaces, if it has any. The state must be the whole

@@ -39,6 +39,21 @@ pub fn namespaced_proposal(roles: &NamespaceRoles, op: &Op, state: &State) -> Re
     }
 }
 
+/// Like [`proposal`], for a service account that is not an admin, after RBAC has allowed its request.
+/// `account` is its user name, and `roles` limits it to the request's namespace.
+pub fn account_proposal(
+    account: &str,
+    roles: Option<&NamespaceRoles>,
+    op: &Op,
+    state: &State,
+) -> Result<(), Denied> {
+    let policy = Policy::new(state).limited_to(roles);
+    match is_internal(op) {
+        true => proposal(ClientRole::Operator, op, state),
+        false => of_operator(op, &policy.acting_as(Some(account))),
+    }
+}
+
 /// Returns whether an operation rests on a check by the daemon, such as that of a password, which
 /// no role can replace.
 fn is_internal(op: &Op) -> bool {
@@ -48,7 +63,7 @@ fn is_internal(op: &Op) -> bool {
         | Op::FailRollout { .. }
         | Op::CreateSession { .. }
         | Op::RemoveSession { .. } => true,
-        _ => false,
+        _ => op.effects().iter().any(is_internal),
     }
 }
 
@@ -138,6 +153,16 @@ fn of_operator(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
             "a node-local network connects containers to the networks of the hosts",
         )),
         Op::Conditional { op, .. } => of_operator(op, policy),
+        Op::WriteDocuments(write) => {
+            (write.changes.iter()).try_for_each(|change| policy.document(change))?;
+            (write.effects.iter()).try_for_each(|effect| of_operator(effect, policy))
+        }
+        Op::DeleteTask {
+            task,
+            respect_budget: true,
+            force: false,
+        } if policy.may_drain(*task) => Ok(()),
+        Op::DeleteTask { task, .. } | Op::SetTaskMetadata { task, .. } => policy.task(*task),
         Op::InitCluster(_)
         | Op::WriteNamespace { .. }
         | Op::RemoveNamespace { .. }
@@ -236,7 +261,13 @@ fn ingress(spec: &NetworkSpec, policy: &Policy<'_>) -> Result<(), Denied> {
 
 fn selector_service(spec: &SelectorServiceSpec, policy: &Policy<'_>) -> Result<(), Denied> {
     let references = policy.own("selector service", &spec.name)?;
-    references.map_or(Ok(()), |it| it.selector_service(spec))
+    references.map_or(Ok(()), |it| it.selector_service(spec))?;
+    match spec.api_server {
+        true => Err(Denied::unless_admin(
+            "all pods reach the Kubernetes API through it",
+        )),
+        false => Ok(()),
+    }
 }
 
 fn existing_selector_service(name: &str, policy: &Policy<'_>) -> Result<(), Denied> {

@@ -1,6 +1,7 @@
 //! HTTP routes. A host belongs to all services that have routes for it, because browsers send its
 //! cookies and credentials to every path.
 
+use swarmr_spec::routing::ANY_HOST;
 use swarmr_state::Op;
 
 use crate::{Denied, Policy};
@@ -14,6 +15,9 @@ impl Policy<'_> {
         };
         for route in &routes {
             let address = route.address();
+            if route.host == ANY_HOST {
+                self.cluster_wide("a route for all hosts")?;
+            }
             let sharing = self.state.services_sharing_host(&route.host);
             for other in sharing.into_iter().filter(|other| other.id != id) {
                 self.existing_service(other).map_err(|it| {

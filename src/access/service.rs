@@ -75,6 +75,7 @@ fn reasons(spec: &ServiceSpec, policy: &Policy<'_>) -> Reasons {
     if let Some(own) = swarmr {
         extension(own, policy, &mut reasons);
     }
+    reasons.note("ServiceAccount", policy.service_account(spec));
     for attachment in spec.networks() {
         // Cluster networks appear here by ID, so only the host network needs checking.
         if attachment.target == "host" {
@@ -191,6 +192,8 @@ fn extension(own: &Extension, policy: &Policy<'_>, reasons: &mut Reasons) {
         // Only namespaces limit priorities.
         priority: _,
         preempt: _,
+        // Only the service account gives access; see `Policy::service_account`.
+        kubernetes: _,
     } = own;
     if let Some(options) = options {
         container_options(options, reasons);
@@ -246,6 +249,10 @@ fn container_options(options: &ContainerOptions, reasons: &mut Reasons) {
         env_from: _,
         volume_mounts: _,
         ports: _,
+        pull_policy: _,
+        run_as_non_root: _,
+        stdin_once: _,
+        variables: _,
     } = options;
     reasons.note("Options", unknown(other));
 }

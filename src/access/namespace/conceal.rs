@@ -108,6 +108,7 @@ impl Viewer<'_> {
             .keys()
             .filter_map(|it| self.state.namespace(it));
         self.has_role_in(self.state.namespace_of(name))
+            || super::references::is_pod_network(self.state, name)
             || own.any(|it| it.spec.shared_networks.iter().any(|it| it == name))
     }
 

@@ -3,9 +3,11 @@
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::container::Mount;
 use swarmr_spec::file::FileId;
+use swarmr_spec::kubernetes::NETWORK;
 use swarmr_spec::namespace::DEFAULT;
+use swarmr_spec::routing::HttpRoute;
 use swarmr_spec::selector::SelectorServiceSpec;
-use swarmr_spec::service::{Labels, STACK_LABEL};
+use swarmr_spec::service::{Labels, NetworkAttachmentConfig, STACK_LABEL};
 use swarmr_spec::volume_name::NamePattern;
 use swarmr_state::{AnyNetwork, State};
 
@@ -44,7 +46,8 @@ impl<'a> References<'a> {
             let verdict = self.verdict(is_inside, file.kind.word(), &file.name);
             reasons.note("ContainerSpec", verdict);
         }
-        for value in spec.value_refs() {
+        // A ConfigMap or a Kubernetes Secret is always looked up in the service's own namespace.
+        for value in spec.value_refs().filter(|it| !it.kubernetes) {
             reasons.note("Swarmr", self.named(value.kind.word(), &value.name));
         }
         for mount in spec.named_volumes() {
@@ -52,6 +55,7 @@ impl<'a> References<'a> {
         }
         for attachment in spec.networks().iter().filter(|it| it.target != "none") {
             reasons.note("Networks", self.network(&attachment.target));
+            reasons.note("Networks", self.aliases(attachment));
         }
         for dependency in spec.swarmr.iter().flat_map(|it| &it.depends_on) {
             reasons.note("DependsOn", self.named("service", &dependency.service));
@@ -69,6 +73,9 @@ impl<'a> References<'a> {
         let mut reasons = Reasons::default();
         reasons.note("Labels", self.stack(&spec.labels));
         reasons.note("Network", self.network(&spec.network));
+        for name in spec.routes.iter().flat_map(HttpRoute::secrets) {
+            reasons.note("Routes", self.named("secret", name));
+        }
         reasons.into_result()
     }
 
@@ -137,12 +144,27 @@ impl<'a> References<'a> {
         }
     }
 
-    /// Allows the overlays of the namespace and those that are shared with it. `target` is an ID
-    /// unless it is one of the nodes' own networks.
+    /// On the network of all pods, an alias with a dot could take over a public name or that of
+    /// another namespace's Service.
+    fn aliases(self, attachment: &NetworkAttachmentConfig) -> Verdict {
+        let network = attachment.target.parse().ok();
+        let network = network.and_then(|id| self.state.network(id));
+        let is_common = network.is_some_and(|it| is_pod_network(self.state, it.name()));
+        match attachment.aliases.iter().find(|it| it.contains('.')) {
+            Some(alias) if is_common => Err(format!(
+                "alias {alias} has a dot, and all namespaces share the network {NETWORK}"
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Allows the overlays of the namespace, those that are shared with it, and the network of all
+    /// pods. `target` is an ID unless it is one of the nodes' own networks.
     fn network(self, target: &str) -> Verdict {
         let is_shared = |name: &str| {
             let namespace = self.state.namespace(self.namespace);
             namespace.is_some_and(|it| it.spec.shared_networks.iter().any(|it| it == name))
+                || is_pod_network(self.state, name)
         };
         let found = target.parse().ok();
         match found.and_then(|id| self.state.any_network(id)) {
@@ -172,6 +194,13 @@ impl<'a> References<'a> {
     }
 }
 
+/// Returns whether a network is the one to which every namespace may attach. In a cluster that does
+/// not use the Kubernetes API, its name has no special meaning.
+pub(super) fn is_pod_network(state: &State, name: &str) -> bool {
+    let is_enabled = || (state.cluster()).is_some_and(|it| it.spec.kubernetes_api().is_some());
+    name == NETWORK && (is_enabled() || state.all_documents().next().is_some())
+}
+
 fn raw_sockets(added: &[String]) -> Verdict {
     match added.iter().any(|it| capability_name(it) == "NET_RAW") {
         true => Err("capability NET_RAW lets a task forge its source address".to_owned()),
@@ -196,7 +225,7 @@ fn up_to_task_name(template: &str, spec: &ServiceSpec) -> Option<String> {
 /// Returns whether no expansion of a template has an underscore, and so a namespace's prefix.
 fn expands_without_underscore(template: &str, spec: &ServiceSpec) -> bool {
     let is_plain = |rest: &str| match rest.split_once("}}").map(|(action, _)| action.trim()) {
-        Some(".Task.Slot" | ".Task.ID" | ".Node.ID" | ".Service.ID") => true,
+        Some(".Task.Slot" | ".Task.Ordinal" | ".Task.ID" | ".Node.ID" | ".Service.ID") => true,
         Some(".Service.Name" | ".Task.Name") => !spec.name.contains('_'),
         _ => false,
     };

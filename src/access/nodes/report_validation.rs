@@ -245,7 +245,9 @@ mod tests {
                 exit_code: 1,
                 reason: String::new(),
                 finished_at: Timestamp(1_500),
+                ..PreviousContainer::default()
             }),
+            ..ContainerReport::default()
         };
         let mut reported = report(2, 2, "c1");
         reported.container.as_mut().unwrap().detail = Some(Box::new(TaskDetail {

@@ -2,6 +2,7 @@
 
 mod conditions;
 mod images;
+mod kubernetes;
 mod namespaces;
 mod nodes;
 mod pods;

@@ -10,7 +10,7 @@ use swarmr_spec::{ServiceId, ServiceSpec};
 use swarmr_state::command::{ServiceAction, ServiceChange};
 use swarmr_state::encoding::codec;
 use swarmr_state::store::service_index::Footprint;
-use swarmr_state::{FileSpec, Op, State};
+use swarmr_state::{DocumentChange, FileSpec, Op, State};
 
 use super::excess::Excess;
 use super::{AdmissionError, require_none};
@@ -25,6 +25,9 @@ pub const SPEC_ENTRIES: u64 = 16_384;
 pub const NETWORKS_PER_SERVICE: u64 = 256;
 /// Applies to namespaces, and to selector services and network policies, which nodes keep in memory.
 pub const SMALL_SPEC_BYTES: u64 = 32 << 10;
+
+/// Applies to each Kubernetes object.
+pub const DOCUMENT_BYTES: u64 = 3 << 20;
 
 /// The limits on the cluster as a whole.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -175,8 +178,15 @@ pub fn check(op: &Op, state: &State, limits: &ClusterLimits) -> Result<(), Admis
             let stored = state.selector_service(&spec.name).map(|it| &it.spec);
             let count = (state.selector_services().count(), limits.selector_services);
             let words = ("selector service", "selector services");
-            check_object(words, (&**spec, stored), count)
+            check_object(words, (&**spec, stored), count)?;
+            let (old, new) = (stored.map_or(0, |it| it.routes.len()), spec.routes.len());
+            match new > old {
+                true => check_more_routes((new - old) as u64, state, limits),
+                false => Ok(()),
+            }
         }
+        Op::WriteDocuments(write) => write.changes.iter().try_for_each(check_document),
+        Op::SetTaskMetadata { .. } => check_request_size("pod", op),
         Op::WriteNetworkPolicy { spec, .. } => {
             let stored = state.network_policy(&spec.name).map(|it| &it.spec);
             let count = (state.network_policies().count(), limits.network_policies);
@@ -287,7 +297,8 @@ fn check_totals(
     );
     if spec.has_routes() {
         // The routes and the backends of all services, and of all but this one.
-        let (mut before, mut others) = ((0, 0), (0, 0));
+        let mut before = (selector_routes(state), 0);
+        let mut others = before;
         for service in state.routed_services() {
             let routes = service.spec.routes().len() as u64;
             let backends = routes * state.footprint(service.id).tasks(nodes);
@@ -314,6 +325,45 @@ fn check_totals(
         );
     }
     require_none("service", excess.0)
+}
+
+fn selector_routes(state: &State) -> u64 {
+    let selectors = state.routed_selectors();
+    selectors.map(|it| it.spec.routes.len() as u64).sum()
+}
+
+/// Checks the number of routes after a selector service has `added` some.
+fn check_more_routes(
+    added: u64,
+    state: &State,
+    limits: &ClusterLimits,
+) -> Result<(), AdmissionError> {
+    let services = state.routed_services();
+    let of_services: u64 = services.map(|it| it.spec.routes().len() as u64).sum();
+    let before = of_services + selector_routes(state);
+    let mut excess = Excess::default();
+    excess.count(
+        "Routes",
+        (before, before + added),
+        (limits.routes, "routes per cluster"),
+        "use a wildcard host, or remove other routes",
+    );
+    require_none("selector service", excess.0)
+}
+
+fn check_document(change: &DocumentChange) -> Result<(), AdmissionError> {
+    let bytes = change
+        .content
+        .as_ref()
+        .map_or(0, |it| it.body.expose().len());
+    let mut excess = Excess::default();
+    excess.bytes(
+        &change.key.to_string(),
+        (0, bytes as u64),
+        (DOCUMENT_BYTES, "as JSON, including managedFields"),
+        "split the object",
+    );
+    require_none("object", excess.0)
 }
 
 /// Checks a new secret or config, or a new version of `former`.

@@ -93,8 +93,10 @@ pub(crate) fn check(op: &Op, state: &State) -> Result<(), AdmissionError> {
         }
         Op::WriteSelectorService { spec, .. } => {
             require_none("selector service", validate_selector_service(spec))?;
-            ports::check_selector_service(spec, state)
+            ports::check_selector_service(spec, state)?;
+            routing::check_selector_service(spec, state)
         }
+        Op::WriteDocuments(write) => write.effects.iter().try_for_each(|it| check(it, state)),
         Op::WriteNetworkPolicy { spec, .. } => {
             require_none("network policy", validate_network_policy(spec))
         }

@@ -51,12 +51,19 @@ fn check_resources(spec: &ServiceSpec, state: &State) -> Result<(), AdmissionErr
 fn governing<'a>(spec: &ServiceSpec, state: &'a State) -> Option<&'a NamespaceSpec> {
     let shrinks = || {
         let stored = state.find_service_named(&spec.name);
-        stored.is_some_and(|stored| only_scales_down(&stored.spec, spec))
+        stored.is_some_and(|it| only_scales_down(&it.spec, spec) || keeps_pods(&it.spec, spec))
     };
     if !state.has_namespaces() || shrinks() {
         return None;
     }
     Some(&state.namespace(state.namespace_of(&spec.name))?.spec)
+}
+
+/// Returns whether an update of a workload keeps its template and adds no replicas, as when its
+/// autoscaler or disruption budget changes.
+fn keeps_pods(stored: &ServiceSpec, spec: &ServiceSpec) -> bool {
+    let mut both = stored.workload().into_iter().zip(spec.workload());
+    both.any(|(old, new)| old.makes_same_tasks(new)) && spec.replicas() <= stored.replicas()
 }
 
 fn only_scales_down(stored: &ServiceSpec, spec: &ServiceSpec) -> bool {

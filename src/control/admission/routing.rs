@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use swarmr_io::http::{Roots, Target};
 use swarmr_spec::routing::{HttpRoute, RouteTls};
 use swarmr_spec::secret::SecretPayload;
+use swarmr_spec::selector::SelectorServiceSpec;
 use swarmr_spec::validate::Problem;
 use swarmr_spec::{ClusterSpec, SecretSpec, ServiceSpec, Timestamp};
 use swarmr_state::State;
@@ -58,8 +59,8 @@ fn check_certificate(pem: &str, host: &str, now: Timestamp) -> Result<(), String
     }
 }
 
-/// Returns the names of the secrets that a service's routes use, each with its purpose.
-fn secrets(spec: &ServiceSpec) -> BTreeSet<(String, Purpose)> {
+/// Returns the names of the secrets that routes use, each with its purpose.
+fn secrets(routes: Vec<HttpRoute>) -> BTreeSet<(String, Purpose)> {
     let of_route = |route: HttpRoute| {
         let certificate = match &route.tls {
             RouteTls::Secret(name) => {
@@ -72,11 +73,7 @@ fn secrets(spec: &ServiceSpec) -> BTreeSet<(String, Purpose)> {
             route.basic_auth.map(|name| (name, Purpose::Passwords)),
         ]
     };
-    spec.routes()
-        .into_iter()
-        .flat_map(of_route)
-        .flatten()
-        .collect()
+    routes.into_iter().flat_map(of_route).flatten().collect()
 }
 
 /// Checks that the proxy can serve a service's routes. Secrets that `stored` already used are skipped,
@@ -87,22 +84,45 @@ pub fn check_service(
     stored: Option<&ServiceSpec>,
     state: &State,
 ) -> Result<(), AdmissionError> {
-    if let Some(cluster) = state.cluster().filter(|_| spec.has_routes()) {
+    let stored = stored.map(ServiceSpec::routes).unwrap_or_default();
+    check_routes("service", (spec.routes(), stored), state)
+}
+
+/// Like [`check_service`], for a selector service.
+pub(super) fn check_selector_service(
+    spec: &SelectorServiceSpec,
+    state: &State,
+) -> Result<(), AdmissionError> {
+    let stored = state.selector_service(&spec.name);
+    let stored = stored.map(|it| it.spec.routes.clone()).unwrap_or_default();
+    check_routes("selector service", (spec.routes.clone(), stored), state)
+}
+
+fn check_routes(
+    kind: &'static str,
+    (routes, stored): (Vec<HttpRoute>, Vec<HttpRoute>),
+    state: &State,
+) -> Result<(), AdmissionError> {
+    if let Some(cluster) = state.cluster().filter(|_| !routes.is_empty()) {
         check_ports(&cluster.spec)?;
     }
-    let (new, old) = (secrets(spec), stored.map(secrets).unwrap_or_default());
+    let (new, old) = (secrets(routes), secrets(stored));
     let problems = new.difference(&old);
     let problems = problems.filter_map(|(name, purpose)| {
         purpose.check(name, state.route_secret(name)?, state.clock())
     });
-    require_none("service", problems.collect())
+    require_none(kind, problems.collect())
 }
 
 /// Checks a new version of a secret against the routes that use it, which switch to it at once.
 pub(super) fn check_renewal(secret: &SecretSpec, state: &State) -> Result<(), AdmissionError> {
     let mut checked = BTreeSet::new();
-    for service in state.routed_services() {
-        for (name, purpose) in secrets(&service.spec) {
+    let services = state.routed_services();
+    let services = services.map(|it| ("service", it.name(), it.spec.routes()));
+    let selectors = state.selectors_using_secret(&secret.name).into_iter();
+    let selectors = selectors.map(|it| ("selector service", it.name(), it.spec.routes.clone()));
+    for (kind, owner, routes) in services.chain(selectors) {
+        for (name, purpose) in secrets(routes) {
             if name != secret.name || checked.contains(&purpose) {
                 continue;
             }
@@ -110,8 +130,7 @@ pub(super) fn check_renewal(secret: &SecretSpec, state: &State) -> Result<(), Ad
                 purpose.check(&name, &secret.data, state.clock())
             {
                 return Err(AdmissionError::Refused(format!(
-                    "a route of service {} cannot use the new version of secret {name}: {allowed}; {fix}",
-                    service.name()
+                    "a route of {kind} {owner} cannot use the new version of secret {name}: {allowed}; {fix}"
                 )));
             }
             checked.insert(purpose);
@@ -153,14 +172,16 @@ pub(super) fn check_cluster(spec: &ClusterSpec, state: &State) -> Result<(), Adm
     }
 }
 
-/// The remote API may use the proxy's default ports, but only while there are no routes.
+/// The APIs may use the proxy's default ports, but only while there are no routes.
 fn check_ports(spec: &ClusterSpec) -> Result<(), AdmissionError> {
     let ports = [spec.routing().http_port(), spec.routing().https_port()];
-    match spec.remote_api().filter(|api| ports.contains(&api.port)) {
-        Some(api) => Err(AdmissionError::Refused(format!(
-            "HTTP routes and the remote API cannot both use port {}: move the remote API, or the routes \
-             with the cluster's --http-port and --https-port",
-            api.port
+    let remote = spec.remote_api().map(|it| ("remote", it.port));
+    let kubernetes = spec.kubernetes_api().map(|it| ("Kubernetes", it.port));
+    let mut apis = remote.into_iter().chain(kubernetes);
+    match apis.find(|(_, port)| ports.contains(port)) {
+        Some((api, port)) => Err(AdmissionError::Refused(format!(
+            "HTTP routes and the {api} API cannot both use port {port}: move the {api} API, or the routes \
+             with the cluster's --http-port and --https-port"
         ))),
         None => Ok(()),
     }

@@ -1,9 +1,11 @@
-//! The sender of a request: a local user, a task, or a remote client with the role that it was given.
+//! The sender of a request: a local user, a task, a service account, or a remote client with the role
+//! that it was given.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use swarmr_access::Denied;
+use swarmr_access::rbac::Subject;
+use swarmr_access::{Denied, Policy};
 use swarmr_spec::namespace::NamespaceRoles;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{ClientId, Nanos};
@@ -34,6 +36,14 @@ pub enum Caller {
         user: Arc<User>,
         from: IpAddr,
     },
+    /// A service account, for one request that RBAC has allowed.
+    Account {
+        /// The name in the audit log. It ends with the account's user name.
+        name: Arc<str>,
+        role: ClientRole,
+        namespaces: NamespaceRoles,
+        from: IpAddr,
+    },
 }
 
 impl Caller {
@@ -44,6 +54,7 @@ impl Caller {
             Self::Remote { client, .. } => client.role,
             Self::Guest { invitation, .. } => invitation.role,
             Self::User { user, .. } => user.role,
+            Self::Account { role, .. } => *role,
         };
         // Admins skip every check, so this must hold whatever is stored.
         match self.namespaces() {
@@ -59,6 +70,7 @@ impl Caller {
             Self::Remote { client, .. } => &client.namespaces,
             Self::Guest { invitation, .. } => &invitation.namespaces,
             Self::User { user, .. } => &user.namespaces,
+            Self::Account { namespaces, .. } => namespaces,
         };
         (!namespaces.is_cluster_wide()).then_some(namespaces)
     }
@@ -87,7 +99,33 @@ impl Caller {
             Self::Remote { client, .. } => client.name.clone(),
             Self::Guest { invitation, .. } => invitation.by.clone(),
             Self::User { user, .. } => format!("user:{}", user.name),
+            Self::Account { name, .. } => name.to_string(),
         }
+    }
+
+    /// Returns the user name of the service account that the caller is or impersonates.
+    pub fn account(&self) -> Option<&str> {
+        let Self::Account { name, .. } = self else {
+            return None;
+        };
+        let last = name.rsplit(' ').next();
+        last.filter(|it| Subject::account(it).is_some())
+    }
+
+    /// Returns the caller as the Kubernetes API's authorization knows it.
+    pub fn subject(&self) -> Subject {
+        let account = self.account().and_then(Subject::account);
+        account.unwrap_or_else(|| Subject::Person {
+            name: self.name(),
+            role: self.role(),
+            namespaces: self.namespaces().cloned().unwrap_or_default(),
+        })
+    }
+
+    /// Limits a policy for operators to this caller's namespaces and service account.
+    pub fn limit<'a>(&'a self, policy: Policy<'a>) -> Policy<'a> {
+        let policy = policy.limited_to(self.namespaces());
+        policy.acting_as(self.account())
     }
 
     pub fn address(&self) -> String {
@@ -99,16 +137,19 @@ impl Caller {
     pub const fn ip(&self) -> Option<IpAddr> {
         match self {
             Self::Socket { .. } | Self::Task { .. } => None,
-            Self::Remote { from, .. } | Self::Guest { from, .. } | Self::User { from, .. } => {
-                Some(*from)
-            }
+            Self::Remote { from, .. }
+            | Self::Guest { from, .. }
+            | Self::User { from, .. }
+            | Self::Account { from, .. } => Some(*from),
         }
     }
 
     /// Returns the client whose certificate authorizes the request, if there is one.
     pub fn client(&self) -> Option<ClientId> {
         match self {
-            Self::Socket { .. } | Self::Task { .. } | Self::User { .. } => None,
+            Self::Socket { .. } | Self::Task { .. } | Self::User { .. } | Self::Account { .. } => {
+                None
+            }
             Self::Remote { client, .. } => Some(client.id),
             Self::Guest { invitation, .. } => invitation.client,
         }
@@ -139,6 +180,7 @@ impl Caller {
             }
             Self::Guest { .. } => format!("you are signed in as {role}: {denied}"),
             Self::User { user, .. } => format!("user {} has the role {role}: {denied}", user.name),
+            Self::Account { name, .. } => format!("{name} acts as {role}: {denied}"),
         })
     }
 

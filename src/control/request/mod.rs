@@ -109,9 +109,12 @@ impl RequestContext {
     }
 
     fn authorize_in(&self, state: &State, op: &Op) -> Result<(), Forbidden> {
-        self.caller.check(|| match self.caller.namespaces() {
-            Some(namespaces) => swarmr_access::namespaced_proposal(namespaces, op, state),
-            None => swarmr_access::proposal(self.caller.role(), op, state),
+        let caller = &self.caller;
+        let account = (caller.account()).filter(|_| caller.role() >= ClientRole::Operator);
+        caller.check(|| match (account, caller.namespaces()) {
+            (Some(name), roles) => swarmr_access::account_proposal(name, roles, op, state),
+            (None, Some(roles)) => swarmr_access::namespaced_proposal(roles, op, state),
+            (None, None) => swarmr_access::proposal(caller.role(), op, state),
         })
     }
 
@@ -123,11 +126,14 @@ impl RequestContext {
             return self.propose_conditionally(op, &write).await;
         }
         admission::check(&op, &self.control.local_state())?;
-        self.commit(op, self.origin(&write), &write).await
+        let origin = self.origin(&op, &write);
+        self.commit(op, origin, &write).await
     }
 
-    fn origin(&self, write: &IdempotentWrite) -> Option<Origin> {
-        self.here().map(|here| write.origin(&self.caller, here))
+    /// Returns the origin for the audit log. Leases and Events are written too often to have one.
+    fn origin(&self, op: &Op, write: &IdempotentWrite) -> Option<Origin> {
+        let here = self.here().filter(|_| op.is_audited());
+        here.map(|here| write.origin(&self.caller, here))
     }
 
     async fn commit(

@@ -27,7 +27,7 @@ impl Api {
             return Ok(());
         }
         let state = self.read_unrestricted().await?;
-        let policy = || Policy::new(&state).limited_to(self.caller.namespaces());
+        let policy = || self.caller.limit(Policy::new(&state));
         Ok(self.caller.check(|| check(&policy()))?)
     }
 
@@ -49,8 +49,7 @@ impl PolicyState {
         api: &Api,
         mut check: impl FnMut(&Policy<'_>) -> Result<(), Denied>,
     ) -> Result<(), ApiError> {
-        let namespaces = api.caller.namespaces();
-        let mut check = |policy| check(&Policy::limited_to(policy, namespaces));
+        let mut check = |policy| check(&api.caller.limit(policy));
         api.caller.check(|| check(Policy::new(&self.state)))?;
         match &self.outage {
             Some(outage) if check(Policy::without_allow_lists(&self.state)).is_err() => {

@@ -12,6 +12,7 @@ use super::files::mounts_any;
 use crate::State;
 use crate::command::{Op, ServiceAction, ServiceChange};
 use crate::objects::rejected::{Kind, Rejected};
+use crate::objects::selector::route_id;
 use crate::objects::service::Service;
 use crate::objects::volume::VolumeAction;
 use crate::store::file_followers::names_file;
@@ -25,6 +26,19 @@ impl State {
             | Op::RunJob { id, .. }
             | Op::SteerService { id, .. }
             | Op::Rebalance { service: id } => self.service(*id).into_iter().collect(),
+            Op::DeleteTask { task, .. } | Op::SetTaskMetadata { task, .. } => {
+                let service = self.task(*task).and_then(|it| self.service(it.service));
+                service.into_iter().collect()
+            }
+            // Its effects are operations of their own.
+            Op::WriteDocuments(write) => {
+                let keys = write.changes.iter().map(|it| &it.key);
+                keys.flat_map(|key| {
+                    let users = self.document_users(key).into_iter();
+                    users.chain(self.document_service(key))
+                })
+                .collect()
+            }
             Op::ChangeVolume { name, action } => {
                 let names = self.affected_volumes(name, *action);
                 let mounts_one = |service: &&Arc<Service>| {
@@ -113,7 +127,8 @@ impl State {
         }
     }
 
-    /// Returns the routes that `op` adds to a service or changes, with that service's ID.
+    /// Returns the routes that `op` adds to a service or selector service, or changes, with the ID of
+    /// their owner.
     pub fn added_routes(&self, op: &Op) -> Option<(ServiceId, Vec<HttpRoute>)> {
         let (id, spec): (&ServiceId, &ServiceSpec) = match op {
             Op::CreateService { id, spec, .. } => (id, spec),
@@ -125,6 +140,9 @@ impl State {
                 id,
                 steer: ServiceAction::RollBackTo { revision },
             } => (id, &self.service(*id)?.revision_at(*revision)?.spec),
+            Op::WriteSelectorService { spec, .. } => {
+                return Some((route_id(&spec.name), self.new_selector_routes(spec)));
+            }
             _ => return None,
         };
         Some((*id, self.new_routes(*id, spec)))
@@ -170,6 +188,11 @@ impl State {
                 name: namespace.name().to_owned(),
             });
         }
+        let mut ops = std::iter::once(op).chain(op.effects());
+        ops.try_for_each(|op| self.check_objects_unchanged(op, seen))
+    }
+
+    fn check_objects_unchanged(&self, op: &Op, seen: u64) -> Result<(), Rejected> {
         let selector = match op {
             Op::WriteSelectorService { spec, .. } => self.selector_service(&spec.name),
             Op::RemoveSelectorService { name } => self.selector_service(name),
@@ -192,19 +215,20 @@ impl State {
                 name: webhook.name.clone(),
             });
         }
-        let mut services = (self.affected_services(op).into_iter())
+        let services: Vec<_> = (self.affected_services(op).into_iter())
             .chain(
                 routes
                     .iter()
                     .flat_map(|it| self.services_sharing_host(&it.host)),
             )
-            .chain(secrets.iter().flat_map(|name| self.secret_users(name)));
-        match services.find(|service| service.spec_written > seen) {
+            .chain(secrets.iter().flat_map(|name| self.secret_users(name)))
+            .collect();
+        match services.iter().find(|service| service.spec_written > seen) {
             Some(service) => Err(Rejected::ConditionFailed {
                 kind: Kind::Service,
                 name: service.name().to_owned(),
             }),
-            None => Ok(()),
+            None => self.check_rights_unchanged(op, &services, seen),
         }
     }
 }

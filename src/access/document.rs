@@ -1,0 +1,142 @@
+//! Authorization of writes to Kubernetes documents, and of the service accounts of workloads.
+//!
+//! The Kubernetes API has checked the request's verb. These checks concern what a document means, and
+//! run against the state on which the write is conditional.
+
+use serde_json::Value;
+use swarmr_spec::remote::ClientRole;
+use swarmr_spec::{Availability, ServiceSpec, TaskId};
+use swarmr_state::objects::document::token_key_document;
+use swarmr_state::{DocumentChange, DocumentKey};
+
+use crate::allow_list::Verdict;
+use crate::rbac::{self, Attributes, Rbac, Subject};
+use crate::{Denied, Policy};
+
+/// The fields of roles and bindings that determine rights.
+const GRANTING: [&str; 4] = ["rules", "aggregationRule", "roleRef", "subjects"];
+
+impl Policy<'_> {
+    fn rbac(&self) -> &Rbac {
+        self.rbac.get_or_init(|| Rbac::new(self.state))
+    }
+
+    fn subject(&self) -> Subject {
+        let account = self.account.and_then(Subject::account);
+        account.unwrap_or_else(|| Subject::Person {
+            name: "operator".to_owned(),
+            role: ClientRole::Operator,
+            namespaces: self.namespaces.cloned().unwrap_or_default(),
+        })
+    }
+
+    /// Checks that a workload's service account has no right that the caller lacks.
+    pub(crate) fn service_account(&self, spec: &ServiceSpec) -> Verdict {
+        spec.workload().map_or(Ok(()), |workload| {
+            let namespace = self.state.namespace_of(&spec.name);
+            (self.rbac()).check_account(&self.subject(), namespace, &workload.service_account)
+        })
+    }
+
+    pub(crate) fn document(&self, change: &DocumentChange) -> Result<(), Denied> {
+        let key = &change.key;
+        self.document_scope(key)?;
+        // Even a change without effects, such as a new owner, can lead to the service's removal.
+        if let Some(service) = self.state.document_service(key) {
+            self.existing_service(service)?;
+        }
+        let users = self.state.document_users(key);
+        self.file_users(&users, |spec| self.state.uses_document(spec, key))?;
+        let is_rbac = rbac::RESOURCES.contains(&key.resource.as_str());
+        let is_ingress = key.resource == "ingresses.networking.k8s.io";
+        if !is_rbac && !is_ingress {
+            return Ok(());
+        }
+        let stored = self.state.document(key).map(|it| it.json());
+        let new = change.content.as_ref().map(|content| {
+            serde_json::from_slice::<Value>(content.body.expose()).unwrap_or_default()
+        });
+        match is_rbac {
+            true => self.grant(key, stored.as_ref(), new.as_ref()),
+            // Its routes may be created later, by another caller's write.
+            false if new.is_some_and(|it| matches_any_host(&it)) => {
+                self.cluster_wide("an Ingress without a host")
+            }
+            false => Ok(()),
+        }
+    }
+
+    fn document_scope(&self, key: &DocumentKey) -> Result<(), Denied> {
+        let is_allowed = |subject: &Subject| {
+            let plural = key.resource.as_str();
+            let (resource, group) = plural.split_once('.').unwrap_or((plural, ""));
+            let request = Attributes {
+                verb: "update",
+                group,
+                resource,
+                namespace: &key.namespace,
+                name: &key.name,
+                ..Attributes::default()
+            };
+            Rbac::role_allows(subject, &request)
+        };
+        let role = self.namespaces.map(|it| it.role_in(&key.namespace));
+        if role.is_some_and(|role| role < Some(ClientRole::Operator)) {
+            return Err(Denied {
+                needs: ClientRole::Operator,
+                why: format!("{key} is outside the namespaces in which you have that role"),
+            });
+        }
+        // An account's bindings, not a role, determine which resources it writes.
+        match *key != token_key_document()
+            && (self.account.is_some() || is_allowed(&self.subject()))
+        {
+            true => Ok(()),
+            false => Err(Denied::unless_admin(format!("only admins write {key}"))),
+        }
+    }
+
+    /// Authorizes a change to a role or a binding.
+    fn grant(
+        &self,
+        key: &DocumentKey,
+        stored: Option<&Value>,
+        new: Option<&Value>,
+    ) -> Result<(), Denied> {
+        let (rbac, subject) = (self.rbac(), self.subject());
+        let check = |object: &Value| {
+            let verdict = rbac.check_write(&subject, &key.resource, object);
+            verdict.map_err(Denied::unless_admin)
+        };
+        // Otherwise an operator could take an account's rights away, and then control its workloads.
+        let is_effective = |it: &&Value| it.get("roleRef").is_none() || rbac.has_role_of(it);
+        if let Some(stored) = stored.filter(|it| self.account.is_none() && is_effective(it)) {
+            check(stored).map_err(|it| it.about(format_args!("{key} is reserved for admins")))?;
+        }
+        let is_unchanged = |new: &&Value| {
+            stored.is_some_and(|stored| GRANTING.iter().all(|it| stored.get(it) == new.get(it)))
+                && stored.map(|it| &it["metadata"]["labels"]) == Some(&new["metadata"]["labels"])
+        };
+        new.filter(|it| !is_unchanged(it)).map_or(Ok(()), check)
+    }
+
+    /// Authorizes deleting a task, or changing its labels.
+    pub(crate) fn task(&self, id: TaskId) -> Result<(), Denied> {
+        let task = self.state.task(id);
+        let service = task.and_then(|it| self.state.service_or_departed(it.service));
+        service.map_or(Ok(()), |service| self.existing_service(service))
+    }
+
+    /// Returns whether the caller could have moved a task anyway, by draining its cordoned node.
+    pub(crate) fn may_drain(&self, id: TaskId) -> bool {
+        let node = self.state.task(id).and_then(|it| self.state.node(it.node?));
+        let is_cordoned = node.is_some_and(|it| it.spec.availability != Availability::Active);
+        is_cordoned && self.namespaces.is_none() && self.account.is_none()
+    }
+}
+
+fn matches_any_host(ingress: &Value) -> bool {
+    let rules = ingress["spec"]["rules"].as_array();
+    let has_no_host = |rule: &Value| rule["host"].as_str().is_none_or(str::is_empty);
+    rules.is_none_or(|it| it.is_empty() || it.iter().any(has_no_host))
+}
