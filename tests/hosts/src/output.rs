@@ -25,7 +25,7 @@ pub struct Output {
 impl Output {
     /// Runs `command` to completion with empty input. Fails if a process that it left running keeps
     /// its output open, because that would hang scripts.
-    pub(crate) fn of(command: &mut Command) -> Result<Self> {
+    pub fn of(command: &mut Command) -> Result<Self> {
         let line = line(command);
         let mut child = command
             .stdin(Stdio::null())
