@@ -34,6 +34,7 @@ pub use work_queue::{Plan, WorkQueue};
 
 use std::ops::ControlFlow::{self, Break, Continue};
 
+use swarmr_spec::kubernetes::WorkloadKind;
 use swarmr_spec::{Mode, ServiceId, Timestamp};
 use swarmr_state::{Change, State};
 
@@ -41,6 +42,7 @@ use self::reconcile::rollout::{drain, failure_policy, rebalance, update};
 use self::reconcile::scheduler::{place, sharing};
 use self::reconcile::{
     enforce, gate, global, job, node_loss, ordered, reap, replicas, restart, stopped, volumes,
+    workload,
 };
 use nodes::capacity::CapacityTracker;
 use reconcile::reconciler::ServiceReconciler;
@@ -105,6 +107,12 @@ fn prepare<'a>(
         // The remaining steps would act on a spec that is about to be replaced.
         return Break(reconciler.close());
     }
+    if reconciler.is_workload_of(WorkloadKind::Pod) {
+        workload::settle_bare_pod(&mut reconciler);
+        volumes::evict(&mut reconciler);
+        workload::hold_unplaced(&mut reconciler);
+        return Continue(reconciler);
+    }
     let slots = match &reconciler.service.spec.mode {
         Mode::Replicated(_) if ordered::is_ordered(&reconciler) => {
             Some(ordered::settle(&mut reconciler))
@@ -129,12 +137,14 @@ fn prepare<'a>(
         }
         None => job::step(&mut reconciler, capacity),
     }
+    workload::hold_unplaced(&mut reconciler);
     Continue(reconciler)
 }
 
 /// Runs the steps of a reconciliation that come after placement.
 fn finish(mut reconciler: ServiceReconciler<'_>) -> ReconcileResult {
     gate::open(&mut reconciler);
+    workload::hold_maturing(&mut reconciler);
     reconciler.record_waiting_reasons();
     reap::prune(&mut reconciler);
     job::prune(&mut reconciler);

@@ -19,3 +19,4 @@ pub(crate) mod stopped;
 mod task_index;
 pub(crate) mod volumes;
 pub(crate) mod wait;
+pub(crate) mod workload;

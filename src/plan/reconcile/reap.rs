@@ -1,6 +1,7 @@
 //! Garbage collection of tasks: those that were marked for removal and have stopped, and history
 //! beyond the limit.
 
+use swarmr_spec::kubernetes::WorkloadKind;
 use swarmr_spec::{Nanos, ServiceId, TaskId, Timestamp};
 use swarmr_state::objects::task::{DesiredState, Slot, TaskState};
 use swarmr_state::{Change, State, Task};
@@ -42,19 +43,29 @@ pub(crate) fn prune(reconciler: &mut ServiceReconciler<'_>) {
         .state
         .cluster()
         .and_then(|cluster| cluster.spec.task_history_limit());
+    let keeps_all = reconciler.is_workload_of(WorkloadKind::Pod)
+        || (reconciler.workload().is_some() && reconciler.job.is_some());
     for slot in reconciler.unsettled(&reconciler.slots()) {
         let removed: Vec<TaskId> = reconciler
             .in_slot(slot)
-            .filter(|task| task.may_be_forgotten())
+            .filter(|task| task.may_be_forgotten() && !is_counted(reconciler, task))
             .map(|task| task.id)
             .collect();
         for task in removed {
             reconciler.delete(task);
         }
-        if let Some(limit) = limit {
+        if let Some(limit) = limit.filter(|_| !keeps_all) {
             trim(reconciler, slot, limit);
         }
     }
+}
+
+/// Returns whether a Kubernetes Job still needs a deleted task to count its completions and failures.
+fn is_counted(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
+    let is_live = |run| reconciler.job.as_ref().is_some_and(|job| job.is_live(run));
+    reconciler.workload().is_some()
+        && task.ended_by_itself()
+        && task.slot.run().is_some_and(is_live)
 }
 
 /// Marks stopping tasks as orphaned once their node has been down for a day.

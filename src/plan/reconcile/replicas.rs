@@ -44,16 +44,20 @@ pub(crate) fn settle(reconciler: &mut ServiceReconciler<'_>) -> Vec<Slot> {
 /// Creates tasks in `missing` free slots and returns those slots. Vacant slots that have a bound
 /// volume or whose task was preempted are filled first, then the lowest free numbers.
 fn add(reconciler: &mut ServiceReconciler<'_>, held: &[Slot], missing: u64) -> Vec<Slot> {
-    let mut bound = if volumes::are_mounted(reconciler) || reconciler.state.has_priorities() {
-        reconciler.slots()
-    } else {
-        Vec::new()
-    };
+    // The successor of a deleted pod keeps its slot, and so its spec while a rollout is stuck.
+    let is_workload = reconciler.workload().is_some();
+    let mut bound =
+        if is_workload || volumes::are_mounted(reconciler) || reconciler.state.has_priorities() {
+            reconciler.slots()
+        } else {
+            Vec::new()
+        };
     bound.retain(|slot| {
         let mut kept = reconciler
             .in_slot(*slot)
             .filter(|task| task.desired != DesiredState::Remove);
-        kept.any(|task| volumes::is_bound(reconciler, task))
+        is_workload
+            || kept.any(|task| volumes::is_bound(reconciler, task))
             || restart::preempted(reconciler, *slot).is_some()
     });
     let others = (1..)
@@ -73,7 +77,7 @@ fn add(reconciler: &mut ServiceReconciler<'_>, held: &[Slot], missing: u64) -> V
             || reconciler
                 .in_slot(*slot)
                 .any(|task| volumes::holding(reconciler, task).is_some());
-        if given_up && !must_wait {
+        if given_up && !must_wait && !is_workload {
             reconciler.create(*slot, version, Gate::default());
         } else {
             restart::fill(reconciler, *slot, version);

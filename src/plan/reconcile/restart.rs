@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use swarmr_spec::extension::Backoff;
+use swarmr_spec::kubernetes::WorkloadKind;
 use swarmr_spec::policy::RestartCondition;
 use swarmr_spec::{Nanos, RestartPolicy, TaskId, Timestamp, retry_after};
 use swarmr_state::encoding::rare::DefaultBox;
@@ -104,7 +105,13 @@ pub(crate) fn fill(reconciler: &mut ServiceReconciler<'_>, slot: Slot, new_slot_
     let spec_version = newest.map_or(new_slot_version, |newest| {
         reconciler.successor_version(newest)
     });
-    let after = newest.and_then(|newest| reconciler.still_stopping(newest));
+    // The successor of a Deployment's pod has another name, and starts at once.
+    let overlaps = |old: &Task| {
+        reconciler.is_workload_of(WorkloadKind::Deployment) && !reconciler.is_exclusive(old)
+    };
+    let after = newest
+        .filter(|newest| !overlaps(newest))
+        .and_then(|newest| reconciler.still_stopping(newest));
     let gate = Gate {
         not_before: None,
         after,
@@ -136,7 +143,7 @@ pub(crate) fn relocate(reconciler: &mut ServiceReconciler<'_>, task: &Task) {
     let has_other = reconciler
         .in_slot(task.slot)
         .any(|other| other.id != task.id && other.is_wanted() && !other.has_ended());
-    if has_other {
+    if has_other || reconciler.is_workload_of(WorkloadKind::Pod) {
         reconciler.set_desired(task.id, DesiredState::Shutdown);
     } else {
         let successor = moved(reconciler, task);

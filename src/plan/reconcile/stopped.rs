@@ -18,10 +18,15 @@ pub(crate) fn settle(reconciler: &mut ServiceReconciler<'_>) {
         let wanted: Vec<_> = reconciler
             .tasks()
             .filter(|task| task.is_wanted())
-            .map(|task| task.id)
+            .map(|task| (task.id, task.has_ended()))
             .collect();
-        for task in wanted {
-            reconciler.set_desired(task, DesiredState::Shutdown);
+        for (task, has_ended) in wanted {
+            // Suspending a Kubernetes Job deletes its unfinished pods.
+            let desired = match reconciler.workload().is_some() && !has_ended {
+                true => DesiredState::Remove,
+                false => DesiredState::Shutdown,
+            };
+            reconciler.set_desired(task, desired);
         }
     }
     if reconciler

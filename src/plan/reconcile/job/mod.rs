@@ -3,6 +3,7 @@
 
 mod due;
 mod history;
+mod limits;
 mod run;
 
 use swarmr_spec::Nanos;
@@ -33,8 +34,20 @@ fn settle_runs(reconciler: &mut ServiceReconciler<'_>, capacity: &mut CapacityTr
     let mut runs: Vec<Run> = job.live_runs().cloned().collect();
     // A job without a schedule also reconciles its newest run after it has ended, because that run
     // is reopened when there is more work.
-    runs.extend(job.standing_run().filter(|run| run.end.is_some()).cloned());
+    let reopens = reconciler.workload().is_none();
+    runs.extend(
+        job.standing_run()
+            .filter(|run| reopens && run.end.is_some())
+            .cloned(),
+    );
     for run in runs {
+        if let Some(end) = limits::exceeded(reconciler, &run) {
+            if let Some(job) = &mut reconciler.job {
+                job.set_end(run.number, Some(end));
+            }
+            stop_ended_runs(reconciler);
+            continue;
+        }
         let may_begin = may_begin(reconciler, &run);
         let end = run::settle(reconciler, capacity, &run, may_begin);
         let news = match (&run.end, &end) {
@@ -50,7 +63,12 @@ fn settle_runs(reconciler: &mut ServiceReconciler<'_>, capacity: &mut CapacityTr
 /// Stops the remaining tasks of runs that a newer run has replaced.
 fn stop_ended_runs(reconciler: &mut ServiceReconciler<'_>) {
     let Some(job) = &reconciler.job else { return };
-    let standing = job.standing_run().map(|run| run.number);
+    // A Kubernetes Job stays finished.
+    let is_final = reconciler.workload().is_some();
+    let standing = job
+        .standing_run()
+        .filter(|_| !is_final)
+        .map(|run| run.number);
     let leftovers: Vec<_> = reconciler
         .tasks()
         .filter(|task| task.is_wanted() && !has_completed(task))
@@ -58,7 +76,7 @@ fn stop_ended_runs(reconciler: &mut ServiceReconciler<'_>) {
             let run = task.slot.run()?;
             let over = !job.is_live(run) && Some(run) != standing;
             // Scheduled runs stay in the history, so keep their tasks and logs.
-            let kept = job.run(run).is_some_and(|run| !run.standing);
+            let kept = job.run(run).is_some_and(|run| is_final || !run.standing);
             let desired = if kept {
                 DesiredState::Shutdown
             } else {

@@ -115,6 +115,7 @@ impl<'a> ServiceReconciler<'a> {
         over && task.desired == DesiredState::Running
             && !task.has_ended()
             && !flight::has_lost_readiness(self, task)
+            && !flight::is_awaited(self, task)
             && self.is_clean(task)
             && task.node.is_some_and(|node| self.state.is_steady(node))
     }
@@ -169,7 +170,7 @@ impl<'a> ServiceReconciler<'a> {
 
     /// Returns whether a task is running and ready on a node that is not lost.
     pub(crate) fn is_available(&self, task: &Task) -> bool {
-        task.is_serving() && !self.is_lost(task)
+        task.is_serving() && !self.is_lost(task) && self.matures_at(task).is_none()
     }
 
     pub(crate) fn is_slot_available(&self, slot: Slot) -> bool {
@@ -197,6 +198,10 @@ impl<'a> ServiceReconciler<'a> {
         if spec.mode.is_job() && policy.condition() == RestartCondition::Any {
             // A job never repeats a completed task.
             policy.condition = Some(RestartCondition::OnFailure);
+        }
+        if spec.mode.is_job() && spec.workload().is_some() {
+            // Only the limits of the whole run end its attempts.
+            (policy.condition, policy.max_attempts) = (Some(RestartCondition::OnFailure), None);
         }
         policy
     }
@@ -235,6 +240,7 @@ impl<'a> ServiceReconciler<'a> {
             // A run uses one spec from start to finish.
             return task.spec_version;
         }
+        let rolling = rolling && !self.workload().is_some_and(|it| it.update_on_delete);
         if (rolling || ordered::is_partitioned(self, task.slot)) && known && !self.is_clean(task) {
             task.spec_version
         } else {

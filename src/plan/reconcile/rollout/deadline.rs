@@ -25,7 +25,11 @@ pub(crate) fn count_overdue(
     let waited_for: Vec<_> = reconciler
         .tasks()
         .filter(|task| task.is_wanted())
-        .filter(|task| flight::is_in_flight(task) || flight::has_lost_readiness(reconciler, task))
+        .filter(|task| {
+            flight::is_in_flight(task)
+                || flight::has_lost_readiness(reconciler, task)
+                || (flight::is_awaited(reconciler, task) && !task.is_serving())
+        })
         // Skip tasks of an earlier rollout in slots that the current rollout has not reached yet,
         // because they do not hold it up.
         .filter(|task| reconciler.is_clean(task) || !update::is_open(reconciler, task.slot))

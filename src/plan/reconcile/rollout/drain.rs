@@ -48,7 +48,7 @@ pub(crate) fn settle(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) {
         let Some(Pair { old, new }) = pair(reconciler, slot) else {
             continue;
         };
-        if runs(&new) && new.is_ready() {
+        if runs(&new) && new.is_ready() && reconciler.matures_at(&new).is_none() {
             reconciler.set_desired(old.id, DesiredState::Shutdown);
         } else if new.node.is_none() || (rolls && !reconciler.is_clean(&new)) {
             reconciler.set_desired(new.id, DesiredState::Shutdown);
@@ -385,6 +385,7 @@ fn is_unschedulable(task: &Task) -> bool {
                 | Waiting::AddressesExhausted(_)
                 | Waiting::Volume(_)
                 | Waiting::Quota(_)
+                | Waiting::Claim(_)
                 | Waiting::Ordered(_)
                 | Waiting::NodeDown(Replacement::WhenPossible | Replacement::Never)
         )

@@ -5,7 +5,7 @@ use swarmr_spec::policy::RestartCondition;
 use swarmr_spec::{FailureAction, TaskId, UpdatePolicy};
 use swarmr_state::Task;
 use swarmr_state::objects::service::{Hold, Rollout, RolloutState};
-use swarmr_state::objects::task::TaskState;
+use swarmr_state::objects::task::{Slot, TaskState};
 
 use super::{deadline, update};
 use crate::reconcile::reconciler::ServiceReconciler;
@@ -38,6 +38,20 @@ pub(crate) fn count_failures(reconciler: &mut ServiceReconciler<'_>) -> FailureO
         return FailureOutcome::Continue;
     };
     let policy = update::policy(reconciler);
+    if reconciler.workload().is_some() {
+        // Kubernetes only reports a missed deadline, and only until the slot has recovered or is gone.
+        let is_stuck = |slot: &Slot| {
+            let wanted = reconciler.wanted(*slot);
+            !wanted.is_empty()
+                && !wanted
+                    .iter()
+                    .any(|task| reconciler.is_clean(task) && task.is_serving())
+        };
+        rollout.overdue.retain(is_stuck);
+        deadline::count_overdue(reconciler, &mut rollout, &policy);
+        reconciler.rollout = Some(rollout);
+        return FailureOutcome::Continue;
+    }
     let ended = count_ended(reconciler, &mut rollout, &policy);
     let overdue = deadline::count_overdue(reconciler, &mut rollout, &policy);
     let reason = ended.or(overdue);

@@ -114,18 +114,29 @@ pub(crate) fn has_lost_readiness(reconciler: &ServiceReconciler<'_>, task: &Task
         && is_unready(task)
 }
 
+/// Returns whether a Kubernetes workload's rollout waits for a task to become available. Unlike
+/// Docker's, it also waits for later attempts.
+pub(crate) fn is_awaited(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
+    let rollout = reconciler.rollout.as_ref().filter(|it| it.is_unfinished());
+    reconciler.workload().is_some()
+        && rollout.is_some_and(|it| task.meta.created_at > it.started_at)
+        && !reconciler.is_available(task)
+}
+
 /// Returns when the replacement began in an in-flight task's slot. Rescheduling the task after the
 /// loss of its node does not reset that time.
 pub(crate) fn taken_at(task: &Task) -> Timestamp {
     task.taken_at.unwrap_or(task.meta.created_at)
 }
 
-/// Returns whether a slot missed the progress deadline and is no longer waited for.
+/// Returns whether a slot missed the progress deadline and is no longer waited for. A Kubernetes
+/// workload keeps waiting.
 pub(crate) fn is_overdue(reconciler: &ServiceReconciler<'_>, slot: Slot) -> bool {
-    reconciler
-        .rollout
-        .as_ref()
-        .is_some_and(|rollout| rollout.overdue.contains(&slot))
+    reconciler.workload().is_none()
+        && reconciler
+            .rollout
+            .as_ref()
+            .is_some_and(|rollout| rollout.overdue.contains(&slot))
 }
 
 /// Returns the progress of a slot whose task is up to date. Only the slot's first attempt can hold
@@ -134,7 +145,7 @@ pub(crate) fn progress(reconciler: &ServiceReconciler<'_>, task: &Task, delay: N
     if is_overdue(reconciler, task.slot) {
         return Progress::Done;
     }
-    if is_in_flight(task) || has_lost_readiness(reconciler, task) {
+    if is_in_flight(task) || has_lost_readiness(reconciler, task) || is_awaited(reconciler, task) {
         return Progress::InFlight(task.id);
     }
     let first = task.came_by_a_step();

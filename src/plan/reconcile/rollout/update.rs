@@ -17,6 +17,7 @@ use super::{drain, steps};
 use crate::nodes::admission::Admission;
 use crate::reconcile::reconciler::ServiceReconciler;
 use crate::reconcile::wait::{Stage, Wait};
+use crate::reconcile::workload;
 use crate::reconcile::{depends, ordered};
 
 /// Returns the policy that currently governs replacing the service's tasks.
@@ -138,14 +139,18 @@ pub(crate) fn step(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) {
 /// Returns how long the settled slots are monitored. Only an update waits for its error rate.
 fn monitor_time(reconciler: &ServiceReconciler<'_>, policy: &UpdatePolicy) -> Nanos {
     match &reconciler.rollout {
+        _ if reconciler.workload().is_some() => Nanos::ZERO,
         Some(rollout) if rollout.is_update() => reconciler.service.spec.update_monitor(),
         _ => policy.monitor,
     }
 }
 
 /// Returns whether a new task can run in a slot. It cannot if the slot is tied to a node that
-/// does not admit it, or is within an ordered service's partition.
+/// does not admit it, or is within an ordered service's partition, or is updated only on deletion.
 pub(crate) fn is_open(reconciler: &ServiceReconciler<'_>, slot: Slot) -> bool {
+    if workload::awaits_deletion(reconciler, slot) {
+        return false;
+    }
     let Some(node) = slot.node() else {
         return !ordered::is_partitioned(reconciler, slot);
     };
@@ -181,7 +186,7 @@ fn classify(
     if !best.has_ended() && !reconciler.is_lost(best) {
         for other in wanted.iter().filter(|other| other.id != best.id) {
             let keeps_serving = policy.order == UpdateOrder::StartFirst
-                && !(runs(best) && best.is_ready())
+                && !(runs(best) && best.is_ready() && reconciler.matures_at(best).is_none())
                 && runs(other)
                 && !reconciler.is_clean(other);
             if !keeps_serving {
@@ -240,6 +245,8 @@ fn take(
         // Replacing a task that has no node and was not created by a rollout costs no availability,
         // so the in-flight limit does not apply. In a staged update, it still does.
         let free = old.node.is_none() && !old.in_rollout && !stepped;
+        // The successor of a deleted pod gets its chance to run, or a drain would spread a broken template.
+        let free = free && (reconciler.workload().is_none() || old.waiting.is_some());
         let order = match *remaining {
             0 => None,
             _ if free => Some(order),

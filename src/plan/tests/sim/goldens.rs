@@ -243,4 +243,10 @@ goldens! {
     the_lowest_and_fewest_tasks_are_preempted: "preempt",
     preemption_spares_what_is_protected: "preempt_protected",
     freed_room_is_kept_for_the_preemptor: "preempt_room",
+    a_deployment_waits_beyond_its_deadline_and_recovers: "workload_stuck",
+    a_pod_is_available_after_the_minimum_ready_time: "workload_min_ready",
+    a_stateful_set_never_runs_a_slot_twice: "workload_stateful",
+    an_eviction_respects_the_disruption_budget: "workload_evict",
+    a_kubernetes_job_fails_as_a_whole: "workload_job",
+    a_bare_pod_is_never_replaced: "workload_pod",
 }

@@ -28,4 +28,5 @@ mod shapes;
 mod show;
 mod specs;
 mod words;
+mod workloads;
 mod world;

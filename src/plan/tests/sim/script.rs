@@ -25,6 +25,7 @@
 //! image works|missing|fails|hangs|stalls|stays NAME · image crashes|exits NAME after=3s
 //! fail NAME.SLOT · complete NAME.SLOT · unready NAME.SLOT · ready NAME.SLOT
 //! late NAME.SLOT                     an abandoned task turns out to have completed
+//! pod delete|evict|force NAME.SLOT · claim NAME      requests of Kubernetes clients (workloads.rs)
 //! history limit N                    number of finished tasks to keep
 //! load NAME cpu=80% cpu=4.8 requests=300 callers=0 QUEUE=30 …   the load on its tasks (loads.rs); ? is unknown
 //! call NAME                          a client connects to it
@@ -114,6 +115,8 @@ impl Script {
                 Reply::Done
             }
             ["namespace", name, words @ ..] => self.world.write_namespace(name, words),
+            ["pod", verb, name] => self.world.delete_pod(verb, name),
+            ["claim", name] => self.world.create_claim(name),
             ["shares"] => return self.titled(World::shares),
             [verb @ ("ready" | "unready"), name] => {
                 let task = self.world.task_named(name).expect("the task");

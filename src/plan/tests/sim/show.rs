@@ -284,8 +284,10 @@ impl World {
                 format!("node down, replaced at {}", clock(*at))
             }
             Waiting::Preempting { node } => format!("preempting on {}", self.node_name(*node)),
+            Waiting::MinReady(until) => format!("available from {}", clock(*until)),
             Waiting::NoSuitableNode(_)
             | Waiting::Quota(_)
+            | Waiting::Claim(_)
             | Waiting::Ordered(_)
             | Waiting::Recreate
             | Waiting::Volume(_)

@@ -18,6 +18,7 @@ use swarmr_spec::service::{
 use swarmr_spec::{FailureAction, Mode, Nanos, Schedule, ServiceSpec, UpdateOrder, parse};
 
 use crate::words::{length, list, number, resource};
+use crate::workloads::add_workload;
 
 /// A service's settings so far, with the latest value of each key.
 pub(crate) type Words = BTreeMap<String, String>;
@@ -103,6 +104,7 @@ pub(crate) fn spec(name: &str, words: &Words) -> ServiceSpec {
     }
     spec.update_config = update_config(words, "");
     spec.rollback_config = update_config(words, "rollback-");
+    add_workload(&mut spec, words);
     spec
 }
 

@@ -125,7 +125,7 @@ impl World {
 
     /// Applies a command and checks the state's invariants.
     pub(crate) fn propose(&mut self, op: Op) -> Reply {
-        let command = Command::new(self.now, op);
+        let command = Command::new(self.now, self.as_owner(op));
         self.log.push(command.clone());
         let index = self.log.len() as u64;
         let reply = self.state.apply(index, command);

@@ -1,0 +1,102 @@
+//! The rules that apply only to the services of Kubernetes workloads: claims, the minimum ready time,
+//! updates on deletion, and bare pods. `job::limits` has those of Jobs.
+
+use std::sync::Arc;
+
+use swarmr_spec::Timestamp;
+use swarmr_spec::kubernetes::{Workload, WorkloadKind};
+use swarmr_state::Task;
+use swarmr_state::objects::task::{DesiredState, Gate, Slot, Waiting};
+
+use super::reconciler::ServiceReconciler;
+use super::restart;
+
+impl<'a> ServiceReconciler<'a> {
+    pub(crate) fn workload(&self) -> Option<&'a Workload> {
+        self.service.spec.workload()
+    }
+
+    pub(crate) fn is_workload_of(&self, kind: WorkloadKind) -> bool {
+        self.service.spec.is_workload_of(kind)
+    }
+
+    /// Returns when a task that is ready begins to count as available, if that is in the future.
+    pub(crate) fn matures_at(&self, task: &Task) -> Option<Timestamp> {
+        let at = task.status.applied_at + self.workload()?.min_ready;
+        (at > self.now && task.is_serving()).then_some(at)
+    }
+}
+
+/// Keeps tasks from being placed while a claim is missing, or while the pod of the same name of a
+/// removed StatefulSet may still write to their volumes.
+pub(crate) fn hold_unplaced(reconciler: &mut ServiceReconciler<'_>) {
+    if reconciler.workload().is_none() {
+        return;
+    }
+    let state = reconciler.state;
+    let unplaced = reconciler.tasks().filter(|task| task.is_unplaced());
+    let held = unplaced.filter_map(|task| {
+        let namesake = || Some(Waiting::Predecessor(state.departed_namesake(task)?.id));
+        Some((
+            task.id,
+            state
+                .missing_claim(task)
+                .map(Waiting::Claim)
+                .or_else(namesake)?,
+        ))
+    });
+    for (task, waiting) in held.collect::<Vec<_>>() {
+        reconciler.hold(task, waiting);
+    }
+}
+
+/// Records which tasks are ready but not available yet. The end of that wait is then a change of the
+/// task, which watches of its workload can see.
+pub(crate) fn hold_maturing(reconciler: &mut ServiceReconciler<'_>) {
+    if reconciler.workload().is_none() {
+        return;
+    }
+    let maturing = reconciler
+        .tasks()
+        .filter_map(|task| Some((task.id, reconciler.matures_at(task)?)));
+    for (task, at) in maturing.collect::<Vec<_>>() {
+        reconciler.hold(task, Waiting::MinReady(at));
+        reconciler.wake(at);
+    }
+}
+
+/// Returns whether a slot keeps an outdated task until that is deleted. A restart still replaces it.
+pub(crate) fn awaits_deletion(reconciler: &ServiceReconciler<'_>, slot: Slot) -> bool {
+    let is_restarted =
+        |task: &Arc<Task>| task.is_wanted() && task.spec_version < reconciler.service.renewed;
+    reconciler.workload().is_some_and(|it| it.update_on_delete)
+        && !reconciler.in_slot(slot).any(is_restarted)
+}
+
+/// Gives a bare pod its only task, and stops that when its node is drained or its deadline passes.
+pub(crate) fn settle_bare_pod(reconciler: &mut ServiceReconciler<'_>) {
+    let Some(task) = reconciler.tasks().next().cloned() else {
+        return reconciler.create(
+            Slot::Replica(1),
+            reconciler.service.spec_version,
+            Gate::default(),
+        );
+    };
+    if !task.is_wanted() || !task.occupies_node() {
+        return;
+    }
+    let node = task.node.and_then(|node| reconciler.state.node(node));
+    // On a node that is merely down, it may still run, and nothing would replace it.
+    let is_evicted = reconciler.is_leaving(&task)
+        || (restart::has_lost_node(reconciler, &task)
+            && node.is_none_or(|it| it.is_drained() || it.status.has_left()));
+    let deadline = reconciler.workload().and_then(|it| it.job?.deadline);
+    match deadline.map(|it| task.meta.created_at + it) {
+        _ if is_evicted => reconciler.set_desired(task.id, DesiredState::Shutdown),
+        Some(end) if end <= reconciler.now => {
+            reconciler.set_desired(task.id, DesiredState::Shutdown)
+        }
+        Some(end) => reconciler.wake(end),
+        None => {}
+    }
+}
