@@ -33,6 +33,10 @@ pub struct NetworkPolicySpec {
     /// The allowed outgoing connections, in the same way.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub egress: Option<Vec<PolicyRule>>,
+    /// A Kubernetes NetworkPolicy owns it. It skips services on the host network, and its address
+    /// ranges also match nodes.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub kubernetes: bool,
     /// Fields that are unknown to this version.
     #[serde(flatten)]
     pub other: BTreeMap<String, serde_json::Value>,

@@ -4,12 +4,13 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::IpNet;
 
-use super::{CertificateSource, HttpRoute, MAX_ADDRESS_RANGES, MAX_WEIGHT, RouteTls};
+use super::{ANY_HOST, CertificateSource, HttpRoute, MAX_ADDRESS_RANGES, MAX_WEIGHT, RouteTls};
 use crate::remote::is_host;
 use crate::validate::{Problem, is_name_char, quoted};
 
 const MAX_PATH_LENGTH: usize = 255;
 const MAX_SECRET_NAME_LENGTH: usize = 64;
+const MAX_DOCUMENT_NAME_LENGTH: usize = 253;
 /// The largest size that the text syntax can express.
 const MAX_BODY_BYTES: u64 = i64::MAX.unsigned_abs();
 
@@ -25,6 +26,11 @@ pub(super) fn problem(field: &str, got: String, expected: &str, fix: &str) -> Pr
 
 pub(super) fn is_dns_name(text: &str) -> bool {
     is_host(text) && text.parse::<IpAddr>().is_err()
+}
+
+fn is_document_name(name: &str) -> bool {
+    let is_allowed = |it: char| matches!(it, 'a'..='z' | '0'..='9' | '-' | '.');
+    (1..=MAX_DOCUMENT_NAME_LENGTH).contains(&name.len()) && name.chars().all(is_allowed)
 }
 
 /// Validates a list of IP addresses and CIDR ranges.
@@ -63,12 +69,12 @@ impl HttpRoute {
     pub(crate) fn problems(&self) -> Vec<Problem> {
         let mut found = self.address_problems();
         if found.is_empty() {
-            found.extend(self.acme_problem());
+            found.extend(self.certificate_problem());
         }
         found.extend(self.number_problems());
         found.extend(range_problems("Allow", &self.allow));
         found.extend(self.secret_problems());
-        if self.tls == RouteTls::Off && self.redirect == Some(true) {
+        if self.certificate_source().is_none() && self.redirect == Some(true) {
             found.push(problem(
                 "Redirect",
                 "a redirect to HTTPS with tls=off".to_owned(),
@@ -82,7 +88,7 @@ impl HttpRoute {
     pub(super) fn address_problems(&self) -> Vec<Problem> {
         let mut found = Vec::new();
         let name = self.host.strip_prefix("*.").unwrap_or(&self.host);
-        if !is_dns_name(name) && self.host.parse::<Ipv4Addr>().is_err() {
+        if self.host != ANY_HOST && !is_dns_name(name) && self.host.parse::<Ipv4Addr>().is_err() {
             found.push(problem(
                 "Host",
                 quoted(&self.host),
@@ -102,6 +108,25 @@ impl HttpRoute {
             ));
         }
         found
+    }
+
+    fn certificate_problem(&self) -> Option<Problem> {
+        match &self.tls {
+            RouteTls::Auto | RouteTls::Off => self.acme_problem(),
+            tls if self.host == ANY_HOST => Some(problem(
+                "Tls",
+                format!("tls={tls} for the host *"),
+                "no TLS, because no certificate covers every host",
+                "name the host, or remove the setting",
+            )),
+            RouteTls::KubernetesSecret(name) if !is_document_name(name) => Some(problem(
+                "Tls",
+                quoted(name),
+                "the name of a Kubernetes Secret",
+                "use lower-case letters, digits, '-' and '.'",
+            )),
+            _ => self.acme_problem(),
+        }
     }
 
     /// HTTP-01 proves control of one DNS name, and a public CA rejects names with underscores.

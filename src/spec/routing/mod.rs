@@ -16,6 +16,8 @@ pub use settings::Routing;
 pub use syntax::parse_address;
 pub use tls::{CertificateSource, RouteTls};
 
+/// The host of a route that takes the requests for all hosts without a route of their own.
+pub const ANY_HOST: &str = "*";
 /// Maximum number of routes of one service. Every node receives all routes.
 pub const MAX_ROUTES: usize = 100;
 /// Maximum weight of a route.

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::tls::is_private;
-use super::{CertificateSource, RouteTls};
+use super::{ANY_HOST, CertificateSource, RouteTls};
 use crate::Nanos;
 use crate::nullable::{is_default, nullable};
 
@@ -16,12 +16,15 @@ use crate::nullable::{is_default, nullable};
 #[serde(rename_all = "PascalCase", default)]
 pub struct HttpRoute {
     /// A host name such as `shop.example.com`, or a wildcard for one label such as
-    /// `*.example.com`. Case is ignored.
+    /// `*.example.com`. Case is ignored. `*` matches every host that has no route of its own.
     #[serde(deserialize_with = "nullable")]
     pub host: String,
     /// A path prefix that matches whole segments. Defaults to `/`.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub path: String,
+    /// The whole path must match, including a trailing slash. It wins over an equal prefix.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub exact: bool,
     /// The port on which the tasks listen.
     #[serde(deserialize_with = "nullable")]
     pub port: u16,
@@ -84,7 +87,7 @@ impl HttpRoute {
         self.host.to_ascii_lowercase()
     }
 
-    /// Returns the path prefix: `/`, or a path without a trailing slash.
+    /// Returns the path prefix: `/`, or a path without a trailing slash. An exact path keeps that slash.
     pub fn path(&self) -> &str {
         match self.prefix() {
             "" => "/",
@@ -94,12 +97,24 @@ impl HttpRoute {
 
     /// Like [`Self::path`], but empty for `/`.
     pub(super) fn prefix(&self) -> &str {
-        self.path.trim_end_matches('/')
+        match self.exact && self.path != "/" {
+            true => &self.path,
+            false => self.path.trim_end_matches('/'),
+        }
     }
 
-    /// Returns `HOST[/PATH]`, which identifies the route within its service.
+    /// Returns the path, followed by `$` if it is exact. It identifies the route within its host.
+    pub fn pattern(&self) -> String {
+        format!("{}{}", self.path(), if self.exact { "$" } else { "" })
+    }
+
+    /// Returns `HOST[/PATH]`, which identifies the route within its service. An exact path ends
+    /// with `$`.
     pub fn address(&self) -> String {
-        self.host() + self.prefix()
+        match self.exact {
+            true => self.host() + &self.pattern(),
+            false => self.host() + self.prefix(),
+        }
     }
 
     /// Returns a copy whose host and path are those of [`Self::host`] and [`Self::path`].
@@ -116,10 +131,14 @@ impl HttpRoute {
     pub fn certificate_source(&self) -> Option<CertificateSource> {
         match &self.tls {
             RouteTls::Off => None,
+            RouteTls::Auto if self.host == ANY_HOST => None,
             RouteTls::Auto if is_private(&self.host()) => Some(CertificateSource::Cluster),
             RouteTls::Auto | RouteTls::Acme => Some(CertificateSource::Acme),
             RouteTls::Cluster => Some(CertificateSource::Cluster),
             RouteTls::Secret(name) => Some(CertificateSource::Secret(name.clone())),
+            RouteTls::KubernetesSecret(name) => {
+                Some(CertificateSource::KubernetesSecret(name.clone()))
+            }
         }
     }
 
@@ -142,7 +161,7 @@ impl HttpRoute {
         Some(self.idle_timeout.unwrap_or(Self::IDLE_TIMEOUT)).filter(|limit| limit.0 > 0)
     }
 
-    /// Returns the names of the secrets that the route uses.
+    /// Returns the names of the secrets that the route uses, other than Kubernetes Secrets.
     pub fn secrets(&self) -> impl Iterator<Item = &str> {
         let certificate = match &self.tls {
             RouteTls::Secret(name) => Some(name.as_str()),

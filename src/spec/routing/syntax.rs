@@ -9,12 +9,16 @@ use crate::parse::{self, ParseError};
 use crate::validate::Problem;
 
 const SYNTAX: &str = "HOST[/PATH]=PORT[,OPTION]..., such as shop.example.com=8080";
-const OPTIONS: &str = "weight=N, sticky, strip-prefix, basic-auth=SECRET, allow=CIDR, timeout=DURATION, \
+const OPTIONS: &str = "weight=N, exact, sticky, strip-prefix, basic-auth=SECRET, allow=CIDR, timeout=DURATION, \
                        idle-timeout=DURATION, max-body=SIZE, tls=SOURCE, redirect=BOOL or protocol=h2c";
 
-/// Parses `HOST[/PATH]`, and returns it in the form of [`HttpRoute::address`].
+/// Parses `HOST[/PATH]`, or `HOST/PATH$` for an exact path, and returns it in the form of
+/// [`HttpRoute::address`].
 pub fn parse_address(text: &str) -> Result<String, ParseError> {
-    Ok(route_at(text, text)?.address())
+    let exact = text.strip_suffix('$');
+    let mut route = route_at(exact.unwrap_or(text), text)?;
+    route.exact = exact.is_some();
+    Ok(route.address())
 }
 
 /// Returns a route without a port for `address`, which is the first part of `text`.
@@ -30,7 +34,7 @@ fn route_at(address: &str, text: &str) -> Result<HttpRoute, ParseError> {
         ..HttpRoute::default()
     };
     require_none(route.address_problems(), text)?;
-    (route.host, route.path) = (route.host(), route.prefix().to_owned());
+    route.host = route.host();
     Ok(route)
 }
 
@@ -67,6 +71,7 @@ impl FromStr for HttpRoute {
                 return Err(wrong(&format!("the option {name} at most once")));
             }
         }
+        route.path = route.prefix().to_owned();
         require_none(route.problems(), text)?;
         Ok(route)
     }
@@ -76,6 +81,7 @@ impl HttpRoute {
     fn set_option(&mut self, name: &str, value: Option<&str>) -> Result<(), ParseError> {
         let switch = |what| value.map_or(Ok(true), |value| parse::truth(what, value));
         match (name, value) {
+            ("exact", _) => self.exact = switch("value of exact")?,
             ("sticky", _) => self.sticky = switch("value of sticky")?,
             ("strip-prefix", _) => self.strip_prefix = switch("value of strip-prefix")?,
             ("redirect", _) => self.redirect = Some(switch("value of redirect")?),
@@ -100,7 +106,10 @@ impl HttpRoute {
 
 impl fmt::Display for HttpRoute {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}={}", self.address(), self.port)?;
+        write!(f, "{}{}={}", self.host(), self.prefix(), self.port)?;
+        if self.exact {
+            f.write_str(",exact")?;
+        }
         if let Some(weight) = self.weight {
             write!(f, ",weight={weight}")?;
         }

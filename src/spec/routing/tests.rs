@@ -12,6 +12,34 @@ fn route(text: &str) -> HttpRoute {
 }
 
 #[test]
+fn an_exact_path_keeps_its_slash_and_has_an_address_of_its_own() {
+    for (text, address) in [
+        ("a.test/x/=80,exact", "a.test/x/$"),
+        ("a.test/x=80,exact", "a.test/x$"),
+        ("a.test=80,exact", "a.test/$"),
+        ("*/x=80", "*/x"),
+    ] {
+        assert_eq!(route(text).to_string(), text);
+        assert_eq!(route(text).address(), address);
+        assert_eq!(parse_address(address).unwrap(), address);
+    }
+    assert_eq!(route("a.test/x/=80").address(), "a.test/x");
+}
+
+#[test]
+fn the_host_for_all_others_has_no_certificate() {
+    assert_eq!(route("*=80").certificate_source(), None);
+    for text in [
+        "*=80,tls=cluster",
+        "*=80,redirect",
+        "*.*=80",
+        "a.test=80,tls=kubernetes-secret:other/tls",
+    ] {
+        assert!(text.parse::<HttpRoute>().is_err(), "{text}");
+    }
+}
+
+#[test]
 fn every_option_has_a_text_and_a_json_form() {
     let json = json!({
         "Host": "shop.example.com", "Path": "/api", "Port": 8080, "Protocol": "h2c", "Weight": 10,
@@ -52,7 +80,7 @@ fn invalid_routes_are_refused_with_the_reason() {
         ("=80", "an ASCII host name"),
         ("a.test:80=80", "without a port"),
         ("a.test.=80", "an ASCII host name"),
-        ("*=80", "an ASCII host name"),
+        ("**=80", "an ASCII host name"),
         ("a.*.test=80", "an ASCII host name"),
         ("*.10.0.0.1=80", "an ASCII host name"),
         ("10.0.0.256=80", "an ASCII host name"),

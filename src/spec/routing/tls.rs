@@ -33,6 +33,9 @@ pub enum RouteTls {
     Off,
     /// The name of a secret with the certificate chain and the key, in PEM format.
     Secret(String),
+    /// The name of a Kubernetes Secret in the route's namespace, with the keys `tls.crt` and
+    /// `tls.key`. It may not exist yet.
+    KubernetesSecret(String),
 }
 
 /// The origin of a host's certificate.
@@ -42,6 +45,15 @@ pub enum CertificateSource {
     Acme,
     Cluster,
     Secret(String),
+    #[serde(rename = "kubernetes-secret")]
+    KubernetesSecret(String),
+}
+
+impl CertificateSource {
+    /// Returns whether the cluster obtains and renews the certificate.
+    pub const fn is_issued(&self) -> bool {
+        matches!(self, Self::Acme | Self::Cluster)
+    }
 }
 
 /// Returns whether no public CA would issue a certificate for a lower-case `host`.
@@ -61,6 +73,7 @@ impl fmt::Display for RouteTls {
             Self::Cluster => f.write_str("cluster"),
             Self::Off => f.write_str("off"),
             Self::Secret(name) => write!(f, "secret:{name}"),
+            Self::KubernetesSecret(name) => write!(f, "kubernetes-secret:{name}"),
         }
     }
 }
@@ -69,6 +82,9 @@ impl FromStr for RouteTls {
     type Err = ParseError;
 
     fn from_str(text: &str) -> Result<Self, ParseError> {
+        if let Some(name) = text.strip_prefix("kubernetes-secret:") {
+            return Ok(Self::KubernetesSecret(name.to_owned()));
+        }
         match (text, text.strip_prefix("secret:")) {
             ("auto", _) => Ok(Self::Auto),
             ("acme", _) => Ok(Self::Acme),
@@ -104,6 +120,7 @@ impl fmt::Display for CertificateSource {
             Self::Acme => f.write_str("acme"),
             Self::Cluster => f.write_str("cluster"),
             Self::Secret(name) => write!(f, "secret:{name}"),
+            Self::KubernetesSecret(name) => write!(f, "kubernetes-secret:{name}"),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::net::Ipv4Addr;
 use std::str::FromStr;
 
 use schemars::JsonSchema;
@@ -11,6 +12,7 @@ use super::LabelSelector;
 use crate::extension::PortRef;
 use crate::nullable::{is_default, nullable};
 use crate::parse::{self, OptionList, ParseError};
+use crate::routing::HttpRoute;
 use crate::service::{Labels, Protocol};
 
 /// A stable name and address for the tasks of its namespace that have given labels.
@@ -21,7 +23,8 @@ pub struct SelectorServiceSpec {
     pub name: String,
     #[serde(deserialize_with = "nullable")]
     pub labels: Labels,
-    /// Selects the members. It must not be empty.
+    /// Selects the members. It may be empty only if Kubernetes owns the selector service, which then
+    /// has no members.
     #[serde(deserialize_with = "nullable")]
     pub selector: LabelSelector,
     /// The name or ID of the network on which members are reached. The stored spec holds the ID.
@@ -41,9 +44,41 @@ pub struct SelectorServiceSpec {
     /// Keeps each client address on one member.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub sticky: bool,
+    /// The virtual IP to allocate. By default, any free address of the network.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub address: Option<Ipv4Addr>,
+    /// HTTP routes to the members. A route's port is one of `Ports`.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub routes: Vec<HttpRoute>,
+    /// A Kubernetes Service owns it, so only the Kubernetes API can change it.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub kubernetes: bool,
+    /// The name is only a DNS alias (CNAME) for this one. Requires `Kubernetes`.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub external_name: String,
+    /// Its ports lead to the managers' Kubernetes API. Requires `Kubernetes`.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub api_server: bool,
     /// Fields that are unknown to this version.
     #[serde(flatten)]
     pub other: BTreeMap<String, serde_json::Value>,
+}
+
+impl SelectorServiceSpec {
+    pub const fn wants_vip(&self) -> bool {
+        !self.headless && self.external_name.is_empty()
+    }
+
+    /// Returns whether any task can be a member.
+    pub fn selects_tasks(&self) -> bool {
+        !self.selector.is_empty() && self.external_name.is_empty() && !self.api_server
+    }
+
+    /// Returns the position in `ports` of the port that a route leads to.
+    pub fn routed_port(&self, route: &HttpRoute) -> Option<usize> {
+        let mut ports = self.ports.iter();
+        ports.position(|it| (it.protocol, it.port) == (Protocol::Tcp, route.port))
+    }
 }
 
 /// One port of a selector service: `PORT[:TARGET][/PROTOCOL][,name=NAME][,published=PORT]`.

@@ -70,3 +70,37 @@ fn a_port_reads_back() {
         assert!(text.parse::<SelectorPort>().is_err(), "{text}");
     }
 }
+
+#[test]
+fn some_settings_are_only_for_kubernetes() {
+    let fields = |mut json: serde_json::Value, kubernetes: bool| {
+        json["Network"] = "kube".into();
+        json["Kubernetes"] = kubernetes.into();
+        let spec: SelectorServiceSpec = serde_json::from_value(json).unwrap();
+        let problems = crate::validate::validate_selector_service(&spec);
+        Vec::from_iter(problems.into_iter().map(|it| it.field))
+    };
+    let relaxed = serde_json::json!({
+        "Name": "web.lb", "ExternalName": "db.example.com.", "Ports": [{"Port": 80, "Name": "80"}],
+        "Routes": [{"Host": "a.test", "Port": 80, "Tls": "kubernetes-secret:tls"}],
+    });
+    assert_eq!(fields(relaxed.clone(), true), [""; 0]);
+    assert_eq!(
+        fields(relaxed, false),
+        [
+            "Name",
+            "Selector",
+            "ExternalName",
+            "Ports[0].Name",
+            "Routes[0].Tls"
+        ]
+    );
+    let wrong = serde_json::json!({
+        "Name": "web", "ExternalName": "a b", "Address": "10.0.0.9",
+        "Routes": [{"Host": "a.test", "Port": 80}],
+    });
+    assert_eq!(
+        fields(wrong, true),
+        ["ExternalName", "Address", "Routes[0].Port"]
+    );
+}

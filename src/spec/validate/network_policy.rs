@@ -5,6 +5,7 @@ use ipnet::IpNet;
 use super::extension::check_known;
 use super::selector::{check_port, check_selector};
 use super::service::check_service_name;
+use super::workload::check_owned_name;
 use super::{Findings, Problem, quoted};
 use crate::extension::PortRef;
 use crate::network_policy::{NetworkPolicySpec, PolicyPeer, PolicyPort, PolicyRule};
@@ -18,7 +19,10 @@ const MAX_TOTAL: usize = 1_000;
 /// Returns all validation errors of a network policy.
 pub fn validate_network_policy(spec: &NetworkPolicySpec) -> Vec<Problem> {
     let mut found = Findings::default();
-    check_service_name(&spec.name, &mut found);
+    match spec.kubernetes {
+        true => check_owned_name(&spec.name, &mut found),
+        false => check_service_name(&spec.name, &mut found),
+    }
     found.labels(&spec.labels);
     check_known("", &spec.other, &mut found);
     check_selector("Selector", &spec.selector, &mut found);

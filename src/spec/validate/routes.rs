@@ -1,4 +1,5 @@
-//! Validates a service's HTTP routes, and the update settings that depend on them.
+//! Validates the HTTP routes of services and selector services, and the update settings that depend
+//! on them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +7,8 @@ use super::extension::check_known;
 use super::{Findings, quoted};
 use crate::ServiceSpec;
 use crate::extension::{RollingExtension, StepSize, StepUnit};
-use crate::routing::{HttpRoute, MAX_ROUTES};
+use crate::routing::{HttpRoute, MAX_ROUTES, RouteTls};
+use crate::selector::SelectorServiceSpec;
 
 const FIELD: &str = "Swarmr.Routes";
 
@@ -20,16 +22,7 @@ pub(super) fn check_routes(spec: &ServiceSpec, found: &mut Findings) {
             "use a wildcard host or a shorter path prefix",
         );
     }
-    let mut routes = Vec::new();
-    for (index, route) in spec.listed_routes().iter().enumerate() {
-        let at = format!("{FIELD}[{index}]");
-        check_known(&at, &route.other, found);
-        for mut problem in route.problems() {
-            problem.field = format!("{at}.{}", problem.field);
-            found.problems.push(problem);
-        }
-        routes.push((at, route.clone()));
-    }
+    let mut routes = check_listed(FIELD, spec.listed_routes(), found);
     for (key, text) in spec.route_labels() {
         let at = format!("Labels[{}]", quoted(key));
         match text.parse::<HttpRoute>() {
@@ -41,8 +34,63 @@ pub(super) fn check_routes(spec: &ServiceSpec, found: &mut Findings) {
         }
     }
     check_conflicts(&routes, found);
+    refuse_kubernetes_secrets(&routes, found);
     if count > 0 {
         check_reachable(spec, found);
+    }
+}
+
+pub(super) fn check_selector_routes(spec: &SelectorServiceSpec, found: &mut Findings) {
+    if spec.routes.len() > MAX_ROUTES {
+        return found.at_most("Routes", spec.routes.len(), MAX_ROUTES);
+    }
+    let routes = check_listed("Routes", &spec.routes, found);
+    check_conflicts(&routes, found);
+    if !spec.kubernetes {
+        refuse_kubernetes_secrets(&routes, found);
+    }
+    let maps_ports = spec.kubernetes || !spec.ports.is_empty();
+    for (at, route) in &routes {
+        if maps_ports && spec.routed_port(route).is_none() {
+            found.add(
+                format!("{at}.Port"),
+                route.port.to_string(),
+                "expected one of the selector service's own TCP ports",
+                "add that port, or route to another one",
+            );
+        }
+    }
+}
+
+/// Checks each route by itself, and returns it with the path of its field.
+fn check_listed(
+    field: &str,
+    routes: &[HttpRoute],
+    found: &mut Findings,
+) -> Vec<(String, HttpRoute)> {
+    let mut listed = Vec::new();
+    for (index, route) in routes.iter().enumerate() {
+        let at = format!("{field}[{index}]");
+        check_known(&at, &route.other, found);
+        for mut problem in route.problems() {
+            problem.field = format!("{at}.{}", problem.field);
+            found.problems.push(problem);
+        }
+        listed.push((at, route.clone()));
+    }
+    listed
+}
+
+fn refuse_kubernetes_secrets(routes: &[(String, HttpRoute)], found: &mut Findings) {
+    for (at, route) in routes {
+        if matches!(route.tls, RouteTls::KubernetesSecret(_)) {
+            found.add(
+                format!("{at}.Tls"),
+                quoted(&route.tls.to_string()),
+                "only an Ingress can use a Kubernetes Secret",
+                "use tls=secret:NAME",
+            );
+        }
     }
 }
 

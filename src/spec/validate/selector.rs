@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::extension::check_known;
+use super::routes::check_selector_routes;
 use super::service::check_service_name;
+use super::workload::check_owned_name;
 use super::{Findings, Problem, quoted};
 use crate::extension::{NamedPort, PortRef};
 use crate::network::is_nodes_own;
@@ -25,11 +27,14 @@ pub(super) const PORT_NAME: &str =
 /// Returns all validation errors of a selector service.
 pub fn validate_selector_service(spec: &SelectorServiceSpec) -> Vec<Problem> {
     let mut found = Findings::default();
-    check_service_name(&spec.name, &mut found);
+    match spec.kubernetes {
+        true => check_owned_name(&spec.name, &mut found),
+        false => check_service_name(&spec.name, &mut found),
+    }
     found.labels(&spec.labels);
     check_known("", &spec.other, &mut found);
     check_selector("Selector", &spec.selector, &mut found);
-    if spec.selector.is_empty() {
+    if spec.selector.is_empty() && !spec.kubernetes {
         let allowed = "expected at least one label that selects tasks";
         found.add(
             "Selector",
@@ -58,7 +63,7 @@ pub fn validate_selector_service(spec: &SelectorServiceSpec) -> Vec<Problem> {
             );
         }
     }
-    if spec.headless && spec.sticky {
+    if spec.headless && spec.sticky && !spec.kubernetes {
         found.add(
             "Sticky",
             "a headless selector service".to_owned(),
@@ -66,8 +71,34 @@ pub fn validate_selector_service(spec: &SelectorServiceSpec) -> Vec<Problem> {
             "remove one of the two settings",
         );
     }
+    check_destination(spec, &mut found);
     check_ports(spec, &mut found);
+    check_selector_routes(spec, &mut found);
     found.problems
+}
+
+/// Checks the settings that decide what the name and the address lead to.
+fn check_destination(spec: &SelectorServiceSpec, found: &mut Findings) {
+    let is_alias = !spec.external_name.is_empty();
+    for (field, is_set) in [("ExternalName", is_alias), ("ApiServer", spec.api_server)] {
+        if is_set && !spec.kubernetes {
+            let allowed = "only a Kubernetes Service can have this setting";
+            found.add(field, "a selector service".to_owned(), allowed, "remove it");
+        }
+    }
+    let target = spec.external_name.strip_suffix('.');
+    if is_alias && !is_host(target.unwrap_or(&spec.external_name)) {
+        let got = quoted(&spec.external_name);
+        found.add("ExternalName", got, "expected a DNS name", "");
+    }
+    if let Some(address) = spec.address.filter(|_| !spec.wants_vip()) {
+        found.add(
+            "Address",
+            address.to_string(),
+            "a headless selector service or an external name has no virtual IP",
+            "remove one of the two settings",
+        );
+    }
 }
 
 fn check_ports(spec: &SelectorServiceSpec, found: &mut Findings) {
@@ -91,7 +122,9 @@ fn check_ports(spec: &SelectorServiceSpec, found: &mut Findings) {
         if !ports.insert((port.protocol, port.port)) {
             found.repeated(format!("{at}.Port"), port.port.to_string(), "port");
         }
-        if !port.name.is_empty() && !NamedPort::is_name(&port.name) {
+        // Kubernetes also accepts names that consist of digits.
+        let is_number = spec.kubernetes && port.name.bytes().all(|it| it.is_ascii_digit());
+        if !port.name.is_empty() && !is_number && !NamedPort::is_name(&port.name) {
             found.add(format!("{at}.Name"), quoted(&port.name), PORT_NAME, "");
         } else if !port.name.is_empty() && !names.insert(&port.name) {
             found.repeated(format!("{at}.Name"), quoted(&port.name), "port name");
@@ -100,7 +133,7 @@ fn check_ports(spec: &SelectorServiceSpec, found: &mut Findings) {
             continue;
         };
         let field = format!("{at}.Published");
-        if spec.headless {
+        if !spec.wants_vip() {
             let allowed = "a headless selector service has no address to publish";
             found.add(
                 field,

@@ -242,6 +242,9 @@ impl State {
     /// service's first overlay. Returns `None` if the service has no routes and publishes no port in
     /// the mesh.
     pub fn mesh_network(&self, service: &crate::objects::service::Service) -> Option<NetworkId> {
+        if let Some(network) = self.host_pod_network(&service.spec) {
+            return Some(network);
+        }
         let meshed = service
             .endpoint
             .ports
@@ -250,6 +253,14 @@ impl State {
         (meshed || self.is_routed(&service.spec))
             .then(|| self.networks_of(&service.spec).first().copied())
             .flatten()
+    }
+
+    /// Returns the network `kube` if the spec is that of Kubernetes pods on the host network. They
+    /// reach Services and the cluster's DNS only from a node on it, so all nodes join it.
+    pub(crate) fn host_pod_network(&self, spec: &ServiceSpec) -> Option<NetworkId> {
+        let mut networks = spec.is_host_network_pod().then(|| self.networks())?;
+        let found = networks.find(|it| it.name() == swarmr_spec::kubernetes::NETWORK);
+        found.map(|it| it.id)
     }
 
     /// Returns the networks that the routing mesh uses. Every node has a gateway address on them,

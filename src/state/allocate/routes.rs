@@ -3,14 +3,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use swarmr_spec::routing::{HttpRoute, Routing};
+use swarmr_spec::routing::{ANY_HOST, HttpRoute, Routing};
+use swarmr_spec::selector::SelectorServiceSpec;
 use swarmr_spec::service::Protocol;
 use swarmr_spec::{ClusterSpec, NetworkId, ServiceId, ServiceSpec};
 
-use crate::State;
 use crate::objects::level::ClusterVersion;
 use crate::objects::rejected::{Kind, Rejected};
+use crate::objects::selector::route_id;
 use crate::objects::service::Service;
+use crate::{RouteOwner, State};
 
 impl State {
     pub(crate) fn supports_routes(&self) -> bool {
@@ -30,9 +32,14 @@ impl State {
 
     /// Returns the ports that the proxy holds once a service has this spec.
     pub(super) fn proxy_ports(&self, id: ServiceId, spec: &ServiceSpec) -> Vec<u16> {
-        let is_held = self.is_routed(spec) || self.routed_services().any(|it| it.id != id);
+        let is_held = self.is_routed(spec) || self.other_route_owner(id).is_some();
         let cluster = self.cluster().filter(|_| is_held);
         cluster.map_or_else(Vec::new, |it| ports_of(it.spec.routing()).to_vec())
+    }
+
+    fn other_route_owner(&self, id: ServiceId) -> Option<RouteOwner<'_>> {
+        let mut others = self.route_index.routes.keys().filter(|it| **it != id);
+        others.find_map(|it| self.route_owner(*it))
     }
 
     /// Returns the ports that the proxy holds now.
@@ -50,10 +57,16 @@ impl State {
         if !self.has_namespaces() {
             return Ok(());
         }
-        let namespace = self.namespace_of(&spec.name);
-        let taken = self.new_routes(id, spec).into_iter().find(|route| {
-            let mut others = self.services_sharing_host(&route.host).into_iter();
-            others.any(|other| self.namespace_of(other.name()) != namespace)
+        self.check_hosts(&spec.name, &self.new_routes(id, spec))
+    }
+
+    /// The host `*` belongs to no namespace, so several can have paths on it.
+    fn check_hosts(&self, owner: &str, added: &[HttpRoute]) -> Result<(), Rejected> {
+        let namespace = self.namespace_of(owner);
+        let taken = added.iter().filter(|it| it.host != ANY_HOST).find(|route| {
+            let others = self.route_index.sharing_host(&route.host).into_iter();
+            let mut others = others.filter_map(|id| self.route_owner(id));
+            others.any(|other| self.namespace_of(other.name) != namespace)
         });
         taken.map_or(Ok(()), |route| {
             Err(Rejected::Conflict {
@@ -80,6 +93,47 @@ impl State {
         self.check_proxy_ports(id, spec)
     }
 
+    /// Checks the routes of the selector services that Kubernetes owns, which one write may change
+    /// together: an Ingress can move a path between them, or change the certificate of all.
+    pub(crate) fn check_selector_routes(&self, before: &Self) -> Result<(), Rejected> {
+        let mut written = self.changed_selector_services(before).filter_map(|it| it.1);
+        written.try_for_each(|it| self.check_added_routes(&it.spec, before))
+    }
+
+    /// Checks the routes that `spec` adds to those of its selector service in `before`.
+    pub(crate) fn check_added_routes(
+        &self,
+        spec: &SelectorServiceSpec,
+        before: &Self,
+    ) -> Result<(), Rejected> {
+        let added = before.new_selector_routes(spec);
+        if added.is_empty() {
+            return Ok(());
+        }
+        self.check_hosts(&spec.name, &added)?;
+        let id = route_id(&spec.name);
+        added.iter().try_for_each(|it| self.check_route(id, it))?;
+        let cluster = self
+            .cluster()
+            .filter(|_| before.route_index.routes_of(id).is_empty());
+        let mut ports = cluster
+            .into_iter()
+            .flat_map(|it| ports_of(it.spec.routing()));
+        refuse(ports.find_map(|port| {
+            let mut own = spec.ports.iter();
+            let is_own = own.any(|it| (it.protocol, it.published) == (Protocol::Tcp, Some(port)));
+            let selector = match self.selector_index.publisher(Protocol::Tcp, port) {
+                _ if is_own => Some(spec.name.as_str()),
+                other => other.filter(|name| *name != spec.name),
+            };
+            let user = match selector {
+                Some(name) => format!("selector service {name}"),
+                None => format!("service {}", self.tcp_publishers(port).next()?.name()),
+            };
+            Some(needs_port(port, &user))
+        }))
+    }
+
     fn check_route_network(&self, spec: &ServiceSpec) -> Result<(), Rejected> {
         if self.route_network(spec).is_some() {
             return Ok(());
@@ -103,12 +157,12 @@ impl State {
             self.check_secret_exists(name)?;
         }
         let others = self.routes_for_host(&route.host).into_iter();
-        let mut others = others.filter(|(service, _)| service.id != id);
-        let found = others.find_map(|(service, other)| {
-            let (address, name) = (route.address(), service.name());
+        let mut others = others.filter(|(owner, _)| owner.id != id);
+        let found = others.find_map(|(owner, other)| {
+            let address = route.address();
             let why = route_conflict(route, other)?;
             Some(format!(
-                "route {address} conflicts with a route of service {name}: {why}"
+                "route {address} conflicts with a route of {owner}: {why}"
             ))
         });
         refuse(found)
@@ -134,22 +188,19 @@ impl State {
             let published = self.tcp_publishers(port).any(|it| it.id == id);
             let other = self.tcp_publishers(port).find(|it| it.id != id);
             if publishes && (adds_first_route || !published) {
-                let name = match is_routed {
-                    true => spec.name.as_str(),
-                    false => self.routed_services().find(|it| it.id != id)?.name(),
+                let owner = match is_routed {
+                    true => format!("service {}", spec.name),
+                    false => self.other_route_owner(id)?.to_string(),
                 };
                 Some(format!(
-                    "port {port}/tcp is in use by the proxy, which serves the routes of service \
-                     {name}; publish another port, use a route instead, or {MOVE_THE_PROXY}"
+                    "port {port}/tcp is in use by the proxy, which serves the routes of \
+                     {owner}; publish another port, use a route instead, or {MOVE_THE_PROXY}"
                 ))
             } else {
                 let user = (other.map(|it| format!("service {}", it.name())))
                     .or_else(|| self.selector_publishing(Protocol::Tcp, port))
                     .filter(|_| adds_first_route)?;
-                Some(format!(
-                    "routes need port {port}/tcp on every node, but {user} publishes it; \
-                     remove that port, or {MOVE_THE_PROXY}"
-                ))
+                Some(needs_port(port, &user))
             }
         });
         refuse(found)
@@ -183,6 +234,13 @@ impl State {
 
 const MOVE_THE_PROXY: &str = "move the proxy with swarmr update --http-port or --https-port";
 
+fn needs_port(port: u16, user: &str) -> String {
+    format!(
+        "routes need port {port}/tcp on every node, but {user} publishes it; remove that port, or \
+         {MOVE_THE_PROXY}"
+    )
+}
+
 fn ports_of(routing: &Routing) -> [u16; 2] {
     [routing.http_port(), routing.https_port()]
 }
@@ -200,7 +258,9 @@ fn refuse(problem: Option<String>) -> Result<(), Rejected> {
 /// Checks a route against all routes of its own service, among which it is.
 fn check_own_routes(route: &HttpRoute, all: &[HttpRoute]) -> Result<(), Rejected> {
     let mut same_host = all.iter().filter(|it| it.host == route.host);
-    let same_path = same_host.clone().filter(|it| it.path() == route.path());
+    let same_path = same_host
+        .clone()
+        .filter(|it| it.pattern() == route.pattern());
     let why = match same_path.count() {
         1 => same_host.find_map(|other| tls_conflict(route, other)),
         _ => Some("both have the same host and path; remove one".to_owned()),
@@ -215,7 +275,7 @@ fn check_own_routes(route: &HttpRoute, all: &[HttpRoute]) -> Result<(), Rejected
 
 /// Explains why two services cannot have these routes, which must be for the same host.
 pub fn route_conflict(route: &HttpRoute, other: &HttpRoute) -> Option<String> {
-    if route.path() != other.path() {
+    if route.pattern() != other.pattern() {
         return tls_conflict(route, other);
     }
     if route.weight.is_none() || other.weight.is_none() {

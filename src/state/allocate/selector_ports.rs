@@ -64,7 +64,7 @@ impl State {
     }
 
     /// Describes the service, the selector service or the proxy that holds a port.
-    fn port_user(&self, protocol: Protocol, port: u16) -> Option<String> {
+    pub fn port_user(&self, protocol: Protocol, port: u16) -> Option<String> {
         let is_proxy = protocol == Protocol::Tcp && self.held_proxy_ports().contains(&port);
         let mut services = self.service_index.publishers(protocol, port);
         let service = services.find_map(|id| self.service(id));

@@ -229,7 +229,7 @@ impl State {
         let name = secret.spec.name.clone();
         let users = self.route_index.secret_users(&name);
         let services: Vec<String> = users
-            .filter_map(|id| Some(self.service(id)?.name().to_owned()))
+            .filter_map(|id| Some(self.route_owner(id)?.name.to_owned()))
             .collect();
         if !services.is_empty() {
             return Err(Rejected::FileInUse {

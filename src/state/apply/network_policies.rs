@@ -11,7 +11,6 @@ use crate::State;
 use crate::command::Reply;
 use crate::objects::network_policy::NetworkPolicy;
 use crate::objects::rejected::{Kind, Rejected};
-use crate::objects::selector::TaskLabels;
 
 impl State {
     pub(super) fn write_network_policy(
@@ -69,8 +68,10 @@ impl State {
         policies: &[&NetworkPolicySpec],
     ) -> Result<(), Rejected> {
         let check = |spec: &ServiceSpec, has_overlay: bool, fix: &str| {
-            let labels = TaskLabels { current, spec };
-            let policy = policies.iter().find(|it| labels.satisfy(&it.selector));
+            let labels = self.spec_labels(current, spec);
+            let is_on_host = spec.uses_host_network();
+            let mut applicable = policies.iter().filter(|it| !(it.kubernetes && is_on_host));
+            let policy = applicable.find(|it| labels.satisfy(&it.selector));
             let found = policy.and_then(|it| Some((it, self.unfiltered(spec, has_overlay)?)));
             found.map_or(Ok(()), |(policy, network)| {
                 Err(Rejected::Conflict {

@@ -2,19 +2,29 @@
 
 use std::sync::Arc;
 
-use swarmr_spec::routing::CertificateSource;
-
 use super::Applied;
-use crate::State;
 use crate::command::Reply;
 use crate::objects::rejected::Rejected;
-use crate::objects::routing::{CertificateChange, Challenge, RouteCertificate, RouteCertificates};
+use crate::objects::routing::{
+    CertificateChange, Challenge, RouteCertificate, RouteCertificates, SECRET_RESOURCE,
+};
+use crate::{DocumentKey, State};
 
 impl State {
     pub(super) fn change_certificates(&mut self, index: u64, change: CertificateChange) -> Applied {
         self.certificates.change(change)?;
         self.touched.everything(index);
         Ok(Reply::Written { version: index })
+    }
+
+    /// Passes a Secret that was written or removed to the routes that take a certificate from it.
+    pub(super) fn route_document_written(&mut self, index: u64, key: &DocumentKey) {
+        if key.resource == SECRET_RESOURCE
+            && self.has_routes()
+            && self.index_route_secret(&format!("{}/{}", key.namespace, key.name))
+        {
+            self.touched.everything(index);
+        }
     }
 }
 
@@ -73,7 +83,7 @@ impl RouteCertificates {
     }
 
     fn put(&mut self, certificate: RouteCertificate) -> Result<(), Rejected> {
-        if matches!(certificate.source, CertificateSource::Secret(_)) {
+        if !certificate.source.is_issued() {
             return Err(invalid("a certificate from a secret is not issued"));
         }
         self.challenges.remove(&certificate.host);

@@ -28,7 +28,13 @@ impl State {
         let meta = written_meta((Kind::SelectorService, name), stored, version, index, at)?;
         if former.is_none() {
             self.check_no_selector_named(name)?;
-            if self.has_name_in_any_case(name) {
+            // A Kubernetes workload has no DNS names.
+            let service = self
+                .service_names
+                .get(name)
+                .and_then(|id| self.service(*id));
+            let is_workload = service.is_some_and(|it| it.spec.workload().is_some());
+            if !is_workload && self.has_name_in_any_case(name) {
                 let (kind, name) = (Kind::Service, name.to_owned());
                 return Err(Rejected::NameTaken { kind, name });
             }
@@ -40,6 +46,9 @@ impl State {
         let more = wanted.count().saturating_sub(had);
         self.check_quota(name, QuotaResource::PublishedPorts, more)?;
         let published = self.allocate_selector_ports(&spec, former.as_deref())?;
+        if !spec.kubernetes {
+            self.check_added_routes(&spec, self)?;
+        }
         let address = self.allocate_selector_address(&spec, &network, former.as_deref())?;
         spec.network = network.id.to_string();
         let selector = SelectorService {
@@ -93,18 +102,24 @@ impl State {
         })
     }
 
-    /// Returns the virtual IP for `spec`. It stays the same while the network does.
+    /// Returns the virtual IP for `spec`. It stays the same while the network does, unless the spec
+    /// requests another.
     fn allocate_selector_address(
         &mut self,
         spec: &SelectorServiceSpec,
         network: &Network,
         former: Option<&SelectorService>,
     ) -> Result<Option<Ipv4Addr>, Rejected> {
-        let kept = former.filter(|it| it.network == network.id && !spec.headless);
-        if let Some(address) = kept.and_then(|it| it.address) {
-            return Ok(Some(address));
+        let kept = former.filter(|it| it.network == network.id && spec.wants_vip());
+        let kept = kept.and_then(|it| it.address);
+        if kept.is_some() && (spec.address.is_none() || spec.address == kept) {
+            return Ok(kept);
         }
-        if !spec.headless && network.free() == 0 {
+        let requested = spec
+            .address
+            .map(|it| free_offset(network, it))
+            .transpose()?;
+        if spec.wants_vip() && network.free() == 0 {
             return Err(Rejected::AddressesExhausted {
                 network: network.name().to_owned(),
                 subnet: network.subnet,
@@ -113,8 +128,12 @@ impl State {
         if let Some(former) = former {
             self.release_selector_address(former);
         }
-        if spec.headless {
+        if !spec.wants_vip() {
             return Ok(None);
+        }
+        if let Some(offset) = requested {
+            self.change_network(network.id, |it| it.held.insert(offset, Holder::Selector));
+            return Ok(spec.address);
         }
         let held = self.change_network(network.id, |it| it.hold(Holder::Selector));
         Ok(held.flatten())
@@ -134,6 +153,7 @@ impl State {
     ) {
         let both = former.into_iter().chain(&new);
         let networks = both.map(|it| it.network).collect();
+        let name = former.or(new.as_ref()).map(|it| it.name().to_owned());
         if let Some(former) = former {
             self.selector_index.remove(former);
         }
@@ -142,9 +162,30 @@ impl State {
             self.selector_services
                 .insert(new.name().to_owned(), Arc::new(new));
         }
+        if let Some(name) = name {
+            self.index_selector_routes(&name);
+        }
         self.settle_gateways(&networks);
         // Tasks may be waiting for the addresses that were released.
         self.touch_waiting(index);
         self.touched.everything(index);
     }
+}
+
+/// Returns the offset of a requested address, if it can be allocated.
+fn free_offset(network: &Network, address: Ipv4Addr) -> Result<u32, Rejected> {
+    let offset = network.subnet.offset(address);
+    let why = match offset.filter(|it| network.pool().contains(it)) {
+        Some(offset) if !network.held.contains_key(&offset) => return Ok(offset),
+        Some(_) => "is already allocated in",
+        None => "is not a usable address of",
+    };
+    Err(Rejected::Invalid {
+        field: "Address".to_owned(),
+        problem: format!(
+            "{address} {why} network {} ({}); choose another address, or none",
+            network.name(),
+            network.range().unwrap_or(network.subnet)
+        ),
+    })
 }

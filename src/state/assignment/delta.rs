@@ -10,7 +10,7 @@ use super::map_delta::MapDelta;
 use super::parts::{NetworkTables, TaskTables};
 use super::policy_tables::PolicyDelta;
 use super::routing_tables::RoutingDelta;
-use super::selectors::SelectorDelta;
+use super::selector_tables::SelectorDelta;
 use super::splice::{Splice, diff, patch};
 use super::tasks::SpecKey;
 use super::{

@@ -135,6 +135,9 @@ pub struct NetworkService {
     /// Empty for `default`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub namespace: String,
+    /// Whether its tasks are Kubernetes pods, which have no DNS names except through Services.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_workload: bool,
 }
 
 /// A port of a service's tasks.
@@ -254,6 +257,9 @@ impl State {
     /// invalid template, which makes the task fail on its node.
     pub(super) fn hostname_of(&self, task: &Task, node: NodeId) -> Option<String> {
         let spec = self.spec_of(task)?;
+        if spec.workload().is_some() {
+            return Some(self.pod_hostname(task));
+        }
         let template = spec.hostname_template();
         let node = self.node(node).filter(|_| !template.is_empty())?;
         if !template.contains("{{") {
@@ -360,6 +366,7 @@ impl State {
             sticky: connections.is_some_and(|it| it.sticky),
             prefer_local: connections.is_some_and(|it| it.prefer_local),
             wakes: service.wakes(),
+            is_workload: service.spec.workload().is_some(),
             stack: service
                 .spec
                 .stack()

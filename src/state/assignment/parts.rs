@@ -12,7 +12,7 @@ use swarmr_spec::{NetworkId, ServiceId, TaskId};
 
 use super::policy_tables::PolicyTable;
 use super::routing_tables::RoutingTables;
-use super::selectors::SelectorTable;
+use super::selector_tables::SelectorTable;
 use super::tasks::SpecKey;
 use super::{
     AssignedFile, AssignedSpec, AssignedTask, Assignment, NetworkService, PublishedPort, Stamp,

@@ -9,14 +9,13 @@ use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::extension::PortRef;
 use swarmr_spec::network_policy::{PolicyPeer, PolicyPort, PolicyRule};
+use swarmr_spec::nullable::is_default;
 use swarmr_spec::service::Protocol;
 use swarmr_spec::{NodeId, ServiceSpec};
 
+use super::label_groups::LabelGroup;
 use crate::State;
 use crate::objects::network_policy::NetworkPolicy;
-use crate::objects::selector::TaskLabels;
-use crate::objects::service::Service;
-use crate::objects::task::Task;
 
 /// A network policy that selects tasks of the node. If the named ports of its ingress rules have
 /// other numbers in some of those tasks, it has several entries with the same name.
@@ -39,6 +38,9 @@ pub struct AssignedRule {
     pub blocks: Vec<AddressBlock>,
     /// Whether the nodes themselves are peers.
     pub nodes: bool,
+    /// Whether `blocks` also match the nodes' addresses, as they do in Kubernetes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub blocks_match_nodes: bool,
     /// Empty means all ports and protocols.
     pub ports: Vec<PortRange>,
 }
@@ -83,13 +85,7 @@ impl LocalPolicy {
     }
 }
 
-/// The placed tasks of one spec of a service, which policies cannot tell apart.
-struct Group<'a> {
-    labels: TaskLabels<'a>,
-    tasks: Vec<&'a Task>,
-}
-
-impl Group<'_> {
+impl LabelGroup<'_> {
     fn addresses(&self) -> impl Iterator<Item = Ipv4Addr> {
         let attachments = self.tasks.iter().flat_map(|task| &task.attachments);
         attachments.map(|it| it.address)
@@ -113,38 +109,25 @@ impl<'a> Resolver<'a> {
         }
     }
 
-    /// Returns whether the tasks of a service can affect the result.
-    pub(super) fn concerns(&self, service: &Service) -> bool {
+    /// Returns whether these tasks can affect the result.
+    pub(super) fn concerns(&self, group: &LabelGroup<'_>) -> bool {
         let spec = &self.policy.spec;
         let egress = || spec.egress.iter().flatten();
-        TaskLabels::all_of(service).any(|labels| {
-            let mut rules = spec.ingress.iter().flatten().chain(egress());
-            self.is_target(labels)
-                || rules.any(|rule| self.is_peer(rule, labels))
-                || egress().any(|rule| !named_ports(rule, labels.spec).is_empty())
-        })
+        let mut rules = spec.ingress.iter().flatten().chain(egress());
+        self.is_target(group)
+            || rules.any(|rule| self.is_peer(rule, group))
+            || egress().any(|rule| !named_ports(rule, group.spec).is_empty())
     }
 
-    /// Returns the entries of each node that has selected tasks, given the services that it concerns.
-    pub(super) fn resolve(
-        &self,
-        services: impl Iterator<Item = &'a Service>,
-    ) -> BTreeMap<NodeId, Vec<LocalPolicy>> {
-        let mut groups = Vec::new();
-        for service in services {
-            let current = &*service.spec;
-            for (spec, tasks) in self.state.placed_tasks_by_spec(service) {
-                let labels = TaskLabels { current, spec };
-                groups.push(Group { labels, tasks });
-            }
-        }
+    /// Returns the entries of each node that has selected tasks, given the tasks that it concerns.
+    pub(super) fn resolve(&self, groups: &[LabelGroup<'_>]) -> BTreeMap<NodeId, Vec<LocalPolicy>> {
         let spec = &self.policy.spec;
         let ingress = spec.ingress.as_deref().unwrap_or_default();
         // The selected addresses, by the named ports of each ingress rule and by node.
         let mut targets: BTreeMap<Vec<Vec<PortRange>>, BTreeMap<NodeId, BTreeSet<Ipv4Addr>>> =
             BTreeMap::new();
-        for group in groups.iter().filter(|it| self.is_target(it.labels)) {
-            let named = ingress.iter().map(|it| named_ports(it, group.labels.spec));
+        for group in groups.iter().filter(|it| self.is_target(it)) {
+            let named = ingress.iter().map(|it| named_ports(it, group.spec));
             let nodes = targets.entry(named.collect()).or_default();
             for task in group.tasks.iter().filter(|it| !it.attachments.is_empty()) {
                 if let Some(node) = task.node {
@@ -157,12 +140,9 @@ impl<'a> Resolver<'a> {
         if targets.is_empty() {
             return entries;
         }
-        let sources: Vec<_> = ingress
-            .iter()
-            .map(|it| self.numbered(it, &groups))
-            .collect();
+        let sources: Vec<_> = ingress.iter().map(|it| self.numbered(it, groups)).collect();
         let egress = spec.egress.as_ref().map(|rules| {
-            let split = rules.iter().flat_map(|rule| self.egress(rule, &groups));
+            let split = rules.iter().flat_map(|rule| self.egress(rule, groups));
             split.collect::<Vec<_>>()
         });
         for (named, nodes) in targets {
@@ -187,9 +167,9 @@ impl<'a> Resolver<'a> {
     }
 
     /// Returns a rule with all its peers, and only the ports that it gives by number.
-    fn numbered(&self, rule: &PolicyRule, groups: &[Group<'_>]) -> AssignedRule {
-        let peers = groups.iter().filter(|it| self.is_peer(rule, it.labels));
-        let addresses: BTreeSet<Ipv4Addr> = peers.flat_map(Group::addresses).collect();
+    fn numbered(&self, rule: &PolicyRule, groups: &[LabelGroup<'_>]) -> AssignedRule {
+        let peers = groups.iter().filter(|it| self.is_peer(rule, it));
+        let addresses: BTreeSet<Ipv4Addr> = peers.flat_map(LabelGroup::addresses).collect();
         let blocks = rule.peers.iter().filter_map(|peer| {
             Some(AddressBlock {
                 cidr: peer.cidr.clone()?,
@@ -201,19 +181,20 @@ impl<'a> Resolver<'a> {
             addresses: addresses.into_iter().collect(),
             blocks: blocks.collect(),
             nodes: rule.peers.iter().any(|peer| peer.nodes),
+            blocks_match_nodes: self.policy.spec.kubernetes,
             ports: rule.ports.iter().filter_map(numbered_port).collect(),
         }
     }
 
     /// Splits an egress rule. A named port has the number that the destination task gives it.
-    fn egress(&self, rule: &PolicyRule, groups: &[Group<'_>]) -> Vec<AssignedRule> {
+    fn egress(&self, rule: &PolicyRule, groups: &[LabelGroup<'_>]) -> Vec<AssignedRule> {
         let mut by_ports: BTreeMap<Vec<PortRange>, BTreeSet<Ipv4Addr>> = BTreeMap::new();
         for group in groups {
-            let ports = named_ports(rule, group.labels.spec);
+            let ports = named_ports(rule, group.spec);
             if ports.is_empty() {
                 continue;
             }
-            let is_peer = rule.peers.is_empty() || self.is_peer(rule, group.labels);
+            let is_peer = rule.peers.is_empty() || self.is_peer(rule, group);
             let is_allowed =
                 |address: &Ipv4Addr| is_peer || rule.peers.iter().any(|it| covers(it, *address));
             let addresses = group.addresses().filter(is_allowed);
@@ -229,21 +210,20 @@ impl<'a> Resolver<'a> {
         numbered.into_iter().chain(named).collect()
     }
 
-    fn is_target(&self, labels: TaskLabels<'_>) -> bool {
-        labels.satisfy(&self.policy.spec.selector)
-            && self.state.namespace_of(&labels.current.name) == self.namespace
+    fn is_target(&self, group: &LabelGroup<'_>) -> bool {
+        group.namespace == self.namespace && group.satisfies(&self.policy.spec.selector)
     }
 
     /// Returns whether a rule selects tasks by their labels or their namespace.
-    fn is_peer(&self, rule: &PolicyRule, labels: TaskLabels<'_>) -> bool {
-        let namespace = self.state.namespace_of(&labels.current.name);
+    fn is_peer(&self, rule: &PolicyRule, group: &LabelGroup<'_>) -> bool {
+        let namespace = group.namespace;
         rule.peers.iter().any(|peer| {
             let is_in_scope = match &peer.namespace_selector {
                 None => peer.selector.is_some() && namespace == self.namespace,
                 Some(selector) => (self.state.namespace(namespace))
                     .is_some_and(|it| selector.matches(|key| it.label(key))),
             };
-            is_in_scope && peer.selector.as_ref().is_none_or(|it| labels.satisfy(it))
+            is_in_scope && peer.selector.as_ref().is_none_or(|it| group.satisfies(it))
         })
     }
 }
@@ -293,9 +273,12 @@ impl State {
     /// Computes a node's policies from scratch.
     pub(super) fn assigned_policies(&self, node: NodeId) -> Vec<Arc<AssignedPolicy>> {
         let mut assigned = Vec::new();
+        if self.network_policies.is_empty() {
+            return assigned;
+        }
+        let groups = self.label_groups(self.services_and_departed().map(|it| it.id));
         for policy in self.network_policies() {
-            let services = self.services_and_departed().map(Arc::as_ref);
-            let mut entries = Resolver::new(self, policy).resolve(services);
+            let mut entries = Resolver::new(self, policy).resolve(&groups);
             let own = entries.remove(&node).unwrap_or_default();
             assigned.extend(own.iter().map(|it| it.assigned(policy.name())));
         }

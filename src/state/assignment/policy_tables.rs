@@ -1,6 +1,7 @@
 //! The resolved network policies of all nodes, kept up to date, and the differences between two
 //! versions of one node's.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -11,7 +12,6 @@ use swarmr_spec::{NodeId, ServiceId};
 use super::changes::readdressed_services;
 use super::parts::set;
 use super::policies::{AssignedRule, LocalPolicy, Resolver, Rules};
-use super::selectors::refresh;
 use super::splice::{Splice, diff, patch};
 use crate::{State, Table};
 
@@ -58,24 +58,26 @@ impl PolicyCache {
         }
         let changed = readdressed_services(old, state);
         let is_relabelled = state.changed_namespaces(old).next().is_some();
+        let changed_groups = LazyCell::new(|| state.changed_label_groups(old, &changed));
+        let all =
+            LazyCell::new(|| state.label_groups(state.services_and_departed().map(|it| it.id)));
         for policy in state.network_policies() {
             let (name, resolver) = (policy.name(), Resolver::new(state, policy));
             let known = match self.policies.get_mut(name) {
                 Some(known) => &mut known.services,
                 None => &mut self.policies.entry(name.to_owned()).or_default().services,
             };
-            let concerns =
-                |id| (state.service_or_departed(id)).is_some_and(|it| resolver.concerns(it));
-            if is_relabelled || rewritten.contains(name) {
-                let concerned = state
-                    .services_and_departed()
-                    .filter(|it| resolver.concerns(it));
-                *known = concerned.map(|it| it.id).collect();
-            } else if !refresh(known, &changed, concerns) {
+            let is_new = is_relabelled || rewritten.contains(name);
+            let candidates = if is_new { &*all } else { &*changed_groups };
+            let concerned = candidates.iter().filter(|group| resolver.concerns(group));
+            let concerned: BTreeSet<ServiceId> = concerned.map(|group| group.service).collect();
+            if !is_new && concerned.is_empty() && known.is_disjoint(&changed) {
                 continue;
             }
-            let services = known.iter().filter_map(|id| state.service_or_departed(*id));
-            let entries = resolver.resolve(services.map(Arc::as_ref));
+            let mut groups = state.label_groups(known.union(&concerned).copied());
+            groups.retain(|group| resolver.concerns(group));
+            *known = groups.iter().map(|group| group.service).collect();
+            let entries = resolver.resolve(&groups);
             self.store(name, entries);
         }
     }

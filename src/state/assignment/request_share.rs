@@ -71,6 +71,7 @@ mod tests {
             node: NodeId::from_bits(1),
             address: Ipv4Addr::LOCALHOST,
             weight: *weight,
+            targets: Vec::new(),
         };
         weights.iter().map(backend).collect()
     }

@@ -4,14 +4,16 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
-use swarmr_spec::routing::{CertificateSource, HttpRoute, Routing};
+use swarmr_spec::routing::{HttpRoute, Routing};
 use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::{NetworkId, NodeId, ServiceId, TaskId};
 
 use super::request_share::{request_share, split};
+use super::selectors::AssignedSelector;
 use crate::State;
 use crate::objects::level::ClusterVersion;
 use crate::objects::node::Node;
+use crate::objects::selector::SelectorService;
 use crate::objects::service::Service;
 
 /// Everything that a node's proxy needs. It is the same for all nodes that support level 3, and
@@ -31,9 +33,10 @@ pub struct AssignedRouting {
     pub passwords: Vec<(String, SecretPayload)>,
 }
 
-/// One route of one service.
+/// One route of one service or selector service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AssignedRoute {
+    /// For a selector service, its `route_id`.
     pub service: ServiceId,
     pub service_name: String,
     /// Its host and path are normalised.
@@ -53,6 +56,20 @@ pub struct RouteBackend {
     pub address: Ipv4Addr,
     /// Its relative share of the service's requests. With 0, it gets none.
     pub weight: u32,
+    /// For the member of a selector service, each routed port with the member's own.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub targets: Vec<(u16, u16)>,
+}
+
+impl RouteBackend {
+    /// Returns the port at which it takes a route's requests. `None` if it lacks a named port.
+    pub fn port(&self, route: &HttpRoute) -> Option<u16> {
+        let target = self.targets.iter().find(|it| it.0 == route.port);
+        match self.targets.is_empty() {
+            true => Some(route.port),
+            false => target.map(|it| it.1),
+        }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,7 +97,12 @@ impl RoutedService {
             service_name: self.name.clone(),
             route: route.clone(),
             network: self.network,
-            backends: self.backends.clone(),
+            backends: Vec::from_iter(
+                self.backends
+                    .iter()
+                    .filter(|it| it.port(route).is_some())
+                    .cloned(),
+            ),
             wakes: self.wakes,
         })
     }
@@ -91,6 +113,19 @@ impl State {
     pub fn routes_of(&self, service: &Service) -> Vec<AssignedRoute> {
         let routed = self.routed_service(service);
         routed.iter().flat_map(RoutedService::assigned).collect()
+    }
+
+    /// Returns the routes of all services and selector services, ordered by their IDs.
+    pub fn assigned_routes(&self) -> Vec<AssignedRoute> {
+        let services = self
+            .routed_services()
+            .filter_map(|it| self.routed_service(it));
+        let selectors = self.routed_selectors();
+        let selectors =
+            selectors.filter_map(|it| self.routed_members(it, &self.assigned_selector(it)?));
+        let mut all: Vec<RoutedService> = services.chain(selectors).collect();
+        all.sort_by_key(|it| it.service);
+        all.iter().flat_map(RoutedService::assigned).collect()
     }
 
     /// Returns the routing settings if the node has to run a proxy.
@@ -105,8 +140,7 @@ impl State {
         let Some(settings) = self.routing_settings(node) else {
             return AssignedRouting::default();
         };
-        let services = self.routed_services();
-        let routes: Vec<AssignedRoute> = services.flat_map(|it| self.routes_of(it)).collect();
+        let routes = self.assigned_routes();
         let hosts: BTreeSet<&str> = routes.iter().map(|it| it.route.host.as_str()).collect();
         let passwords = routes.iter().filter_map(|it| it.route.basic_auth.as_ref());
         let passwords: BTreeSet<&String> = passwords.collect();
@@ -135,6 +169,44 @@ impl State {
         })
     }
 
+    /// Returns a selector service's routes, with the serving members of `assigned` as backends.
+    pub(super) fn routed_members(
+        &self,
+        selector: &SelectorService,
+        assigned: &AssignedSelector,
+    ) -> Option<RoutedService> {
+        let spec = Some(&selector.spec).filter(|it| !it.routes.is_empty())?;
+        let id = selector.route_id();
+        let routes = self.route_index.routes.get(&id)?;
+        let positions: BTreeSet<usize> = routes
+            .iter()
+            .filter_map(|it| spec.routed_port(it))
+            .collect();
+        let serving = assigned.members.iter().filter(|it| it.serving);
+        let backends = serving.filter_map(|member| {
+            let target = |at: &usize| Some((spec.ports[*at].port, (*member.targets.get(*at)?)?));
+            let targets: Vec<(u16, u16)> = positions.iter().filter_map(target).collect();
+            let maps_ports = !spec.ports.is_empty() || member.on_host;
+            (!targets.is_empty() || !maps_ports).then_some(RouteBackend {
+                task: member.task,
+                node: member.node,
+                address: member.address,
+                weight: 1,
+                targets,
+            })
+        });
+        let mut backends: Vec<RouteBackend> = backends.collect();
+        backends.sort_by_key(|backend| backend.task);
+        Some(RoutedService {
+            service: id,
+            name: spec.name.clone(),
+            routes: routes.to_vec(),
+            network: selector.network,
+            backends,
+            wakes: false,
+        })
+    }
+
     fn route_backends(&self, service: &Service, network: NetworkId) -> Vec<RouteBackend> {
         let serving = self.tasks_of(service.id).filter(|it| self.is_serving(it));
         let backends = serving.filter_map(|task| {
@@ -145,6 +217,7 @@ impl State {
                 node,
                 address: attachment.address,
                 weight: self.weight(task, node).into(),
+                targets: Vec::new(),
             };
             Some((task.spec_version == service.spec_version, backend))
         });
@@ -167,7 +240,7 @@ impl State {
     pub(super) fn assigned_certificate(&self, host: &str) -> Option<AssignedCertificate> {
         let (_, first) = *self.routes_for_host(host).first()?;
         let pem = match first.certificate_source()? {
-            CertificateSource::Secret(name) => self.route_secret(&name)?.clone(),
+            source if !source.is_issued() => self.supplied_certificate(&source)?.clone(),
             source => {
                 let stored = self
                     .route_certificate(host)

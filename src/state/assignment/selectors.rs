@@ -1,19 +1,19 @@
 //! The selector services in an assignment, with their members.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
-use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use swarmr_spec::namespace::short_name;
 use swarmr_spec::nullable::is_default;
 use swarmr_spec::service::Protocol;
 use swarmr_spec::{NetworkId, NodeId, ServiceId, ServiceSpec, TaskId};
 
-use super::splice::{Splice, diff, patch};
-use crate::objects::selector::{SelectorService, TaskLabels};
-use crate::objects::service::Service;
+use super::label_groups::LabelGroup;
+use crate::State;
+use crate::objects::selector::SelectorService;
 use crate::objects::task::{DesiredState, Task};
-use crate::{State, Table};
 
 /// A selector service on one of the node's networks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,14 +23,23 @@ pub struct AssignedSelector {
     pub namespace: String,
     pub network: NetworkId,
     pub aliases: Vec<String>,
-    /// `None` if it is headless.
+    /// `None` if it is headless or an alias.
     pub address: Option<Ipv4Addr>,
     /// Whether each client is always routed to the same member.
     pub sticky: bool,
     /// Whether members serve although they are not ready.
     #[serde(default, skip_serializing_if = "is_default")]
     pub publish_not_ready: bool,
-    /// Empty if all ports are forwarded unchanged.
+    /// Whether a Kubernetes Service owns it. Its names are then only in the cluster's DNS zone.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub kubernetes: bool,
+    /// Whether its ports lead to `Assignment::kubernetes_api`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub api_server: bool,
+    /// The target of its CNAME record, if it is only an alias.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub external_name: String,
+    /// Without any, all ports are forwarded unchanged, or none if Kubernetes owns it.
     pub ports: Vec<AssignedSelectorPort>,
     /// The unfinished tasks on the network that match, ordered by address.
     pub members: Vec<SelectorMember>,
@@ -55,7 +64,11 @@ pub struct SelectorMember {
     pub service: ServiceId,
     pub node: NodeId,
     pub address: Ipv4Addr,
-    /// The host name from its spec, with placeholders expanded; empty if the spec has none.
+    /// Whether it is a pod on the host network. `address` is then that of its node.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub on_host: bool,
+    /// The host name from its spec, with placeholders expanded; empty if the spec has none. A pod has
+    /// one only if its subdomain is this selector service.
     pub hostname: String,
     /// Whether it accepts new connections. If the selector service publishes members that are not
     /// ready, it does from its placement until it is about to stop.
@@ -69,21 +82,23 @@ pub struct SelectorMember {
 impl State {
     /// Returns a selector service as it is sent to the nodes, or `None` if its network is missing.
     pub fn assigned_selector(&self, it: &SelectorService) -> Option<AssignedSelector> {
-        let services = self.services().filter(|service| self.may_join(it, service));
-        self.selector_with(it, services.map(Arc::as_ref))
+        let namespace = self.namespace_of(it.name());
+        let services = self.services().filter(|service| {
+            it.spec.selects_tasks()
+                && self.namespace_of(service.name()) == namespace
+                && self
+                    .possible_labels(service)
+                    .any(|labels| labels.satisfy(&it.spec.selector))
+        });
+        let groups = self.label_groups(services.map(|service| service.id));
+        self.selector_with(it, &groups)
     }
 
-    /// Returns whether any task of a service can be a member.
-    fn may_join(&self, it: &SelectorService, service: &Service) -> bool {
-        TaskLabels::all_of(service).any(|labels| labels.satisfy(&it.spec.selector))
-            && self.namespace_of(service.name()) == self.namespace_of(it.name())
-    }
-
-    /// Like [`Self::assigned_selector`], given the services whose tasks can be members.
-    fn selector_with<'a>(
+    /// Like [`Self::assigned_selector`], given groups of its namespace that include all members.
+    pub(super) fn selector_with(
         &self,
         it: &SelectorService,
-        services: impl Iterator<Item = &'a Service>,
+        groups: &[LabelGroup<'_>],
     ) -> Option<AssignedSelector> {
         self.network(it.network)?;
         let ports = it.spec.ports.iter().zip(&it.published);
@@ -95,25 +110,16 @@ impl State {
             masquerade: false,
         });
         let (mut ports, mut members): (Vec<_>, Vec<_>) = (ports.collect(), Vec::new());
-        for service in services {
-            for (spec, tasks) in self.placed_tasks_by_spec(service) {
-                let current = &*service.spec;
-                if !(TaskLabels { current, spec }).satisfy(&it.spec.selector) {
-                    continue;
-                }
-                let (before, targets) = (members.len(), targets(it, spec));
-                members.extend(
-                    tasks
-                        .iter()
-                        .filter_map(|task| self.member(it, task, &targets)),
-                );
-                for port in ports.iter_mut().filter(|port| port.published.is_some()) {
-                    port.masquerade |= members.len() > before
-                        && self.needs_masquerade(spec, it.network, port.protocol);
-                }
+        for group in groups.iter().filter(|group| group.is_selected_by(it)) {
+            let (before, targets) = (members.len(), targets(it, group.spec));
+            let tasks = group.tasks.iter();
+            members.extend(tasks.filter_map(|task| self.member(it, task, group.spec, &targets)));
+            for port in ports.iter_mut().filter(|port| port.published.is_some()) {
+                port.masquerade |= members.len() > before
+                    && self.needs_masquerade(group.spec, it.network, port.protocol);
             }
         }
-        members.sort_unstable_by_key(|member| member.address);
+        members.sort_unstable_by_key(SelectorMember::key);
         Some(AssignedSelector {
             name: it.name().to_owned(),
             namespace: self.assigned_namespace(it.name()),
@@ -122,6 +128,9 @@ impl State {
             address: it.address,
             sticky: it.spec.sticky,
             publish_not_ready: it.spec.publish_not_ready,
+            kubernetes: it.spec.kubernetes,
+            api_server: it.spec.api_server,
+            external_name: it.spec.external_name.clone(),
             ports,
             members,
         })
@@ -131,19 +140,34 @@ impl State {
         &self,
         it: &SelectorService,
         task: &Task,
+        spec: &ServiceSpec,
         targets: &[Option<u16>],
     ) -> Option<SelectorMember> {
-        let mut attachments = task.attachments.iter();
-        let attachment = attachments.find(|attachment| attachment.network == it.network)?;
         let node = task.node?;
+        let on_host = it.spec.kubernetes && spec.is_host_network_pod();
+        let address = match on_host {
+            true => self.node(node)?.data_path_addr,
+            false => {
+                let mut attachments = task.attachments.iter();
+                attachments
+                    .find(|attachment| attachment.network == it.network)?
+                    .address
+            }
+        };
+        let name = short_name(self.namespace_of(it.name()), it.name());
+        let is_named = spec
+            .workload()
+            .is_none_or(|workload| workload.subdomain == name);
+        let hostname = is_named.then(|| self.hostname_of(task, node)).flatten();
         let is_published = it.spec.publish_not_ready && task.desired == DesiredState::Running;
         let container = task.status.container.as_ref();
         Some(SelectorMember {
             task: task.id,
             service: task.service,
             node,
-            address: attachment.address,
-            hostname: self.hostname_of(task, node).unwrap_or_default(),
+            address,
+            on_host,
+            hostname: hostname.unwrap_or_default(),
             serving: (is_published || task.is_serving()) && self.is_on_live_node(task),
             takes_ipv6: container.is_some_and(|it| it.takes_ipv6),
             targets: targets.to_vec(),
@@ -151,113 +175,51 @@ impl State {
     }
 }
 
+impl SelectorMember {
+    pub(super) const fn key(&self) -> (Ipv4Addr, TaskId) {
+        (self.address, self.task)
+    }
+}
+
+impl LabelGroup<'_> {
+    /// The caller compares the namespaces.
+    pub(super) fn is_selected_by(&self, it: &SelectorService) -> bool {
+        it.spec.selects_tasks() && self.satisfies(&it.spec.selector)
+    }
+}
+
 fn targets(it: &SelectorService, spec: &ServiceSpec) -> Vec<Option<u16>> {
-    let targets = it.spec.ports.iter().map(|port| match &port.target {
-        Some(target) => spec.resolve_port(target, port.protocol),
-        None => Some(port.port),
+    let declared = spec.is_host_network_pod().then(|| declared_ports(spec));
+    let targets = it.spec.ports.iter().map(|port| {
+        let number = spec.resolve_port(&port.target(), port.protocol)?;
+        let is_open = declared
+            .as_ref()
+            .is_none_or(|it| it.contains(&(port.protocol, number)));
+        is_open.then_some(number)
     });
     targets.collect()
 }
 
-/// The selector services of one network, by name.
-pub(super) type SelectorTable = Table<String, AssignedSelector>;
-
-/// For each selector service, the services whose tasks can be its members. With it, a change of a
-/// task recomputes only the selector services that it concerns, from those services alone.
-#[derive(Debug, Default)]
-pub(super) struct SelectorCache(BTreeMap<String, BTreeSet<ServiceId>>);
-
-impl SelectorCache {
-    /// Returns the entries that can differ from those of `old`, by network and name. `services` are
-    /// those that changed, or whose tasks did.
-    pub(super) fn update(
-        &mut self,
-        old: &State,
-        state: &State,
-        services: &BTreeSet<ServiceId>,
-    ) -> Vec<(NetworkId, String, Option<AssignedSelector>)> {
-        let mut entries = Vec::new();
-        for (before, after) in state.changed_selector_services(old) {
-            let Some(before) = before else { continue };
-            self.0.remove(before.name());
-            if after.is_none_or(|it| it.network != before.network) {
-                entries.push((before.network, before.name().to_owned(), None));
-            }
-        }
-        for selector in state.selector_services() {
-            let may_join = |id| {
-                state
-                    .service(id)
-                    .is_some_and(|it| state.may_join(selector, it))
-            };
-            let is_stale = match self.0.get_mut(selector.name()) {
-                Some(known) => refresh(known, services, may_join),
-                None => {
-                    let known = state.services.keys().copied().filter(|id| may_join(*id));
-                    self.0.insert(selector.name().to_owned(), known.collect());
-                    true
-                }
-            };
-            if let Some(known) = self.0.get(selector.name()).filter(|_| is_stale) {
-                let known = known.iter().filter_map(|id| state.service(*id));
-                let entry = state.selector_with(selector, known.map(Arc::as_ref));
-                entries.push((selector.network, selector.name().to_owned(), entry));
-            }
-        }
-        entries
-    }
-}
-
-/// Updates the set of services that pass `test`, of which only the `changed` ones can differ. Returns
-/// whether any of those was or is in the set.
-pub(super) fn refresh(
-    known: &mut BTreeSet<ServiceId>,
-    changed: &BTreeSet<ServiceId>,
-    test: impl Fn(ServiceId) -> bool,
-) -> bool {
-    let mut is_concerned = false;
-    for &id in changed {
-        if test(id) {
-            known.insert(id);
-            is_concerned = true;
-        } else {
-            is_concerned |= known.remove(&id);
-        }
-    }
-    is_concerned
-}
-
-/// A new or changed entry of a [`SelectorTable`].
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct SelectorDelta {
-    /// The selector service without its members.
-    selector: AssignedSelector,
-    members: Vec<Splice<SelectorMember>>,
-}
-
-impl SelectorDelta {
-    pub(super) fn between(old: &SelectorTable, new: &AssignedSelector) -> Self {
-        let before = members_of(old, &new.name);
-        Self {
-            members: diff(before, &new.members, |it| it.address, Clone::clone),
-            selector: AssignedSelector {
-                name: new.name.clone(),
-                namespace: new.namespace.clone(),
-                aliases: new.aliases.clone(),
-                ports: new.ports.clone(),
-                members: Vec::new(),
-                ..*new
-            },
-        }
-    }
-
-    pub(super) fn patch(self, old: &SelectorTable) -> Option<(String, Arc<AssignedSelector>)> {
-        let mut selector = self.selector;
-        selector.members = patch(members_of(old, &selector.name), self.members, Some)?;
-        Some((selector.name.clone(), Arc::new(selector)))
-    }
-}
-
-fn members_of<'a>(table: &'a SelectorTable, name: &str) -> &'a [SelectorMember] {
-    table.get(name).map_or(&[], |it| &it.members)
+/// Returns the ports that a pod's template lists. On the host network only these are targets,
+/// because any other could belong to a program of the node, which no operator may expose.
+fn declared_ports(spec: &ServiceSpec) -> BTreeSet<(Protocol, u16)> {
+    let template = spec.workload().map(|it| serde_json::from_str(&it.template));
+    let template: Value = template.and_then(Result::ok).unwrap_or_default();
+    let containers = ["containers", "initContainers"].into_iter();
+    let containers = containers
+        .filter_map(|key| template["spec"][key].as_array())
+        .flatten();
+    let ports = containers.filter_map(|it| it["ports"].as_array()).flatten();
+    let ports = ports.filter_map(|port| {
+        let protocol = match port["protocol"].as_str() {
+            None | Some("TCP") => Protocol::Tcp,
+            Some("UDP") => Protocol::Udp,
+            Some(_) => return None,
+        };
+        Some((
+            protocol,
+            u16::try_from(port["containerPort"].as_u64()?).ok()?,
+        ))
+    });
+    ports.collect()
 }

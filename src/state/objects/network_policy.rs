@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use swarmr_spec::ServiceId;
 use swarmr_spec::network_policy::NetworkPolicySpec;
+use swarmr_spec::{ServiceId, ServiceSpec};
 
 use super::meta::Meta;
-use super::selector::TaskLabels;
 use crate::State;
 
 /// Rules for the connections of the tasks with certain labels, identified by its name.
@@ -44,7 +43,10 @@ impl State {
         let current = &*service.spec;
         let specs = self.specs_in_use(service);
         let selects = |policy: &&Arc<NetworkPolicy>| {
-            let mut labels = specs.iter().map(|spec| TaskLabels { current, spec });
+            let is_skipped =
+                |spec: &ServiceSpec| policy.spec.kubernetes && spec.uses_host_network();
+            let applicable = specs.iter().filter(|spec| !is_skipped(spec));
+            let mut labels = applicable.map(|spec| self.spec_labels(current, spec));
             labels.any(|it| it.satisfy(&policy.spec.selector))
         };
         self.policies_beside(service.name())

@@ -4,10 +4,16 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use swarmr_spec::Timestamp;
+use swarmr_spec::extension::ValueRef;
+use swarmr_spec::file::FileKind;
 use swarmr_spec::routing::CertificateSource;
 use swarmr_spec::secret::SecretPayload;
 
-use crate::{State, Table};
+use crate::{DocumentKey, State, Table};
+
+/// Maximum size of a certificate chain with its key, which every node keeps in memory.
+const MAX_PEM_BYTES: usize = 64 << 10;
+pub(crate) const SECRET_RESOURCE: &str = "secrets";
 
 /// The certificate that the cluster obtains for a host. It outlives the host's routes until the
 /// issuer removes it, so that deploying a service again orders no new one.
@@ -148,5 +154,33 @@ impl State {
     pub fn route_secret(&self, name: &str) -> Option<&SecretPayload> {
         let secret = self.secret(*self.secrets.names.get(name)?)?;
         Some(&secret.spec.data)
+    }
+
+    /// Returns the chain and the key that a route takes from a secret. `source` must come from
+    /// [`Self::certificate_hosts`] or [`Self::routes_for_host`].
+    pub fn supplied_certificate(&self, source: &CertificateSource) -> Option<&SecretPayload> {
+        match source {
+            CertificateSource::Secret(name) => self.route_secret(name),
+            CertificateSource::KubernetesSecret(key) => self.route_index.secrets.get(key),
+            CertificateSource::Acme | CertificateSource::Cluster => None,
+        }
+    }
+
+    /// Returns the chain and the key in a Kubernetes Secret, without its other values.
+    pub(crate) fn certificate_in_document(
+        &self,
+        namespace: &str,
+        name: &str,
+    ) -> Option<SecretPayload> {
+        let document = self.document(&DocumentKey::new(SECRET_RESOURCE, namespace, name))?;
+        let reference = ValueRef {
+            kind: FileKind::Secret,
+            kubernetes: true,
+            ..ValueRef::default()
+        };
+        let values = reference.extract_all(document.content.body.expose()).ok()?;
+        let value = |key: &str| Some(values.iter().find(|it| it.0 == key)?.1.as_slice());
+        let pem = [value("tls.crt")?, b"\n", value("tls.key")?].concat();
+        (pem.len() <= MAX_PEM_BYTES).then(|| SecretPayload::new(pem))
     }
 }

@@ -1,24 +1,30 @@
 //! The index of HTTP routes, so that nothing that concerns one host or secret scans all services.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
-use swarmr_spec::routing::{CertificateSource, HttpRoute};
+use swarmr_spec::routing::{ANY_HOST, CertificateSource, HttpRoute, RouteTls};
 use swarmr_spec::secret::SecretPayload;
+use swarmr_spec::selector::SelectorServiceSpec;
 use swarmr_spec::{ServiceId, ServiceSpec};
 
+use crate::objects::selector::{SelectorService, route_id};
 use crate::objects::service::Service;
 use crate::{State, Table};
 
 const FIRST_SERVICE: ServiceId = ServiceId::from_bits(0);
 const WILDCARD: &str = "*";
 
-/// Derived from the services and secrets, and never stored. Empty below level 3.
+/// Derived from the services, selector services and secrets, and never stored. Empty below level 3.
+/// A selector service appears under its [`route_id`], and a Kubernetes Secret as `NAMESPACE/NAME`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct RouteIndex {
     /// The normalised routes of each routed service.
     pub(crate) routes: Table<ServiceId, Vec<HttpRoute>>,
+    /// The names of the routed selector services.
+    selectors: OrdMap<ServiceId, String>,
     /// Each host with the services that have routes for it. A host is split into its parent domain
     /// and its first label, so that the hosts that a wildcard covers are adjacent.
     hosts: OrdSet<(String, String, ServiceId)>,
@@ -26,6 +32,21 @@ pub(crate) struct RouteIndex {
     secret_users: OrdSet<(String, ServiceId)>,
     /// The newest values of those secrets, unless they are missing.
     pub(crate) secrets: OrdMap<String, SecretPayload>,
+}
+
+/// The service or selector service that a route leads to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RouteOwner<'a> {
+    pub id: ServiceId,
+    pub name: &'a str,
+    pub is_selector: bool,
+}
+
+impl fmt::Display for RouteOwner<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let prefix = if self.is_selector { "selector " } else { "" };
+        write!(f, "{prefix}service {}", self.name)
+    }
 }
 
 impl RouteIndex {
@@ -50,12 +71,33 @@ impl RouteIndex {
             .take_while(move |it| it.0 == parent && label.is_none_or(|label| it.1 == label))
             .map(|it| it.2)
     }
+
+    /// Returns the owners of routes that can match the same requests as a route for `host`. The host
+    /// `*` gets only the requests that no other host matches.
+    pub(crate) fn sharing_host(&self, host: &str) -> BTreeSet<ServiceId> {
+        let (parent, label) = split(host);
+        let is_wildcard = label == WILDCARD && host != ANY_HOST;
+        let exact = self.services_at(parent, Some(label).filter(|_| !is_wildcard));
+        let wildcard = self.services_at(parent, Some(WILDCARD));
+        exact
+            .chain(wildcard.filter(|_| !parent.is_empty()))
+            .collect()
+    }
 }
 
 /// Returns a host's parent domain and its first label.
 fn split(host: &str) -> (&str, &str) {
     let (label, parent) = host.split_once('.').unwrap_or((host, ""));
     (parent, label)
+}
+
+/// Returns the keys of all secrets that an indexed route uses.
+fn secret_keys(route: &HttpRoute) -> impl Iterator<Item = &str> {
+    let document = match &route.tls {
+        RouteTls::KubernetesSecret(key) => Some(key.as_str()),
+        _ => None,
+    };
+    route.secrets().chain(document)
 }
 
 fn host_key(route: &HttpRoute, service: ServiceId) -> (String, String, ServiceId) {
@@ -74,14 +116,32 @@ impl State {
         ids.filter_map(|id| self.service(*id))
     }
 
-    /// Returns the routes of a normalised host with their services, ordered by service ID.
-    pub fn routes_for_host(&self, host: &str) -> Vec<(&Arc<Service>, &HttpRoute)> {
+    /// Returns the selector services that have routes, ordered by their [`route_id`].
+    pub fn routed_selectors(&self) -> impl Iterator<Item = &Arc<SelectorService>> {
+        let names = self.route_index.selectors.values();
+        names.filter_map(|name| self.selector_service(name))
+    }
+
+    pub(crate) fn routed_selector(&self, id: ServiceId) -> Option<&Arc<SelectorService>> {
+        self.selector_service(self.route_index.selectors.get(&id)?)
+    }
+
+    pub(crate) fn route_owner(&self, id: ServiceId) -> Option<RouteOwner<'_>> {
+        let selector = self.route_index.selectors.get(&id).map(String::as_str);
+        Some(RouteOwner {
+            id,
+            name: selector.or_else(|| Some(self.service(id)?.name()))?,
+            is_selector: selector.is_some(),
+        })
+    }
+
+    /// Returns the routes of a normalised host with their owners, ordered by the owners' IDs.
+    pub fn routes_for_host(&self, host: &str) -> Vec<(RouteOwner<'_>, &HttpRoute)> {
         let (parent, label) = split(host);
         let ids = self.route_index.services_at(parent, Some(label));
-        let services = ids.filter_map(|id| self.service(id));
-        let routes = services.flat_map(|service| {
-            let routes = self.route_index.routes_of(service.id).iter();
-            routes.map(move |route| (service, route))
+        let routes = ids.filter_map(|id| self.route_owner(id)).flat_map(|owner| {
+            let routes = self.route_index.routes_of(owner.id).iter();
+            routes.map(move |route| (owner, route))
         });
         routes.filter(|(_, route)| route.host == host).collect()
     }
@@ -89,11 +149,20 @@ impl State {
     /// Returns the services with routes that can match the same requests as a route for `host`,
     /// either exactly or through a wildcard.
     pub fn services_sharing_host(&self, host: &str) -> Vec<&Arc<Service>> {
-        let ((parent, label), index) = (split(host), &self.route_index);
-        let exact = index.services_at(parent, Some(label).filter(|it| *it != WILDCARD));
-        let wildcard = index.services_at(parent, Some(WILDCARD));
-        let ids: BTreeSet<ServiceId> = exact.chain(wildcard).collect();
-        ids.into_iter().filter_map(|id| self.service(id)).collect()
+        let ids = self.route_index.sharing_host(host).into_iter();
+        ids.filter_map(|id| self.service(id)).collect()
+    }
+
+    /// Like [`Self::services_sharing_host`], for selector services.
+    pub fn selectors_sharing_host(&self, host: &str) -> Vec<&Arc<SelectorService>> {
+        let ids = self.route_index.sharing_host(host).into_iter();
+        ids.filter_map(|id| self.routed_selector(id)).collect()
+    }
+
+    /// Returns the selector services whose routes use a secret.
+    pub fn selectors_using_secret(&self, name: &str) -> Vec<&Arc<SelectorService>> {
+        let ids = self.route_index.secret_users(name);
+        ids.filter_map(|id| self.routed_selector(id)).collect()
     }
 
     /// Returns the hosts that need a certificate, each with its source. If routes disagree, the first
@@ -126,11 +195,46 @@ impl State {
         routes.map(|route| route.normalized()).collect()
     }
 
+    /// Like [`Self::new_routes`], for a selector service.
+    pub fn new_selector_routes(&self, spec: &SelectorServiceSpec) -> Vec<HttpRoute> {
+        let present = self.route_index.routes_of(route_id(&spec.name));
+        let mut routes = self.selector_routes(spec);
+        routes.retain(|route| !present.contains(route));
+        routes
+    }
+
+    /// Returns a selector service's routes as the index holds them.
+    fn selector_routes(&self, spec: &SelectorServiceSpec) -> Vec<HttpRoute> {
+        let mut routes: Vec<HttpRoute> = spec.routes.iter().map(HttpRoute::normalized).collect();
+        for route in &mut routes {
+            if let RouteTls::KubernetesSecret(name) = &mut route.tls {
+                *name = format!("{}/{name}", self.namespace_of(&spec.name));
+            }
+        }
+        routes
+    }
+
+    /// Updates the index after a selector service was created, changed or removed.
+    pub(crate) fn index_selector_routes(&mut self, name: &str) {
+        let selector = self.selector_service(name);
+        let new = selector.map_or_else(Vec::new, |it| self.selector_routes(&it.spec));
+        let id = route_id(name);
+        match new.is_empty() {
+            true => self.route_index.selectors.remove(&id),
+            false => self.route_index.selectors.insert(id, name.to_owned()),
+        };
+        self.replace_routes(id, new);
+    }
+
     /// Updates the index after a service was created, changed or removed.
     pub(super) fn index_routes(&mut self, id: ServiceId) {
         let spec = self.service(id).map(|service| &service.spec);
         let spec = spec.filter(|spec| self.route_network(spec).is_some());
         let new = spec.map_or_else(Vec::new, |spec| self.effective_routes(spec));
+        self.replace_routes(id, new);
+    }
+
+    fn replace_routes(&mut self, id: ServiceId, new: Vec<HttpRoute>) {
         let index = &mut self.route_index;
         if index.routes_of(id) == new {
             return;
@@ -138,17 +242,17 @@ impl State {
         let old = index.routes.remove(&id).unwrap_or_default();
         for route in old.iter() {
             index.hosts.remove(&host_key(route, id));
-            for name in route.secrets() {
+            for name in secret_keys(route) {
                 index.secret_users.remove(&(name.to_owned(), id));
             }
         }
         for route in &new {
             index.hosts.insert(host_key(route, id));
-            for name in route.secrets() {
+            for name in secret_keys(route) {
                 index.secret_users.insert((name.to_owned(), id));
             }
         }
-        for name in old.iter().chain(&new).flat_map(HttpRoute::secrets) {
+        for name in old.iter().chain(&new).flat_map(secret_keys) {
             self.index_route_secret(name);
         }
         if !new.is_empty() {
@@ -160,7 +264,12 @@ impl State {
     /// it.
     pub(crate) fn index_route_secret(&mut self, name: &str) -> bool {
         let is_used = self.route_index.secret_users(name).next().is_some();
-        match self.route_secret(name).filter(|_| is_used).cloned() {
+        let value = match name.split_once('/') {
+            _ if !is_used => None,
+            Some((namespace, name)) => self.certificate_in_document(namespace, name),
+            None => self.route_secret(name).cloned(),
+        };
+        match value {
             Some(value) => self.route_index.secrets.insert(name.to_owned(), value),
             None => self.route_index.secrets.remove(name),
         };

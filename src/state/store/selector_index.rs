@@ -12,16 +12,18 @@ use crate::objects::selector::SelectorService;
 pub(crate) struct SelectorIndex {
     /// Each published port with the name of its selector service.
     ports: OrdMap<(Protocol, u16), String>,
-    /// Each network with the selector services whose published ports lead into it.
+    /// Each network with the selector services whose published ports or routes lead into it.
     meshed: OrdSet<(NetworkId, String)>,
 }
 
 impl SelectorIndex {
     pub(crate) fn add(&mut self, selector: &SelectorService) {
         for port in selector.published_ports() {
-            let name = selector.name().to_owned();
-            self.ports.insert(port, name.clone());
-            self.meshed.insert((selector.network, name));
+            self.ports.insert(port, selector.name().to_owned());
+        }
+        if selector.published_ports().next().is_some() || !selector.spec.routes.is_empty() {
+            self.meshed
+                .insert((selector.network, selector.name().to_owned()));
         }
     }
 
@@ -38,7 +40,7 @@ impl SelectorIndex {
         self.ports.get(&(protocol, port)).map(String::as_str)
     }
 
-    /// Returns the networks into which published ports lead, possibly with duplicates.
+    /// Returns the networks into which published ports or routes lead, possibly with duplicates.
     pub(crate) fn meshed_networks(&self) -> impl Iterator<Item = NetworkId> {
         self.meshed.iter().map(|it| it.0)
     }

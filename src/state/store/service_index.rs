@@ -185,5 +185,8 @@ impl State {
         for id in self.services.clone().keys() {
             self.index_service(*id, None);
         }
+        for name in self.selector_services.clone().keys() {
+            self.index_selector_routes(name);
+        }
     }
 }

@@ -1,10 +1,12 @@
 //! Namespaces, quotas, selector services, network policies and tasks of several containers.
 
+mod kubernetes_services;
 mod namespaces;
 mod pods;
 mod policies;
 mod quotas;
 mod restricted;
+mod selector_routes;
 mod selectors;
 
 use std::collections::BTreeSet;
