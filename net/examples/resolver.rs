@@ -69,6 +69,7 @@ fn table(gateway: Ipv4Addr, services: u32) -> Table {
             served: BTreeMap::new(),
             stacks: BTreeMap::new(),
             namespaces: Default::default(),
+            zone: None,
         }],
         ..Table::default()
     }

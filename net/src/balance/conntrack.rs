@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use std::time::Duration;
 
 use rtnetlink::sys::Socket;
@@ -49,6 +49,8 @@ pub enum Flows {
     RedirectedLookups(BTreeSet<IpAddr>),
     /// UDP flows that were balanced to these former backends, on these networks.
     Departed(UdpTargets, Vec<Range>),
+    /// UDP flows and unanswered connections from these VIP ports to these former backends.
+    Abandoned(BTreeSet<(SocketAddrV4, Ipv4Addr)>),
 }
 
 impl Flows {
@@ -76,6 +78,13 @@ impl Flows {
                 let backend = origin(ranges, flow.answers).filter(|_| is_udp);
                 let vip = origin(ranges, flow.asked);
                 backend.is_some_and(|backend| targets.contains(vip, flow.port, backend))
+            }
+            Self::Abandoned(targets) => {
+                let (IpAddr::V4(vip), IpAddr::V4(backend)) = (flow.asked, flow.answers) else {
+                    return false;
+                };
+                (!flow.answered || flow.protocol == Protocol::Udp.number())
+                    && targets.contains(&(SocketAddrV4::new(vip, flow.port), backend))
             }
             Self::Before(protocol, port) => {
                 let is_untranslated = !is_balanced(flow) && !flow.dnat;

@@ -23,6 +23,10 @@ pub struct DesiredBalancing {
     #[serde(default)]
     pub switchable: BTreeSet<Ipv4Addr>,
     pub published: Vec<DesiredPort>,
+    /// The published TCP ports whose connections are relayed to their VIP, because their backends
+    /// are not all on an overlay.
+    #[serde(default)]
+    pub relayed_ports: BTreeSet<u16>,
     /// Containers that keep their existing connections even while they take no new ones, because
     /// they are starting or about to stop. Connections that were balanced to any other overlay
     /// address are deleted, unless that address is a backend.
@@ -73,6 +77,9 @@ pub struct DesiredVipPort<A = Ipv4Addr> {
     /// Container addresses on the same overlay, with their ports. If empty, connections are
     /// refused.
     pub backends: Vec<(A, u16)>,
+    /// Whether backends may also be the addresses of nodes, including this host's.
+    #[serde(default)]
+    pub to_nodes: bool,
     /// A client always reaches the same backend, as long as the backends do not change.
     pub sticky: bool,
 }
@@ -168,7 +175,16 @@ impl DesiredBalancing {
             let to = subnets.observed(port.service).then_some(to);
             let proxy = port.proxy;
             let wakes = self.waking.contains(&port.service);
-            (port.binding(), DesiredRelay { to, proxy, wakes })
+            let always = self.is_relayed(port);
+            (
+                port.binding(),
+                DesiredRelay {
+                    to,
+                    proxy,
+                    wakes,
+                    always,
+                },
+            )
         });
         holds.collect()
     }
@@ -195,6 +211,23 @@ impl DesiredBalancing {
     pub(super) fn is_asleep(&self, port: &DesiredPort) -> bool {
         let is_empty = port.backends.is_empty() && port.protocol == Protocol::Tcp;
         is_empty && self.waking.contains(&port.service)
+    }
+
+    /// Returns whether all connections to `port` are relayed, although it has no PROXY header.
+    pub(super) fn is_relayed(&self, port: &DesiredPort) -> bool {
+        port.protocol == Protocol::Tcp && self.relayed_ports.contains(&port.port)
+    }
+
+    /// Returns the VIP ports that may lead to nodes, paired with each of their backends.
+    pub(crate) fn node_targets(&self) -> BTreeSet<(SocketAddrV4, Ipv4Addr)> {
+        let ports = self.vip_ports.iter().filter(|port| port.to_nodes);
+        let pairs = ports.flat_map(|port| {
+            let vip = SocketAddrV4::new(port.address, port.port);
+            port.backends
+                .iter()
+                .map(move |(address, _)| (vip, *address))
+        });
+        pairs.collect()
     }
 
     /// Returns those of `addresses` that are a backend of some VIP or port.

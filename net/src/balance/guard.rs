@@ -15,7 +15,7 @@ use crate::dns::LISTEN_PORT;
 pub(super) fn add_filters<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
     add_input(ruleset);
     add_overlay_input(side, ruleset);
-    add_host_input(side.host_access, ruleset);
+    add_host_input(side, ruleset);
     add_forward(side, ruleset);
 }
 
@@ -79,7 +79,7 @@ fn add_overlay_input<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Rules
 
 /// Adds the chain that filters packets from containers to host addresses other than gateways and
 /// VIPs.
-fn add_host_input(host_access: bool, ruleset: &mut Ruleset) {
+fn add_host_input<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
     let family = ruleset.family;
     let (ip, accept) = (family.word(), accept_own_service());
     let reject = format!("reject with {} type admin-prohibited", icmp(family));
@@ -94,7 +94,10 @@ fn add_host_input(host_access: bool, ruleset: &mut Ruleset) {
         format!("tcp dport @relayed {accept}"),
         format!("{ip} daddr . tcp dport @relayed_at {accept}"),
     ]);
-    if host_access {
+    if side.has_node_backends() {
+        rules.push(format!("{} {accept}", through_vip(family)));
+    }
+    if side.host_access {
         rules.push(match family {
             Family::V4 => "fib daddr type local accept".to_owned(),
             // The bridge's link-local address acts as a gateway address, so host access excludes it
@@ -123,6 +126,14 @@ fn add_forward<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
     ]);
     let hook = "filter hook forward priority -10";
     ruleset.add_chains([("forward", Chain::hooked(hook, rules))]);
+}
+
+/// Returns the match for connections that were addressed to a VIP and have been given a backend.
+pub(super) fn through_vip(family: Family) -> String {
+    format!(
+        "ct status dnat ct original {} daddr @vip_addresses",
+        family.word()
+    )
 }
 
 /// Returns the statement that accepts a packet and marks it with `OWN_SERVICE`, so that the host's

@@ -38,6 +38,9 @@ pub struct DesiredRelay {
     /// connections wait until the service has a task.
     #[serde(default)]
     pub wakes: bool,
+    /// Whether IPv4 connections are relayed in any case.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub always: bool,
 }
 
 /// State shared by all relays of this host.

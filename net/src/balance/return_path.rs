@@ -1,8 +1,9 @@
 //! The return path of replies, and the packet rewriting that it needs. Pure.
 
 use super::element::Set;
+use super::guard::through_vip;
 use super::render::{declare, quoted};
-use super::segment::Segment;
+use super::segment::{FamilyInputs, Segment};
 use super::{Address, Chain, Collection, DesiredPort, Family, Protocol, Ruleset};
 
 /// The MTU of an encrypted network when the hosts' MTU is 1,500 bytes. Unencrypted networks have a
@@ -151,11 +152,11 @@ pub(super) fn add_mss_clamping<A: Address>(segments: &[Segment<A>], ruleset: &mu
 /// Masquerades outbound traffic. The engine does that too, but engines before 27 do it only for
 /// IPv4, and a firewall reload removes the engine's rules. This chain runs after the iptables NAT
 /// chain (priority 100), so that an operator's own SNAT rule takes precedence.
-pub(super) fn add_outbound_nat<A: Address>(segments: &[Segment<A>], ruleset: &mut Ruleset) {
+pub(super) fn add_outbound_nat<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
     let ip = ruleset.family.word();
     let kind = format!("type {}; flags interval", ruleset.family.kind());
     let mut subnets = Collection::new(&kind);
-    for segment in segments.iter().filter(|segment| !segment.internal) {
+    for segment in side.segments.iter().filter(|segment| !segment.internal) {
         subnets.insert(&segment.subnet);
     }
     let collections = &mut ruleset.collections;
@@ -163,6 +164,13 @@ pub(super) fn add_outbound_nat<A: Address>(segments: &[Segment<A>], ruleset: &mu
     // Match the input interface as well as the source address, because the host's own addresses may
     // overlap a subnet.
     let rule = format!("oifname != @bridges iifname @bridges {ip} saddr @open_subnets masquerade");
-    let outbound = Chain::hooked("nat hook postrouting priority 110", [rule]);
+    // The host's own connection to a VIP has an overlay address as its source, which another node
+    // may be unable to reply to.
+    let to_nodes = side.has_node_backends().then(|| {
+        let through_vip = through_vip(ruleset.family);
+        format!("oifname != @bridges oifname != \"lo\" {through_vip} masquerade")
+    });
+    let rules = [rule].into_iter().chain(to_nodes);
+    let outbound = Chain::hooked("nat hook postrouting priority 110", rules);
     ruleset.chains.insert("outbound".to_owned(), outbound);
 }

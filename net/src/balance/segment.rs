@@ -58,6 +58,10 @@ pub(super) struct FamilyInputs<'a, A: Address> {
 }
 
 impl<A: Address> FamilyInputs<'_, A> {
+    pub(super) fn has_node_backends(&self) -> bool {
+        self.vip_ports.iter().any(|port| port.to_nodes)
+    }
+
     /// Returns whether there are no overlays and nothing to balance.
     pub(super) fn is_empty(&self) -> bool {
         self.segments.is_empty() && self.vips.is_empty() && self.published.is_empty()
@@ -149,7 +153,11 @@ fn tunnel_ports(overlay: &DesiredOverlay, balance: &DesiredBalancing) -> BTreeSe
 
 /// Returns whether the kernel balances a port's connections over `family`.
 fn is_balanced(balance: &DesiredBalancing, port: &DesiredPort, family: Family) -> bool {
-    port.proxy.is_none() && !balance.is_asleep(port) && port.binding().speaks(family)
+    !is_relayed(balance, port) && port.binding().speaks(family)
+}
+
+fn is_relayed(balance: &DesiredBalancing, port: &DesiredPort) -> bool {
+    port.proxy.is_some() || balance.is_asleep(port) || balance.is_relayed(port)
 }
 
 /// Returns the VIPs of services that are scaled to zero and wake on a connection.
@@ -163,7 +171,7 @@ fn asleep(balance: &DesiredBalancing) -> impl Iterator<Item = Ipv4Addr> {
 /// HTTP routes.
 fn relayed(balance: &DesiredBalancing, family: Family) -> Vec<PortBinding> {
     let published = balance.published.iter();
-    let relayed = published.filter(|port| port.proxy.is_some() || balance.is_asleep(port));
+    let relayed = published.filter(|port| is_relayed(balance, port));
     let proxied = balance.proxy_ports.iter();
     let proxied = proxied.map(|port| PortBinding::everywhere(Protocol::Tcp, *port));
     let bindings = relayed.map(DesiredPort::binding).chain(proxied);
@@ -238,6 +246,7 @@ impl<'a> Ipv6Mapping<'a> {
             protocol: port.protocol,
             port: port.port,
             backends: self.with_ports(&port.backends),
+            to_nodes: false,
             sticky: port.sticky,
         })
     }

@@ -42,6 +42,9 @@ impl ConntrackCleanup {
         if let Err(error) = end_departed(before, desired).await {
             tracing::warn!(%error, "cannot move UDP flows to the new backends");
         }
+        if let Err(error) = end_abandoned(before, desired).await {
+            tracing::warn!(%error, "cannot move connections away from an unresponsive node");
+        }
         if let Err(error) = end_removed(before, desired).await {
             tracing::warn!(%error, "cannot delete conntrack entries of removed networks");
         }
@@ -99,6 +102,19 @@ async fn end_departed(
     if let Some(departed) = departed.filter(|it| !it.is_empty()) {
         let ranges = desired.overlay.networks.iter().map(|it| it.range());
         Flows::Departed(departed, ranges.collect()).forget().await?;
+    }
+    Ok(())
+}
+
+/// Deletes the pending connections to nodes that a VIP no longer leads to, so that the clients'
+/// retransmissions reach another one.
+async fn end_abandoned(
+    before: Option<&DesiredState>,
+    desired: &DesiredState,
+) -> Result<(), ConntrackError> {
+    let left = before.map(|it| &it.balance.node_targets() - &desired.balance.node_targets());
+    if let Some(left) = left.filter(|it| !it.is_empty()) {
+        Flows::Abandoned(left).forget().await?;
     }
     Ok(())
 }

@@ -17,7 +17,7 @@ use crate::tunnel::{DesiredTunnel, Traffic};
 /// The version of this program's data plane. The daemon replaces a running data plane process whose
 /// generation differs. Increment it whenever the messages change, and for any other change that
 /// justifies replacing a running process.
-pub(super) const GENERATION: u32 = 6;
+pub(super) const GENERATION: u32 = 7;
 /// Maximum size of a message in bytes, enough for the DNS table of a large cluster.
 const MAX_MESSAGE_BYTES: u32 = 64 << 20;
 
@@ -152,6 +152,7 @@ mod tests {
             to: Some("10.0.0.9:80".parse().unwrap()),
             proxy: Some(ProxyProtocol::V2),
             wakes: true,
+            always: true,
         };
         let at = |host_ip| PortBinding {
             host_ip,
@@ -192,6 +193,7 @@ mod tests {
             served: BTreeMap::new(),
             stacks: BTreeMap::from([("shop".to_owned(), stack)]),
             namespaces: Default::default(),
+            zone: None,
         };
         let client = ClientConfig {
             stack: Some("shop".to_owned()),

@@ -96,6 +96,7 @@ pub(super) fn names(gateway: Ipv4Addr, address: Ipv4Addr) -> Table {
         served: BTreeMap::new(),
         stacks: BTreeMap::new(),
         namespaces: Default::default(),
+        zone: None,
     };
     Table {
         networks: vec![network],

@@ -32,9 +32,13 @@ pub(super) struct QueryCounters {
 impl QueryCounters {
     pub(super) fn note(&self, answer: Answer<'_>) {
         let counter = match answer {
-            Answer::V4(_) | Answer::V6(_) | Answer::Pointer(_) | Answer::Served(_) => &self.found,
+            Answer::V4(_)
+            | Answer::V6(_)
+            | Answer::Pointer(_)
+            | Answer::Served(_)
+            | Answer::Alias(_) => &self.found,
             Answer::Empty => &self.empty,
-            Answer::NotFound => &self.not_found,
+            Answer::NotFound | Answer::NotInZone => &self.not_found,
             Answer::Refused => &self.refused,
             Answer::Forward => &self.forwarded,
         };

@@ -10,7 +10,7 @@ use hickory_server::proto::op::Message;
 
 use super::datagrams::{ANSWER_BYTES, Reply};
 use super::handler::{Handler, Shared};
-use super::{DnsNetwork, Index, Served, Table};
+use super::{DnsNetwork, Index, Served, Table, Zone};
 use crate::overlay::Subnet;
 
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(10, 0, 1, 1);
@@ -42,6 +42,14 @@ static HANDLER: LazyLock<Handler> = LazyLock::new(|| {
         pointers: BTreeMap::from([(v4(11), "web.1".to_owned())]),
         served: BTreeMap::from([("_80._tcp.web".to_owned(), vec![served])]),
         stacks: BTreeMap::new(),
+        zone: Some(Zone {
+            domain: "local".to_owned(),
+            aliases: BTreeMap::from(
+                [("a", "web"), ("b", "b.local")]
+                    .map(|(name, target)| (name.to_owned(), target.to_owned())),
+            ),
+            ..Zone::default()
+        }),
     };
     let table = Table {
         networks: vec![network],

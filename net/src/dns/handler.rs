@@ -1,13 +1,13 @@
 //! The DNS query handler, including the slow path that handles any query through hickory.
 
-use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use arc_swap::ArcSwap;
 use hickory_server::net::xfer::Protocol;
 use hickory_server::proto::op::{Edns, MessageType, Metadata, OpCode, Query, ResponseCode};
-use hickory_server::proto::rr::rdata::{A, AAAA, PTR, SRV};
+use hickory_server::proto::rr::rdata::{A, AAAA, CNAME, PTR, SRV};
 use hickory_server::proto::rr::{Name, RData, Record, RecordType};
 use hickory_server::proto::serialize::binary::BinEncoder;
 use hickory_server::server::Request;
@@ -71,10 +71,12 @@ impl Shared {
 
 /// A response code with its answer and additional records.
 #[derive(Default)]
-struct Records {
-    code: ResponseCode,
-    answers: Vec<Record>,
-    additional: Vec<Record>,
+pub(super) struct Records {
+    pub(super) code: ResponseCode,
+    pub(super) is_authoritative: bool,
+    pub(super) is_truncated: bool,
+    pub(super) answers: Vec<Record>,
+    pub(super) additional: Vec<Record>,
 }
 
 impl Handler {
@@ -132,15 +134,17 @@ impl Handler {
             Err(code) => Records::code(code),
             Ok(question) => {
                 match self.known(caller, question.name(), kind_of(question.query_type())) {
-                    Some(records) => records,
+                    Some(records) => {
+                        let asked = question.query_type();
+                        self.follow_aliases(records, caller, asked, protocol).await
+                    }
                     None => {
-                        let is_for_engine = self.is_for_engine(question.name());
                         let query = ForwardedQuery {
                             message: &message,
                             question,
                             protocol,
                             max_payload: request.edns.as_ref().map_or(0, Edns::max_payload),
-                            source: is_for_engine.then_some(RELAY_SOURCE.into()),
+                            source: self.relay_source(question.name()),
                         };
                         match self.forward(caller, &query).await {
                             Ok(response) => return Some(response),
@@ -153,17 +157,17 @@ impl Handler {
         encode(&request, &records, protocol).or(malformed)
     }
 
-    /// Returns whether a query for an unknown name goes to the engine's embedded resolver.
-    fn is_for_engine(&self, name: &Name) -> bool {
-        self.intercepted.is_some_and(|caller| {
-            let index = self.shared.index.load();
-            !index.is_hidden(caller, self.gateway, &canonical(&name.to_ascii()))
-        })
+    /// Returns the source address for a query for an unknown name, if that query goes to the engine's
+    /// embedded resolver.
+    pub(super) fn relay_source(&self, name: &Name) -> Option<IpAddr> {
+        let (caller, index) = (self.intercepted?, self.shared.index.load());
+        let is_hidden = index.is_hidden(caller, self.gateway, &canonical(&name.to_ascii()));
+        (!is_hidden).then_some(RELAY_SOURCE.into())
     }
 
     /// Forwards the query and returns an upstream server's response. Fails with the response code
     /// for the client: REFUSED if there are no servers, SERVFAIL if none responded.
-    async fn forward(
+    pub(super) async fn forward(
         &self,
         caller: Ipv4Addr,
         query: &ForwardedQuery<'_>,
@@ -184,7 +188,7 @@ impl Handler {
     }
 
     /// The answer from the table; `None` if the query has to be forwarded.
-    fn known(&self, caller: Ipv4Addr, name: &Name, kind: Kind) -> Option<Records> {
+    pub(super) fn known(&self, caller: Ipv4Addr, name: &Name, kind: Kind) -> Option<Records> {
         let index = self.shared.index.load();
         let find = |name: &str, kind| self.lookup(&index, caller, name, kind);
         let mut records = Records::default();
@@ -207,7 +211,17 @@ impl Handler {
                     records.answers.push(record(name, place));
                 }
             }
+            Answer::Alias(target) => match absolute(target) {
+                Some(target) => records
+                    .answers
+                    .push(record(name, RData::CNAME(CNAME(target)))),
+                None => records.code = ResponseCode::ServFail,
+            },
             Answer::Empty => {}
+            // Older engines try their next name server unless the answer is authoritative.
+            Answer::NotInZone => {
+                (records.code, records.is_authoritative) = (ResponseCode::NXDomain, true);
+            }
             Answer::NotFound => records.code = ResponseCode::NXDomain,
             Answer::Refused => records.code = ResponseCode::Refused,
             Answer::Forward => return None,
@@ -228,7 +242,14 @@ impl Handler {
 }
 
 impl Records {
-    fn code(code: ResponseCode) -> Self {
+    /// Adds the records of an alias's target, which also decide the response code (RFC 6604).
+    pub(super) fn append(&mut self, more: Self) {
+        (self.code, self.is_truncated) = (more.code, more.is_truncated);
+        self.answers.extend(more.answers);
+        self.additional.extend(more.additional);
+    }
+
+    pub(super) fn code(code: ResponseCode) -> Self {
         Self {
             code,
             ..Self::default()
@@ -248,7 +269,7 @@ fn question_of(request: &Request) -> Result<&Query, ResponseCode> {
     Ok(info.query.original())
 }
 
-fn kind_of(asked: RecordType) -> Kind {
+pub(super) fn kind_of(asked: RecordType) -> Kind {
     match asked {
         RecordType::A | RecordType::ANY => Kind::V4,
         RecordType::AAAA => Kind::V6,
@@ -280,6 +301,8 @@ fn encode(request: &Request, records: &Records, protocol: Protocol) -> Option<Ve
     let mut metadata = Metadata::response_from_request(&request.metadata);
     metadata.response_code = records.code;
     metadata.recursion_available = true;
+    metadata.authoritative = records.is_authoritative;
+    metadata.truncation = records.is_truncated;
     let edns = request.edns.as_ref().map(|asked| {
         let mut edns = Edns::new();
         edns.set_max_payload(largest_payload(asked.max_payload()));

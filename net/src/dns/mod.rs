@@ -12,6 +12,7 @@
 //! Containers whose name servers do not include a gateway are served inside their own network
 //! namespace ([`intercept`]).
 
+mod alias;
 mod counters;
 mod datagrams;
 mod forward;
@@ -31,7 +32,7 @@ mod wire;
 pub use counters::Answered;
 pub use index::{Answer, Index, Kind};
 pub use server::{DnsError, DnsServer, ListenProblem};
-pub use table::{ClientConfig, DnsNetwork, NamespaceNames, Served, StackNames, Table};
+pub use table::{ClientConfig, DnsNetwork, NamespaceNames, Served, StackNames, Table, Zone};
 
 /// The port that the resolver binds. NAT rules redirect port 53 to it, so that
 /// port 53 stays free for containers. It is above the default ephemeral range.

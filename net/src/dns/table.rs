@@ -72,6 +72,21 @@ pub struct DnsNetwork {
     pub stacks: BTreeMap<String, StackNames>,
     #[serde(default, skip_serializing_if = "NamespaceNames::is_default")]
     pub namespaces: NamespaceNames,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zone: Option<Zone>,
+}
+
+/// A domain for which the resolver is authoritative, in the layout of Kubernetes. Its names come
+/// before all others, and queries for it are never forwarded. A container also resolves
+/// `NAME.NAMESPACE.svc.DOMAIN` as `NAME.NAMESPACE`, and in that namespace as `NAME`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Zone {
+    pub domain: String,
+    /// The records, by their names without the domain.
+    pub records: StackNames,
+    /// The targets of CNAME records, in the same way.
+    pub aliases: BTreeMap<String, String>,
 }
 
 /// The namespaces on one overlay. The default namespace has the empty name.

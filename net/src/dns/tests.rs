@@ -10,7 +10,7 @@ use proptest::prelude::*;
 
 use super::datagrams::{ANSWER_BYTES, Reply};
 use super::handler::{Handler, Shared};
-use super::{DnsNetwork, Index, Served, Table};
+use super::{DnsNetwork, Index, Served, Table, Zone};
 use crate::overlay::Subnet;
 
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(10, 0, 1, 1);
@@ -40,6 +40,7 @@ fn table() -> Table {
             gateway: GATEWAY,
             internal: true,
             namespaces: Default::default(),
+            zone: None,
             names: BTreeMap::from(names.map(|(name, addresses)| (name.to_owned(), addresses))),
             pointers: BTreeMap::from([(v4(11), "web.1".to_owned())]),
             served: BTreeMap::from([("_8080._tcp.web".to_owned(), vec![served(1), served(2)])]),
@@ -247,4 +248,117 @@ proptest! {
             prop_assert!(answer[2] & 0x80 != 0, "responses are not treated as queries");
         }
     }
+}
+
+/// Returns a handler with a zone of aliases, which forwards to `upstreams`.
+fn handler_with_zone(upstreams: &[std::net::SocketAddr]) -> Handler {
+    let aliases = [
+        ("inside", "web.2"),
+        ("twice", "inside.cluster.local."),
+        ("dangling", "nothing.cluster.local"),
+        ("cycle", "cycle.cluster.local"),
+        ("outside", "db.example.com"),
+    ];
+    let mut table = table();
+    table.networks[0].internal = false;
+    table.networks[0].zone = Some(Zone {
+        domain: "cluster.local".to_owned(),
+        aliases: aliases
+            .map(|(name, target)| (name.to_owned(), target.to_owned()))
+            .into(),
+        ..Zone::default()
+    });
+    Handler {
+        shared: Shared::new(Index::new(&table), upstreams),
+        ..handler()
+    }
+}
+
+fn answers_of(response: &[u8]) -> (ResponseCode, String) {
+    let message = Message::from_vec(response).unwrap();
+    let data: Vec<String> = message
+        .answers
+        .iter()
+        .map(|it| it.data.to_string())
+        .collect();
+    (message.metadata.response_code, data.join(" "))
+}
+
+#[test]
+fn an_unknown_name_in_the_zone_is_denied_with_authority_on_both_paths() {
+    let mut handler = handler_with_zone(&[]);
+    let question = question(
+        "example.com.default.svc.cluster.local.",
+        RecordType::A,
+        None,
+    );
+    for intercepted in [None, Some(*CALLER.ip())] {
+        handler.intercepted = intercepted;
+        let short = answer_fast(&handler, CALLER, &question).unwrap();
+        let long = the_long_way(&handler, CALLER, &question, Protocol::Udp).unwrap();
+        assert_eq!(meaning(&short), meaning(&long));
+        let metadata = Message::from_vec(&short).unwrap().metadata;
+        assert_eq!(
+            (metadata.response_code, metadata.authoritative),
+            (ResponseCode::NXDomain, true)
+        );
+    }
+}
+
+#[test]
+fn aliases_are_followed_within_the_cluster() {
+    let handler = handler_with_zone(&[]);
+    for (name, kind, code, data) in [
+        (
+            "twice",
+            RecordType::A,
+            ResponseCode::NoError,
+            "inside.cluster.local. web.2. 10.0.1.12",
+        ),
+        (
+            "twice",
+            RecordType::CNAME,
+            ResponseCode::NoError,
+            "inside.cluster.local.",
+        ),
+        ("inside", RecordType::AAAA, ResponseCode::NoError, "web.2."),
+        (
+            "dangling",
+            RecordType::A,
+            ResponseCode::NXDomain,
+            "nothing.cluster.local.",
+        ),
+        ("cycle", RecordType::A, ResponseCode::ServFail, ""),
+    ] {
+        let question = question(&format!("{name}.cluster.local."), kind, None);
+        let response = the_long_way(&handler, CALLER, &question, Protocol::Udp).unwrap();
+        assert_eq!(answers_of(&response), (code, data.to_owned()), "{name}");
+    }
+}
+
+#[tokio::test]
+async fn the_external_target_of_an_alias_is_resolved_upstream() {
+    let upstream = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let handler = handler_with_zone(&[upstream.local_addr().unwrap()]);
+    let serve = async {
+        let mut buffer = [0; 512];
+        let (length, from) = upstream.recv_from(&mut buffer).await.unwrap();
+        let mut message = Message::from_vec(&buffer[..length]).unwrap();
+        let name = message.queries[0].name().clone();
+        assert_eq!(name.to_ascii(), "db.example.com.");
+        message.metadata.message_type = MessageType::Response;
+        let address = RData::A(Ipv4Addr::new(192, 0, 2, 7).into());
+        message.add_answer(Record::from_rdata(name, 60, address));
+        upstream
+            .send_to(&message.to_vec().unwrap(), from)
+            .await
+            .unwrap();
+    };
+    let question = question("outside.cluster.local.", RecordType::A, None);
+    let (response, ()) = tokio::join!(handler.answer(question, CALLER, Protocol::Udp), serve);
+    let expected = (
+        ResponseCode::NoError,
+        "db.example.com. 192.0.2.7".to_owned(),
+    );
+    assert_eq!(answers_of(&response.unwrap()), expected);
 }

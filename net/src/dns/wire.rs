@@ -41,9 +41,9 @@ pub(super) fn write(
         }
         Answer::Pointer(name) => (NO_ERROR, message.pointer(name)?),
         Answer::Empty => (NO_ERROR, 0),
-        Answer::NotFound => (NAME_ERROR, 0),
+        Answer::NotFound | Answer::NotInZone => (NAME_ERROR, 0),
         Answer::Refused => (REFUSED, 0),
-        Answer::Served(_) | Answer::Forward => return None,
+        Answer::Served(_) | Answer::Alias(_) | Answer::Forward => return None,
     };
     if let Some(payload) = question.payload {
         let payload = largest_payload(payload).to_be_bytes();
@@ -52,7 +52,8 @@ pub(super) fn write(
     let additional = u8::from(question.payload.is_some());
     let length = message.length;
     // Set QR and RA, and keep the client's RD and CD bits.
-    buffer[2] = 0x80 | (buffer[2] & 0x01);
+    let authoritative = if answer == Answer::NotInZone { 0x04 } else { 0 };
+    buffer[2] = 0x80 | authoritative | (buffer[2] & 0x01);
     buffer[3] = 0x80 | (buffer[3] & 0x10) | code;
     let records = records.to_be_bytes();
     buffer[6..12].copy_from_slice(&[records[0], records[1], 0, 0, 0, additional]);

@@ -3,9 +3,11 @@
 use std::io::{Read, Write};
 use std::net::{IpAddr, Ipv6Addr, TcpListener, TcpStream};
 
-use net::balance::{DesiredPort, DesiredVipPort, Protocol};
+use net::balance::{
+    AddressBlock, DesiredPolicy, DesiredPort, DesiredRule, DesiredVipPort, Protocol,
+};
 
-use crate::containers::{Datagrams, Load, Server, call, hear, start_udp};
+use crate::containers::{Datagrams, Load, Server, assert_unreachable, call, hear, start_udp};
 use crate::lab::{eventually, exec, inside};
 use crate::site::{CLIENT, DRAWS, Site, said, set};
 use crate::wants::vip;
@@ -18,6 +20,7 @@ fn mapped(site: &Site, protocol: Protocol, backends: &[(u8, u16)]) -> DesiredVip
         address: site.overlay.ip(100),
         protocol,
         port: 80,
+        to_nodes: false,
         backends: backends.map(|it| (site.overlay.ip(it.0), it.1)).collect(),
         sticky: false,
     }
@@ -45,6 +48,8 @@ fn apply(site: &mut Site, ports: &[DesiredVipPort]) {
     for host in 0..3 {
         let mut want = site.want(host, &vips, &published);
         want.balance.vip_ports = ports.to_vec();
+        let to_nodes = ports.iter().any(|port| port.to_nodes);
+        want.balance.relayed_ports.extend(to_nodes.then_some(8000));
         want.balance.switchable = [vips[0].address].into();
         site.lab.hosts[host].apply(want);
     }
@@ -182,4 +187,84 @@ fn lost_elements_are_reported_and_restored() {
     host.reconcile();
     let heard = hear(&site.containers[0], site.overlay.ip(100), 80);
     assert_eq!(heard, "green 10.0.1.11");
+}
+
+/// Returns a port whose backends are port 6443 of these hosts.
+fn to_hosts(site: &Site, protocol: Protocol, hosts: &[usize]) -> DesiredVipPort {
+    DesiredVipPort {
+        backends: Vec::from_iter(hosts.iter().map(|it| (site.lab.hosts[*it].address, 6443))),
+        to_nodes: true,
+        ..mapped(site, protocol, &[])
+    }
+}
+
+fn serve_on_hosts(site: &Site) -> [Server; 2] {
+    [(0, "first"), (1, "second")]
+        .map(|(at, name)| Server::start(&site.lab.hosts[at].space, 6443, name))
+}
+
+#[test]
+fn a_port_leads_to_this_node_and_to_others_without_opening_the_host() {
+    let mut site = Site::new();
+    let _servers = serve_on_hosts(&site);
+    for host in &site.lab.hosts {
+        exec(&host.space, "iptables", "-P FORWARD DROP");
+    }
+    let port = to_hosts(&site, Protocol::Tcp, &[0, 1]);
+    apply(&mut site, &[port]);
+    let (vip, hosts) = (site.overlay.ip(100), &site.lab.hosts);
+    let heard = said(DRAWS, || hear(&site.containers[0], vip, 80));
+    assert_eq!(heard, set(&["first 10.0.1.11", "second 192.168.77.1"]));
+    assert_unreachable(&site.containers[0], hosts[0].address, 6443);
+    for host in [0, 2] {
+        let heard = said(DRAWS, || name(&hear(&hosts[host].space, vip, 80)));
+        assert_eq!(heard, set(&["first", "second"]));
+        let outside = site.lab.outside();
+        let relayed = said(DRAWS, || name(&hear(&outside, hosts[host].address, 8000)));
+        assert_eq!(relayed, set(&["first", "second"]));
+    }
+    assert_eq!(site.lab.hosts[0].compare(), [""; 0]);
+}
+
+#[test]
+fn a_flow_leaves_a_node_that_is_no_longer_a_backend() {
+    let mut site = Site::new();
+    start_udp(&site.lab.hosts[1].space, 6443, "second");
+    start_udp(&site.lab.hosts[2].space, 6443, "third");
+    let [before, after] = [1, 2].map(|host| [to_hosts(&site, Protocol::Udp, &[host])]);
+    apply(&mut site, &before);
+    let flow = Datagrams::new(&site.containers[0], site.overlay.ip(100), 80);
+    assert_eq!(name(&flow.ask().unwrap()), "second");
+    apply(&mut site, &after);
+    assert_eq!(name(&flow.ask().unwrap()), "third");
+}
+
+#[test]
+fn a_range_in_a_policy_allows_nodes_only_if_the_rule_says_so() {
+    let mut site = Site::new();
+    let _servers = serve_on_hosts(&site);
+    let nodes = Vec::from_iter(site.lab.hosts.iter().map(|it| IpAddr::from(it.address)));
+    let vip = site.overlay.ip(100);
+    for (backend, blocks_match_nodes) in [(0, true), (1, true), (0, false), (1, false)] {
+        let mut want = site.want(0, &[site.vip(&[])], &[]);
+        want.balance.vip_ports = vec![to_hosts(&site, Protocol::Tcp, &[backend])];
+        want.policies.node_addresses.clone_from(&nodes);
+        want.policies.policies = vec![DesiredPolicy {
+            addresses: vec![site.overlay.ip(11)],
+            egress: Some(vec![DesiredRule {
+                blocks: vec![AddressBlock::single(nodes[backend])],
+                blocks_match_nodes,
+                ..DesiredRule::default()
+            }]),
+            ..DesiredPolicy::default()
+        }];
+        site.lab.hosts[0].apply(want);
+        match blocks_match_nodes {
+            true => assert_eq!(
+                name(&hear(&site.containers[0], vip, 80)),
+                ["first", "second"][backend]
+            ),
+            false => assert_unreachable(&site.containers[0], vip, 80),
+        }
+    }
 }

@@ -151,6 +151,7 @@ impl Overlay {
             served: BTreeMap::new(),
             stacks: BTreeMap::new(),
             namespaces: Default::default(),
+            zone: None,
         }
     }
 }

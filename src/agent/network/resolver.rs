@@ -5,9 +5,10 @@ use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use swarmr_net::dns::{ClientConfig, Table};
+use swarmr_net::dns::{ClientConfig, DnsNetwork, Table};
 use swarmr_runtime::StandaloneContainer;
 use swarmr_spec::engine_network::{NAME_SERVERS_MAX, engine_name};
+use swarmr_spec::namespace::DEFAULT;
 use swarmr_spec::{NetworkId, TaskId};
 use swarmr_state::ClusterVersion;
 use swarmr_state::assignment::{AssignedNetwork, Assignment, DesiredPhase};
@@ -190,7 +191,7 @@ fn shadowed_networks(table: &Table, assignment: &Assignment) -> BTreeSet<Network
     if assignment.level < ClusterVersion::THIRD {
         return BTreeSet::new();
     }
-    let is_shadowed = |network: &AssignedNetwork, names: &BTreeMap<String, Vec<IpAddr>>| {
+    let is_shadowed = |network: &AssignedNetwork, table: &DnsNetwork| {
         let tasks = network.services.iter().flat_map(|it| &it.endpoints);
         let tasks = tasks.filter(|it| it.node == assignment.node && !it.hostname.is_empty());
         let mut local: Vec<(&String, Ipv4Addr)> =
@@ -204,14 +205,20 @@ fn shadowed_networks(table: &Table, assignment: &Assignment) -> BTreeSet<Network
             local.extend(names.filter_map(|name| Some((name, container.address?))));
         }
         local.into_iter().any(|(name, address)| {
-            let answer = names.get(&name.to_ascii_lowercase()).into_iter().flatten();
-            answer.filter(|it| it.is_ipv4()).any(|it| *it != address)
+            let name = name.to_ascii_lowercase();
+            let answer = table.names.get(&name).into_iter().flatten();
+            // With several namespaces, the network is shadowed in any case.
+            let is_a_service = table.zone.as_ref().is_some_and(|zone| {
+                let name = format!("{name}.{DEFAULT}.svc");
+                zone.records.names.contains_key(&name) || zone.aliases.contains_key(&name)
+            });
+            is_a_service || answer.filter(|it| it.is_ipv4()).any(|it| *it != address)
         })
     };
     let networks = assignment.networks.iter().zip(&table.networks);
     networks
         .filter(|(network, table)| {
-            !table.namespaces.hidden.is_empty() || is_shadowed(network, &table.names)
+            !table.namespaces.hidden.is_empty() || is_shadowed(network, table)
         })
         .map(|(network, _)| network.id)
         .collect()

@@ -5,7 +5,7 @@
 //! first. The same goes for IPv6 connections to containers that listen on IPv6. Other IPv6
 //! connections, including those to `::1` and link-local addresses, are relayed over IPv4, so the
 //! server sees the host's address instead of the client's. All connections are relayed if the port
-//! uses the PROXY protocol or the service is scaled to zero.
+//! uses the PROXY protocol, the service is scaled to zero, or its backends are on nodes' addresses.
 
 mod socket;
 
@@ -197,6 +197,7 @@ impl ActivationListener {
                 .map(|port| SocketAddrV4::new(service, port)),
             proxy: None,
             wakes: true,
+            always: false,
         };
         let serving = serve(listener, desired, relays.clone());
         Ok(Self {
@@ -236,7 +237,8 @@ impl PortHold {
     fn relay(&mut self, binding: PortBinding, desired: DesiredRelay, relays: &Relays) {
         self.relay.send_replace(desired);
         for socket in &mut self.sockets {
-            let is_relayed = socket.ipv6 || desired.proxy.is_some() || desired.wakes;
+            let is_relayed =
+                socket.ipv6 || desired.proxy.is_some() || desired.wakes || desired.always;
             let serves = binding.protocol == Protocol::Tcp && is_relayed;
             if !serves {
                 socket.task = None;

@@ -47,9 +47,11 @@ pub struct DesiredRule {
     pub any_peer: bool,
     /// Addresses of containers.
     pub addresses: Vec<Ipv4Addr>,
-    /// Address ranges. They never match a node, because containers can borrow a node's address
+    /// Address ranges. By default they match no node, because containers can borrow a node's address
     /// through masquerading, a relay or a proxy.
     pub blocks: Vec<AddressBlock>,
+    #[serde(default)]
+    pub blocks_match_nodes: bool,
     /// Whether the cluster's nodes are allowed.
     pub nodes: bool,
     /// Destination ports, after load balancing. If empty, every protocol and port is allowed.
@@ -74,6 +76,17 @@ pub struct PortRange {
 }
 
 impl AddressBlock {
+    pub fn single(address: IpAddr) -> Self {
+        Self {
+            range: address.into(),
+            except: Vec::new(),
+        }
+    }
+
+    pub fn contains(&self, address: IpAddr) -> bool {
+        self.range.contains(&address) && !self.except.iter().any(|it| it.contains(&address))
+    }
+
     /// Parses ranges in CIDR notation, or single addresses.
     pub fn parse(range: &str, except: &[String]) -> Result<Self, String> {
         let parse = |text: &str| {

@@ -196,6 +196,9 @@ impl Renderer<'_> {
                     if family_of(block.range.addr()) == family {
                         let matches = block_match(&format!("{ip} {peer}"), block);
                         accept(&mut allowances.others, &matches);
+                        if rule.blocks_match_nodes {
+                            accept(&mut allowances.nodes, &matches);
+                        }
                     }
                 }
             }

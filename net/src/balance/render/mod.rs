@@ -48,7 +48,7 @@ pub(super) fn render<A: Address>(
     add_masqueraded(&side.published, &mut ruleset);
     add_return_path(&side.segments, &mut ruleset);
     add_mss_clamping(&side.segments, &mut ruleset);
-    add_outbound_nat(&side.segments, &mut ruleset);
+    add_outbound_nat(side, &mut ruleset);
     add_tunnel_ports(side, &mut ruleset);
     if A::FAMILY == Family::V4 {
         add_tunnels(side, &mut ruleset);

@@ -154,7 +154,10 @@ impl<A: Address> BackendSlots<A> {
         }
         for port in come {
             let backends = port.backends.iter().copied();
-            let reachable = backends.filter(|(it, _)| self.subnets.join(port.address, *it));
+            let to_nodes = port.to_nodes && self.subnets.observed(port.address);
+            let reachable = backends.filter(|(it, _)| {
+                self.subnets.join(port.address, *it) || (to_nodes && !self.subnets.observed(*it))
+            });
             let placed = self.arranged(key(port), reachable.collect(), port.sticky, &port.name);
             self.place(key(port), Some(placed), change);
         }

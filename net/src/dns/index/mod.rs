@@ -1,9 +1,12 @@
 //! The resolver's name lookup. Pure.
 
+mod zone;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
+use self::zone::IndexedZone;
 use super::{ClientConfig, DnsNetwork, Served, StackNames, Table, reverse};
 use crate::overlay::Subnet;
 
@@ -41,6 +44,7 @@ struct Network {
     owner: Box<str>,
     private: BTreeMap<Box<str>, Names>,
     hidden: BTreeSet<String>,
+    zone: Option<IndexedZone>,
     pointers: HashMap<IpAddr, Box<str>>,
 }
 
@@ -50,6 +54,7 @@ struct Entry {
     v4: Vec<Ipv4Addr>,
     v6: Vec<Ipv6Addr>,
     served: Vec<Served>,
+    alias: Option<Box<str>>,
 }
 
 /// The type of a query.
@@ -74,10 +79,14 @@ pub enum Answer<'a> {
     V6(&'a [Ipv6Addr]),
     Pointer(&'a str),
     Served(&'a [Served]),
+    /// The name is an alias (CNAME) for this one.
+    Alias(&'a str),
     /// The name exists but has no records of this type.
     Empty,
     /// There is no such name.
     NotFound,
+    /// There is no such name in a zone of this resolver, so no other server may be asked.
+    NotInZone,
     /// Relay the query to the upstream servers.
     Forward,
     /// The client is on none of the overlays.
@@ -134,6 +143,10 @@ impl Index {
             .then(|| reverse::address_of(name))
             .flatten();
         let namespace = config.map_or("", |config| &config.namespace);
+        let zone = networks().find_map(|network| network.zone.as_ref());
+        if let Some(found) = zone.and_then(|zone| zone.find(name)) {
+            return found.map_or(Answer::NotInZone, |entry| entry.answer(kind));
+        }
         let known = match asked {
             Some(address) => networks()
                 .find_map(|network| network.pointers.get(&address))
@@ -142,6 +155,7 @@ impl Index {
                 .and_then(|config| config.stack.as_deref())
                 .and_then(|stack| find(networks, |network| network.stacks.get(stack), name))
                 .or_else(|| find(networks, |network| network.own(namespace), name))
+                .or_else(|| zone?.search(name, namespace))
                 .or_else(|| find(networks, |network| network.foreign(namespace), name))
                 .map(|entry| entry.answer(kind)),
         };
@@ -241,6 +255,7 @@ impl Network {
             owner: network.namespaces.owner.as_str().into(),
             private: scopes(&network.namespaces.private),
             hidden: network.namespaces.hidden.clone(),
+            zone: network.zone.as_ref().map(IndexedZone::new),
             pointers: boxed(&network.pointers),
         }
     }
@@ -285,6 +300,9 @@ fn entries(names: &BTreeMap<String, Vec<IpAddr>>, served: &BTreeMap<String, Vec<
 
 impl Entry {
     fn answer(&self, kind: Kind) -> Answer<'_> {
+        if let Some(target) = &self.alias {
+            return Answer::Alias(target);
+        }
         match kind {
             Kind::V4 if !self.v4.is_empty() => Answer::V4(&self.v4),
             Kind::V6 if !self.v6.is_empty() => Answer::V6(&self.v6),

@@ -29,6 +29,7 @@ fn network(id: &str, third: u8, internal: bool, names: &[(&str, &[u8])]) -> DnsN
         served: BTreeMap::new(),
         stacks: BTreeMap::new(),
         namespaces: Default::default(),
+        zone: None,
     }
 }
 

@@ -5,6 +5,7 @@
 //! failed ([`Exclusions`]). A dead container is removed immediately, before any manager learns of
 //! it, and an unresponsive node gets no new connections.
 
+mod api_server;
 pub(crate) mod policies;
 pub(crate) mod selectors;
 

@@ -6,18 +6,24 @@ use std::net::{IpAddr, Ipv4Addr};
 use swarmr_net::balance::{AddressBlock, DesiredPolicies, DesiredPolicy, DesiredRule, PortRange};
 use swarmr_state::assignment::{AssignedRule, Assignment, DesiredPhase};
 
-use super::net_protocol;
+use super::{api_server, net_protocol};
 
 pub(super) fn of(assignment: &Assignment) -> DesiredPolicies {
     if assignment.policies.is_empty() {
         return DesiredPolicies::default();
     }
-    let rules = |rules: &Vec<AssignedRule>| rules.iter().map(rule).collect();
+    let rules = |rules: &Vec<AssignedRule>| Vec::from_iter(rules.iter().map(rule));
+    let api = assignment.selectors.iter().find(|it| it.api_server);
+    let with_api = |mut egress: Vec<DesiredRule>| {
+        let implied = api.map(|api| api_server::implied_rules(assignment, api, &egress));
+        egress.extend(implied.into_iter().flatten());
+        egress
+    };
     let policies = assignment.policies.iter().map(|policy| DesiredPolicy {
         name: policy.name.clone(),
         addresses: policy.addresses.clone(),
         ingress: policy.ingress.as_ref().map(rules),
-        egress: policy.egress.as_ref().map(rules),
+        egress: policy.egress.as_ref().map(rules).map(with_api),
     });
     // A stopped task's addresses may belong to different containers by now.
     let tasks = assignment.tasks.iter();
@@ -66,6 +72,7 @@ fn rule(rule: &AssignedRule) -> DesiredRule {
         any_peer: rule.any_peer,
         addresses: rule.addresses.clone(),
         blocks: blocks.collect(),
+        blocks_match_nodes: rule.blocks_match_nodes,
         nodes: rule.nodes,
         ports: ports.collect(),
     }

@@ -7,7 +7,7 @@ use swarmr_spec::NetworkId;
 use swarmr_spec::service::Protocol;
 use swarmr_state::assignment::{AssignedNetwork, AssignedSelector, Assignment, SelectorMember};
 
-use super::net_protocol;
+use super::{api_server, net_protocol};
 use crate::network::gossip_health::Exclusions;
 
 pub(crate) fn on_network(
@@ -38,13 +38,19 @@ pub(super) fn add_to(balance: &mut DesiredBalancing, assignment: &Assignment, ou
         for selector in on_network(assignment, network.id) {
             let name = format!("{} on {}", selector.name, network.name);
             for position in 0..selector.ports.len() {
-                add_port(balance, (selector, position), &name, network, out);
+                add_port(
+                    balance,
+                    (selector, position),
+                    &name,
+                    (assignment, network),
+                    out,
+                );
             }
             let Some(address) = selector.address else {
                 continue;
             };
             let mut backends = Vec::new();
-            if selector.ports.is_empty() {
+            if selector.ports.is_empty() && !selector.kubernetes {
                 backends.extend(
                     serving_members(selector, None, out)
                         .iter()
@@ -66,7 +72,7 @@ fn add_port(
     balance: &mut DesiredBalancing,
     (selector, position): (&AssignedSelector, usize),
     name: &str,
-    network: &AssignedNetwork,
+    (assignment, network): (&Assignment, &AssignedNetwork),
     out: &Exclusions,
 ) {
     let port = &selector.ports[position];
@@ -74,8 +80,16 @@ fn add_port(
     let members = serving_members(selector, Some(position), out);
     let targets = members.iter();
     let targets = targets.filter_map(|it| Some((it.address, target(it, position)?)));
-    let targets: Vec<(Ipv4Addr, u16)> = targets.collect();
+    let targets: Vec<(Ipv4Addr, u16)> = match selector.api_server {
+        true => api_server::backends(assignment, out),
+        false => targets.collect(),
+    };
+    let to_nodes = selector.api_server || selector.members.iter().any(|it| it.on_host);
     if let Some(published) = port.published {
+        // The engine's firewall would drop packets that the kernel forwards between two hosts.
+        if to_nodes && port.protocol == Protocol::Tcp {
+            balance.relayed_ports.insert(published);
+        }
         // Only for TCP is it known whether a task listens on IPv6.
         let takes_ipv6 = |member: &&&SelectorMember| {
             network.subnet6.is_some() && (member.takes_ipv6 || port.protocol != Protocol::Tcp)
@@ -107,6 +121,7 @@ fn add_port(
             protocol,
             port: port.port,
             backends: targets,
+            to_nodes,
             sticky: selector.sticky,
         });
     }

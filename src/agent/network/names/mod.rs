@@ -3,6 +3,7 @@
 //! A container gets the names of its stack first, then those of its namespace, and then those that
 //! everyone on the network sees.
 
+mod cluster;
 mod records;
 
 use std::borrow::Cow;
@@ -18,7 +19,8 @@ use super::desired::net_subnet;
 use super::desired::selectors::on_network;
 use super::gossip_health::Exclusions;
 
-/// The members of one network, by namespace. The network's own namespace is always listed.
+/// The members of one network, by namespace. The network's own namespace is always listed. What
+/// Kubernetes owns has names only in the cluster's zone, so it adds just its namespace.
 type Groups<'a> = BTreeMap<&'a str, Group<'a>>;
 
 /// Builds the DNS records of each network. Tasks that `out` excludes are omitted from the answers.
@@ -32,16 +34,28 @@ pub(crate) fn of(assignment: &Assignment, out: &Exclusions) -> Vec<DnsNetwork> {
             owner: network.namespace.clone(),
             ..NamespaceNames::default()
         };
-        let mut records = Records::of(&groups[&*network.namespace], Naming::All, out);
+        // Every namespace can join the network of pods, so its owner's short names are not public.
+        let is_open = groups.len() > 1 && cluster::has_zone(assignment, network);
+        let mut records = match is_open {
+            true => Records::default(),
+            false => Records::of(&groups[&*network.namespace], Naming::All, out),
+        };
         records.add_standalone(network, out);
         if groups.len() > 1 {
-            records = public_records(records, &network.namespace, groups, &namespaces, out);
+            records = public_records(
+                (&network.namespace, records),
+                is_open,
+                groups,
+                &namespaces,
+                out,
+            );
             for (namespace, group) in groups {
                 let names = Records::of(group, Naming::All, out).into_scope(network);
                 scopes.private.insert((*namespace).to_owned(), names);
             }
             scopes.hidden = engine_names(assignment, network);
         }
+        let zone = cluster::zone(assignment, network, out, &mut records.pointers);
         records.add_ipv6(network);
         DnsNetwork {
             id: network.id.to_string(),
@@ -54,6 +68,7 @@ pub(crate) fn of(assignment: &Assignment, out: &Exclusions) -> Vec<DnsNetwork> {
             served: records.served,
             stacks: stack_names(network, &contested, out),
             namespaces: scopes,
+            zone,
         }
     });
     tables.collect()
@@ -72,20 +87,25 @@ fn groups<'a>(assignment: &'a Assignment, network: &'a AssignedNetwork) -> Group
     let mut groups = Groups::from([(&*network.namespace, Group::default())]);
     for service in &network.services {
         let group = groups.entry(&service.namespace).or_default();
-        group.services.push(service);
+        group
+            .services
+            .extend(Some(service).filter(|it| !it.is_workload));
     }
     for selector in on_network(assignment, network.id) {
         let group = groups.entry(&selector.namespace).or_default();
-        group.selectors.push(selector);
+        group
+            .selectors
+            .extend(Some(selector).filter(|it| !it.kubernetes));
     }
     groups
 }
 
 /// Returns the records that everyone sees on a network with several namespaces: the qualified
 /// names of all, and then `of_owner`. No namespace gets a name that has the form of another's.
+/// If the network `is_open` to all, the names of `default` count only with their suffix.
 fn public_records(
-    of_owner: Records,
-    owner: &str,
+    (owner, of_owner): (&str, Records),
+    is_open: bool,
     groups: &Groups<'_>,
     namespaces: &BTreeSet<&str>,
     out: &Exclusions,
@@ -93,11 +113,14 @@ fn public_records(
     let groups = groups.iter();
     let qualified = groups.map(|(it, group)| (*it, Records::of(group, Naming::Qualified, out)));
     let mut public = Records::default();
-    for (namespace, records) in qualified.chain([(owner, of_owner)]) {
+    for (namespace, records) in qualified {
         public.merge(records, |name| {
-            claimant(name, namespaces).is_none_or(|it| it == namespace)
+            claimant(name, namespaces).map_or(!is_open, |it| it == namespace)
         });
     }
+    public.merge(of_owner, |name| {
+        claimant(name, namespaces).is_none_or(|it| it == owner)
+    });
     public
 }
 
@@ -144,7 +167,12 @@ fn chosen_names(service: &NetworkService) -> impl Iterator<Item = Cow<'_, str>> 
 /// these need a separate DNS answer for the members of each stack.
 fn contested_names(assignment: &Assignment) -> BTreeSet<String> {
     let networks = &assignment.networks;
-    let services = || networks.iter().flat_map(|network| &network.services);
+    let services = || {
+        networks
+            .iter()
+            .flat_map(|network| &network.services)
+            .filter(|it| !it.is_workload)
+    };
     if services().all(|service| service.stack.is_none()) {
         return BTreeSet::new();
     }
@@ -152,7 +180,7 @@ fn contested_names(assignment: &Assignment) -> BTreeSet<String> {
         services().flat_map(|it| chosen_names(it).map(|name| (name, it.stack.as_ref())));
     let containers = networks.iter().flat_map(|network| &network.containers);
     let of_containers = containers.flat_map(|(_, it)| it.names.iter().map(Cow::from));
-    let selectors = assignment.selectors.iter();
+    let selectors = assignment.selectors.iter().filter(|it| !it.kubernetes);
     let of_selectors =
         selectors.flat_map(|it| Naming::All.names(&it.name, &it.namespace, &it.aliases));
     let outside = of_containers.chain(of_selectors).map(|name| (name, None));
@@ -176,6 +204,7 @@ fn stack_names(
     let mut stacks: BTreeMap<String, Group<'_>> = BTreeMap::new();
     for service in network.services.iter().filter(|_| !contested.is_empty()) {
         if let Some(stack) = &service.stack
+            && !service.is_workload
             && chosen_names(service).any(|name| contested.contains(&name.to_ascii_lowercase()))
         {
             let group = stacks.entry(stack_key(&service.namespace, stack));

@@ -147,7 +147,7 @@ impl Records {
             self.add(&name, vip.map_or(&addresses[..], std::slice::from_ref));
             self.add(&format!("tasks.{name}"), &addresses);
             let host = |hostname: &str, address: Ipv4Addr| match hostname {
-                "" => format!("{}.{name}", address.to_string().replace('.', "-")),
+                "" => format!("{}.{name}", dashed(address)),
                 hostname => format!("{hostname}.{name}"),
             };
             for member in &members {
@@ -264,7 +264,12 @@ impl Records {
 
     /// Adds SRV records (RFC 2782) for a port of `service`: by its number, and by its name if it
     /// has one.
-    fn add_served(&mut self, service: &str, port: (&str, u16, Protocol), targets: &[Served]) {
+    pub(super) fn add_served(
+        &mut self,
+        service: &str,
+        port: (&str, u16, Protocol),
+        targets: &[Served],
+    ) {
         let (name, number, protocol) = port;
         let protocol = match protocol {
             Protocol::Tcp => "_tcp",
@@ -284,12 +289,17 @@ impl Records {
         }
     }
 
-    fn add(&mut self, name: &str, addresses: &[Ipv4Addr]) {
+    pub(super) fn add(&mut self, name: &str, addresses: &[Ipv4Addr]) {
         let known = self.names.entry(name.to_ascii_lowercase()).or_default();
         let mut seen: BTreeSet<IpAddr> = known.iter().copied().collect();
         let addresses = addresses.iter().map(|address| IpAddr::from(*address));
         known.extend(addresses.filter(|address| seen.insert(*address)));
     }
+}
+
+/// Returns the label of a member without a host name, such as `10-0-1-5`.
+pub(super) fn dashed(address: Ipv4Addr) -> String {
+    address.to_string().replace('.', "-")
 }
 
 fn merge<T>(

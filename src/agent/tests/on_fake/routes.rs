@@ -94,6 +94,7 @@ fn routed(node: &mut Node) -> Assignment {
         node: assignment.node,
         address: task.attachments[0].address,
         weight: 1,
+        targets: Vec::new(),
     });
     let route = AssignedRoute {
         service: assignment.tasks[0].service,

@@ -1,6 +1,7 @@
 //! Tests of the overlays that are computed from synthetic assignments.
 
 mod balance;
+mod kubernetes;
 mod names;
 mod namespaces;
 mod policies;
@@ -53,6 +54,7 @@ fn service(name: &str, virtual_address: Option<Ipv4Addr>) -> NetworkService {
         sticky: false,
         prefer_local: false,
         wakes: false,
+        is_workload: false,
         stack: None,
         namespace: String::new(),
     }
@@ -118,6 +120,7 @@ pub(crate) fn assignment() -> Assignment {
             .collect(),
         resources: Vec::new(),
         devices: Vec::new(),
+        pod: None,
     };
     Assignment {
         stamp: Stamp::default(),
@@ -168,6 +171,7 @@ pub(crate) fn assignment() -> Assignment {
         policies: Vec::new(),
         has_policies: false,
         node_addresses6: Vec::new(),
+        kubernetes_api: Vec::new(),
     }
 }
 

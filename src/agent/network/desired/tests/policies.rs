@@ -16,6 +16,7 @@ fn isolated(lasts: &[u8]) -> Assignment {
         addresses: vec![ip(1, 22)],
         blocks: vec![block("192.0.2.0/24"), block("invalid")],
         nodes: true,
+        blocks_match_nodes: false,
         ports: vec![PortRange {
             protocol: Protocol::Udp,
             first: 53,

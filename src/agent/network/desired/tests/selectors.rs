@@ -7,7 +7,7 @@ use super::*;
 
 /// Selects the tasks of `web`. Port 80 is named `http`, is published at 8000, and leads to port
 /// 8080 plus the task's number.
-fn selector() -> AssignedSelector {
+pub(super) fn selector() -> AssignedSelector {
     let member = |number: u8, node, serving| SelectorMember {
         task: TaskId::from_bits(number.into()),
         service: ServiceId::from_bits(1),
@@ -16,6 +16,7 @@ fn selector() -> AssignedSelector {
         hostname: format!("web-{number}"),
         serving,
         takes_ipv6: number == 2,
+        on_host: false,
         targets: vec![Some(8080 + u16::from(number))],
     };
     AssignedSelector {
@@ -26,6 +27,9 @@ fn selector() -> AssignedSelector {
         address: Some(ip(1, 110)),
         sticky: false,
         publish_not_ready: false,
+        kubernetes: false,
+        api_server: false,
+        external_name: String::new(),
         ports: vec![AssignedSelectorPort {
             name: "http".to_owned(),
             protocol: Protocol::Tcp,

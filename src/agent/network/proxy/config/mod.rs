@@ -41,7 +41,7 @@ pub(super) fn proxy_config(
             target(assigned, &backends),
         );
         let is_weighted = assigned.route.weight.is_some();
-        match groups.entry((options.host.clone(), options.path.clone())) {
+        match groups.entry((options.host.clone(), assigned.route.pattern())) {
             Entry::Vacant(place) => {
                 place.insert(Group {
                     options,
@@ -102,6 +102,7 @@ fn options(route: &HttpRoute, secrets: &Secrets<'_>) -> Route {
     allow.sort();
     Route {
         path: route.path().to_owned(),
+        exact: route.exact,
         targets: Vec::new(),
         sticky: route.sticky,
         strip_prefix: route.strip_prefix,
@@ -120,7 +121,7 @@ fn target(assigned: &AssignedRoute, backends: &[&RouteBackend]) -> Target {
     let route = &assigned.route;
     let backends = backends.iter().map(|backend| Backend {
         task: backend.task.to_string(),
-        address: (backend.address, route.port).into(),
+        address: (backend.address, backend.port(route).unwrap_or(route.port)).into(),
         weight: backend.weight,
     });
     Target {

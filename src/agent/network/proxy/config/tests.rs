@@ -20,6 +20,7 @@ pub(crate) fn routed(routes: &[&str]) -> Assignment {
         node: endpoint.node,
         address: endpoint.address,
         weight: 1,
+        targets: Vec::new(),
     });
     let routes = (1..).zip(routes).map(|(number, route)| AssignedRoute {
         service: ServiceId::from_bits(number),
@@ -52,6 +53,18 @@ fn addresses(config: &Config) -> Vec<String> {
 fn without_routes_there_is_no_configuration() {
     let none = proxy_config(&assignment(), &Exclusions::default(), &BTreeSet::new());
     assert_eq!(none, None);
+}
+
+#[test]
+fn an_exact_route_is_separate_and_a_member_has_its_own_port() {
+    let mut assignment = routed(&["shop.test/api=80", "shop.test/api=80,exact"]);
+    assignment.routing.routes[0].backends[0].targets = vec![(80, 9090)];
+    let config = config_without(&assignment, &Exclusions::default());
+    assert_eq!(
+        Vec::from_iter(config.routes.iter().map(|it| it.exact)),
+        [false, true]
+    );
+    assert_eq!(addresses(&config), ["10.0.1.21:9090", "10.0.1.22:80"]);
 }
 
 #[test]

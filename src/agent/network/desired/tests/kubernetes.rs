@@ -1,0 +1,216 @@
+//! Tests of the cluster's DNS zone and of the Services that Kubernetes owns.
+
+use swarmr_net::dns::{Answer, ClientConfig, Index, Kind};
+use swarmr_state::assignment::{
+    AssignedPolicy, AssignedRule, AssignedSelector, ManagerAddr, PortRange,
+};
+
+use super::*;
+
+/// Returns a Service of the namespace `team` with the members of [`selectors::selector`].
+fn owned(name: &str, last: Option<u8>) -> AssignedSelector {
+    let mut selector = AssignedSelector {
+        name: format!("team_{name}"),
+        namespace: "team".to_owned(),
+        aliases: Vec::new(),
+        address: last.map(|last| ip(1, last)),
+        kubernetes: true,
+        ..selectors::selector()
+    };
+    selector.ports[0].published = None;
+    selector.members[1].hostname.clear();
+    selector
+}
+
+/// Turns `web` into a workload of `team`, and adds the Swarm service `cache` and these Services.
+fn with_pods(services: Vec<AssignedSelector>) -> Assignment {
+    let mut assignment = assignment();
+    let network = &mut assignment.networks[0];
+    let pods = &mut network.services[0];
+    (pods.name, pods.namespace) = ("team_web".to_owned(), "team".to_owned());
+    (pods.is_workload, pods.virtual_address) = (true, None);
+    network.services.push(service("cache", Some(ip(1, 120))));
+    assignment.selectors = services.into_iter().map(Arc::new).collect();
+    assignment
+}
+
+fn resolve(assignment: &Assignment, namespace: &str, name: &str, kind: Kind) -> String {
+    let mut table = wants_of(assignment).dns;
+    let config = ClientConfig {
+        namespace: namespace.to_owned(),
+        ..ClientConfig::default()
+    };
+    table.clients.insert(ip(1, 23), config);
+    let index = Index::new(&table);
+    let texts: Vec<String> = match index.lookup(ip(1, 23), ip(1, 3), name, kind) {
+        Answer::V4(all) => all.iter().map(|it| it.octets()[3].to_string()).collect(),
+        Answer::Served(all) => all
+            .iter()
+            .map(|it| format!("{}:{}", it.target, it.port))
+            .collect(),
+        Answer::Pointer(name) | Answer::Alias(name) => vec![name.to_owned()],
+        other => vec![format!("{other:?}")],
+    };
+    texts.join(" ").replace(".team.svc.cluster.local", "~")
+}
+
+#[test]
+fn the_zone_has_the_records_of_kubernetes() {
+    let external = AssignedSelector {
+        external_name: "db.example.com".to_owned(),
+        ..owned("db", None)
+    };
+    let idle = AssignedSelector {
+        members: Vec::new(),
+        ..owned("idle", None)
+    };
+    let services = vec![
+        external,
+        idle,
+        owned("peers", None),
+        owned("web", Some(110)),
+        owned("web.lb", Some(111)),
+    ];
+    let assignment = with_pods(services);
+    for (name, kind, expected) in [
+        ("web~", Kind::V4, "110"),
+        ("web~", Kind::V6, "Empty"),
+        ("peers~", Kind::V4, "21 22"),
+        ("web-1.peers~", Kind::V4, "21"),
+        ("10-0-1-22.peers~", Kind::V4, "22"),
+        ("web-3.peers~", Kind::V4, "NotInZone"),
+        ("idle~", Kind::V4, "NotInZone"),
+        ("web.lb~", Kind::V4, "NotInZone"),
+        ("example.com~", Kind::V4, "NotInZone"),
+        ("example.com.cluster.local", Kind::V4, "NotInZone"),
+        ("example.com", Kind::V4, "Forward"),
+        ("mycluster.local", Kind::V4, "Forward"),
+        ("db~", Kind::V4, "db.example.com"),
+        ("cache.default.svc.cluster.local", Kind::V4, "120"),
+        ("10-0-1-23.team.pod.cluster.local", Kind::V4, "23"),
+        ("_http._tcp.web~", Kind::Served, "web~:80"),
+        (
+            "_http._tcp.peers~",
+            Kind::Served,
+            "10-0-1-22.peers~:8082 web-1.peers~:8081",
+        ),
+        (
+            "peers~",
+            Kind::Served,
+            "10-0-1-22.peers~:8082 web-1.peers~:8081",
+        ),
+        ("110.1.0.10.in-addr.arpa", Kind::Pointer, "web~"),
+        ("22.1.0.10.in-addr.arpa", Kind::Pointer, "10-0-1-22.peers~"),
+    ] {
+        let name = name.replace('~', ".team.svc.cluster.local");
+        assert_eq!(
+            resolve(&assignment, "other", &name, kind),
+            expected,
+            "{name}"
+        );
+    }
+}
+
+#[test]
+fn short_names_stay_in_their_namespace_and_never_shadow_the_zone() {
+    let mut assignment = with_pods(vec![owned("shop", Some(110))]);
+    assignment.networks[0].services[1].aliases = vec!["shop.team.svc.cluster.local".to_owned()];
+    for (name, default, team) in [
+        ("shop", "Forward", "110"),
+        ("shop.team", "110", "110"),
+        ("shop.team.svc.cluster.local", "110", "110"),
+        ("cache", "120", "Forward"),
+        ("cache.default", "120", "120"),
+        ("web", "Forward", "Forward"),
+        ("tasks.team_web", "Forward", "Forward"),
+    ] {
+        let answers = ["", "team"].map(|it| resolve(&assignment, it, name, Kind::V4));
+        assert_eq!(answers, [default, team], "{name}");
+    }
+}
+
+#[test]
+fn a_network_without_kubernetes_has_no_zone() {
+    assert_eq!(made().dns.networks[0].zone, None);
+}
+
+#[test]
+fn a_service_without_ports_refuses_connections() {
+    let mut service = owned("web", Some(110));
+    service.ports.clear();
+    let balance = wants_of(&with_pods(vec![service])).balance;
+    let vip = balance.vips.iter().find(|it| it.address == ip(1, 110));
+    assert!(vip.unwrap().backends.is_empty() && balance.vip_ports.is_empty());
+}
+
+#[test]
+fn a_node_port_with_members_on_the_host_network_is_relayed() {
+    let mut service = owned("exporter", Some(110));
+    service.ports[0].published = Some(30_000);
+    let balance = wants_of(&with_pods(vec![service.clone()])).balance;
+    assert!(balance.relayed_ports.is_empty() && !balance.vip_ports[0].to_nodes);
+    service.members[1].on_host = true;
+    let balance = wants_of(&with_pods(vec![service])).balance;
+    assert!(balance.relayed_ports.contains(&30_000) && balance.vip_ports[0].to_nodes);
+}
+
+/// Returns a cluster whose two nodes are managers, and whose API is at port 443 of `.110`.
+fn with_api() -> Assignment {
+    let mut service = owned("kubernetes", Some(110));
+    (service.api_server, service.members) = (true, Vec::new());
+    service.ports[0].port = 443;
+    let mut assignment = with_pods(vec![service]);
+    for (node, last) in [(HERE, 1), (THERE, 2)] {
+        let addr = format!("192.0.2.{last}:2377");
+        assignment.managers.push(ManagerAddr { node, addr });
+        assignment
+            .kubernetes_api
+            .push(([192, 0, 2, last], 6443).into());
+    }
+    assignment
+}
+
+#[test]
+fn the_api_is_served_by_the_most_responsive_managers() {
+    let backends = |silent: &[(NodeId, PeerFailure)]| {
+        let out = Exclusions {
+            silent: silent.iter().copied().collect(),
+            ..Exclusions::default()
+        };
+        let balance = desired_state(&with_api(), &out, &Underlay::default()).balance;
+        let port = &balance.vip_ports[0];
+        assert!(port.to_nodes && port.port == 443);
+        Vec::from_iter(port.backends.iter().map(|it| (it.0.octets()[3], it.1)))
+    };
+    assert_eq!(backends(&[]), [(1, 6443), (2, 6443)]);
+    assert_eq!(backends(&[(THERE, PeerFailure::Suspected)]), [(1, 6443)]);
+    let both = [(HERE, PeerFailure::Gone), (THERE, PeerFailure::Suspected)];
+    assert_eq!(backends(&both), [(2, 6443)]);
+}
+
+#[test]
+fn egress_to_the_port_of_the_api_service_allows_the_managers() {
+    let implied_ports = |any_peer, port| {
+        let mut assignment = with_api();
+        let rule = AssignedRule {
+            any_peer,
+            ports: vec![PortRange {
+                protocol: Protocol::Tcp,
+                first: port,
+                last: port,
+            }],
+            ..AssignedRule::default()
+        };
+        assignment.policies = vec![Arc::new(AssignedPolicy {
+            name: "p".to_owned(),
+            addresses: vec![ip(1, 21)],
+            ingress: None,
+            egress: Some(vec![rule]),
+        })];
+        let policies = wants_of(&assignment).policies.policies;
+        let egress = policies[0].egress.iter().flatten();
+        Vec::from_iter(egress.skip(1).map(|it| it.ports[0].first))
+    };
+    assert_eq!(implied_ports(true, 443), [6443, 6443]);
+    assert!(implied_ports(true, 80).is_empty() && implied_ports(false, 443).is_empty());
+}
