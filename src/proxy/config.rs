@@ -27,10 +27,12 @@ pub struct Config {
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Route {
-    /// A name, an IP address, or `*.` and a name.
+    /// A name, an IP address, `*.` and a name, or `*` for all hosts without a route.
     pub host: String,
     /// A prefix that matches at segment boundaries.
     pub path: String,
+    /// Whether only `path` itself matches.
+    pub exact: bool,
     pub targets: Vec<Target>,
     pub sticky: bool,
     pub strip_prefix: bool,
@@ -85,6 +87,7 @@ impl fmt::Debug for Route {
         f.debug_struct("Route")
             .field("host", &self.host)
             .field("path", &self.path)
+            .field("exact", &self.exact)
             .field("targets", &self.targets)
             .field("sticky", &self.sticky)
             .field("strip_prefix", &self.strip_prefix)

@@ -84,6 +84,13 @@ impl<T> ByHost<T> {
         self.0.get(name).into_iter().chain(wildcard.flatten())
     }
 
+    /// Like [`Self::matching`], but falls back to the pattern `*`, whose key is empty.
+    pub(crate) fn matching_or_any<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a T> {
+        let mut found = self.matching(name);
+        let first = found.next().or_else(|| self.0.get(""));
+        first.into_iter().chain(found)
+    }
+
     pub(crate) fn values(&self) -> impl Iterator<Item = &T> {
         self.0.values()
     }

@@ -23,8 +23,16 @@ pub(crate) struct Path<'a> {
 pub(crate) struct Prefix {
     key: Vec<u8>,
     segments: usize,
+    extent: Extent,
     /// Percent-encoded where a URI needs it.
     pub(crate) text: String,
+}
+
+/// The paths that a [`Prefix`] matches.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Extent {
+    Subtree,
+    Exact { has_trailing_slash: bool },
 }
 
 impl<'a> Path<'a> {
@@ -77,12 +85,26 @@ impl<'a> Path<'a> {
     }
 
     pub(crate) fn is_under(&self, prefix: &Prefix) -> bool {
-        self.key.starts_with(&prefix.key) && is_boundary(&self.key, prefix.key.len())
+        match prefix.extent {
+            Extent::Subtree => {
+                self.key.starts_with(&prefix.key) && is_boundary(&self.key, prefix.key.len())
+            }
+            Extent::Exact { has_trailing_slash } => {
+                self.key.strip_suffix(b"/").unwrap_or(&self.key) == prefix.key.as_slice()
+                    && self.resolved.ends_with('/') == has_trailing_slash
+            }
+        }
     }
 
     /// Whether a server that ignores case, or that has more separators than `/`, could find this path
     /// under the prefix.
     pub(crate) fn may_be_under(&self, prefix: &Prefix) -> bool {
+        // Many servers ignore a trailing slash, so an exact path also stands for its other form.
+        let own = self.key.strip_suffix(b"/").unwrap_or(&self.key);
+        let is_clear = self.unclear_at.is_none();
+        if prefix.is_exact() && is_clear {
+            return own.eq_ignore_ascii_case(&prefix.key);
+        }
         let starts_with = |whole: &[u8], start: &[u8]| {
             let found = whole.get(..start.len());
             found.is_some_and(|found| found.eq_ignore_ascii_case(start))
@@ -132,9 +154,23 @@ impl Prefix {
         }
         Some(Self {
             segments: text.matches('/').count(),
+            extent: Extent::Subtree,
             key,
             text,
         })
+    }
+
+    /// Like [`Self::parse`], for a route that matches only this path.
+    pub(crate) fn parse_exact(path: &str) -> Option<Self> {
+        let has_trailing_slash = path.is_empty() || path.ends_with('/');
+        Some(Self {
+            extent: Extent::Exact { has_trailing_slash },
+            ..Self::parse(path)?
+        })
+    }
+
+    pub(crate) fn is_exact(&self) -> bool {
+        self.extent != Extent::Subtree
     }
 
     pub(crate) fn segments(&self) -> usize {

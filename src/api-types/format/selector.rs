@@ -5,9 +5,11 @@ use swarmr_spec::selector::LabelSelector;
 
 use crate::selector::SelectorService;
 
-/// Formats the virtual address, or `headless`.
+/// Formats the virtual address, the external name, or `headless`.
 pub fn address(service: &SelectorService) -> &str {
-    if service.spec.headless {
+    if !service.spec.external_name.is_empty() {
+        &service.spec.external_name
+    } else if service.spec.headless {
         "headless"
     } else {
         &service.virtual_ip
@@ -22,7 +24,12 @@ pub fn members(service: &SelectorService) -> String {
 /// Formats the ports: `*:8080->80->http/tcp, 53/udp`, or `all` if none are listed.
 pub fn ports(service: &SelectorService) -> String {
     if service.spec.ports.is_empty() {
-        return "all".to_owned();
+        return if service.spec.kubernetes {
+            "none"
+        } else {
+            "all"
+        }
+        .to_owned();
     }
     let ports = service.spec.ports.iter().map(|port| {
         let mut published = service.published_ports.iter();

@@ -1,14 +1,19 @@
 //! `swarmr selector …`.
 
+use std::net::Ipv4Addr;
+
 use clap::{Args, Subcommand};
 use swarmr_api_types::Meta;
 use swarmr_api_types::format::selector::{address, members, ports};
 use swarmr_api_types::route::object::ObjectKind;
 use swarmr_api_types::selector::SelectorService;
+use swarmr_spec::routing::{HttpRoute, parse_address};
 use swarmr_spec::selector::{LabelSelector, SelectorPort, SelectorServiceSpec};
 use swarmr_spec::service::Labels;
 
 use super::objects::{self, InspectArgs, LabelChanges, NewLabels, Object, RemoveArgs};
+use super::route;
+use super::service::routes;
 use crate::connect::context::{Context, ListArgs};
 use crate::connect::scope::Scope;
 use crate::output::data::Data;
@@ -66,6 +71,11 @@ pub(crate) struct CreateArgs {
     /// Add another name on the network
     #[arg(long, value_name = "NAME")]
     alias: Vec<String>,
+    #[arg(long, value_name = routes::SYNTAX, help = routes::HELP)]
+    route: Vec<HttpRoute>,
+    /// Virtual IP [default: a free address of the network]
+    #[arg(long, value_name = "ADDRESS")]
+    ip: Option<Ipv4Addr>,
     #[command(flatten)]
     modes: Modes,
     #[command(flatten)]
@@ -82,6 +92,9 @@ pub(crate) struct UpdateArgs {
     /// Move to another overlay network
     #[arg(long)]
     network: Option<String>,
+    /// Change the virtual IP
+    #[arg(long, value_name = "ADDRESS")]
+    ip: Option<Ipv4Addr>,
     /// Add a port, or replace the one with the same number and protocol
     #[arg(long, value_name = PORT_SYNTAX)]
     port_add: Vec<SelectorPort>,
@@ -94,6 +107,11 @@ pub(crate) struct UpdateArgs {
     /// Remove an alias
     #[arg(long, value_name = "NAME")]
     alias_rm: Vec<String>,
+    #[arg(long, alias = "route", value_name = routes::SYNTAX, help = routes::HELP)]
+    route_add: Vec<HttpRoute>,
+    /// Remove an HTTP route
+    #[arg(long, value_name = "HOST[/PATH]", value_parser = parse_address)]
+    route_rm: Vec<String>,
     #[command(flatten)]
     modes: Modes,
     #[command(flatten)]
@@ -129,6 +147,9 @@ impl UpdateArgs {
         if let Some(network) = &self.network {
             spec.network.clone_from(network);
         }
+        // A requested address does not carry over to another network, or to a headless service.
+        let keeps_address = self.network.is_none() && self.modes.headless != Some(true);
+        spec.address = self.ip.or(spec.address.filter(|_| keeps_address));
         let key = |port: &SelectorPort| (port.port, port.protocol);
         for text in &self.port_rm {
             let gone = text.parse().ok().as_ref().map(key);
@@ -139,6 +160,12 @@ impl UpdateArgs {
         }
         super::service::by_key(&mut spec.ports, &[], &self.port_add, key);
         objects::merge_names(&mut spec.aliases, "alias", &self.alias_rm, &self.alias_add)?;
+        for address in &self.route_rm {
+            objects::remove_matching(&mut spec.routes, "route", address, |it| {
+                it.address() == *address
+            })?;
+        }
+        super::service::by_key(&mut spec.routes, &[], &self.route_add, HttpRoute::address);
         self.modes.apply(spec);
         self.labels.apply(&mut spec.labels)
     }
@@ -146,7 +173,8 @@ impl UpdateArgs {
 
 pub(crate) async fn run(context: &Context, command: SelectorCommand) -> Result<(), Failure> {
     match command {
-        SelectorCommand::Create(args) => {
+        SelectorCommand::Create(mut args) => {
+            qualify_secrets(&context.scope, &mut args.route);
             let mut spec = SelectorServiceSpec {
                 name: context.scope.own(&args.name)?,
                 labels: args.labels.labels(),
@@ -154,19 +182,32 @@ pub(crate) async fn run(context: &Context, command: SelectorCommand) -> Result<(
                 network: context.resolve("networks", &args.network).await?,
                 aliases: args.alias,
                 ports: args.port,
+                routes: args.route,
+                address: args.ip,
                 ..SelectorServiceSpec::default()
             };
             args.modes.apply(&mut spec);
-            objects::create::<SelectorService>(context, &spec).await
+            objects::create::<SelectorService>(context, &spec).await?;
+            if !spec.routes.is_empty() {
+                route::announce(context, &[&spec.name]).await;
+            }
+            Ok(())
         }
         SelectorCommand::Update(mut args) => {
             context.resolve_all("networks", &mut args.network).await?;
+            qualify_secrets(&context.scope, &mut args.route_add);
             objects::update::<SelectorService>(context, &args.name, |spec| args.apply(spec)).await
         }
         SelectorCommand::Ls(args) => objects::list::<SelectorService>(context, &args).await,
         SelectorCommand::Inspect(args) => objects::inspect::<SelectorService>(context, &args).await,
         SelectorCommand::Rm(args) => objects::remove::<SelectorService>(context, &args).await,
     }
+}
+
+fn qualify_secrets(scope: &Scope, routes: &mut Vec<HttpRoute>) {
+    scope.qualify_in(routes, |spec| {
+        &mut spec.swarmr.get_or_insert_default().routes
+    });
 }
 
 impl Object for SelectorService {
@@ -221,6 +262,9 @@ impl Object for SelectorService {
             safe_writeln!(text, "Aliases:\t{}", spec.aliases.join(" "));
         }
         safe_writeln!(text, "Ports:\t\t{}", ports(self));
+        for route in &spec.routes {
+            safe_writeln!(text, "Route:\t\t{}", route);
+        }
         if spec.sticky {
             safe_writeln!(text, "Sticky:\t\ttrue");
         }

@@ -22,6 +22,11 @@ pub fn describe(
             let error = format!("secret {name} holds no certificate");
             (not_after.is_none().then_some(error), None, None)
         }
+        CertificateSource::KubernetesSecret(name) => {
+            let error =
+                format!("Secret {name} is missing, or has no certificate in tls.crt and tls.key");
+            (not_after.is_none().then_some(error), None, None)
+        }
         CertificateSource::Acme | CertificateSource::Cluster => {
             let provider = Provider::new(state, source);
             (
@@ -52,8 +57,8 @@ pub(crate) fn served_validity(
     host: &str,
     source: &CertificateSource,
 ) -> Option<Validity> {
-    if let CertificateSource::Secret(name) = source {
-        return Validity::from_pem(state.route_secret(name)?.expose());
+    if !source.is_issued() {
+        return Validity::from_pem(state.supplied_certificate(source)?.expose());
     }
     let stored = state
         .route_certificate(host)

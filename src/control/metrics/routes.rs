@@ -51,7 +51,7 @@ pub(super) fn collect_certificates(state: &State, page: &mut Page) {
         let source = match source {
             CertificateSource::Acme => "acme",
             CertificateSource::Cluster => "cluster",
-            CertificateSource::Secret(_) => "secret",
+            CertificateSource::Secret(_) | CertificateSource::KubernetesSecret(_) => "secret",
         };
         let expiry = validity.not_after.0 / 1_000_000_000;
         page.add(ROUTE_CERTIFICATE_EXPIRY, &[&host, source], expiry);

@@ -66,6 +66,13 @@ fn remedy(host: &str, source: &CertificateSource) -> String {
         CertificateSource::Secret(name) => {
             format!("store a new certificate and its key: swarmr secret update {name} FILE")
         }
+        CertificateSource::KubernetesSecret(key) => {
+            let (namespace, name) = key.split_once('/').unwrap_or(("default", key));
+            format!(
+                "store a certificate and its key: kubectl -n {namespace} create secret tls {name} --cert FILE --key FILE \
+                 --dry-run=client -o yaml | kubectl apply -f -"
+            )
+        }
     }
 }
 

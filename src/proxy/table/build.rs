@@ -84,7 +84,11 @@ impl Builder<'_> {
             let problem = format!("The route {}{} {problem}.", route.host, route.path);
             self.problems.push(problem);
         };
-        let Some(prefix) = Prefix::parse(&route.path) else {
+        let (prefix, path) = match route.exact {
+            true => (Prefix::parse_exact(&route.path), format!("{}$", route.path)),
+            false => (Prefix::parse(&route.path), route.path.clone()),
+        };
+        let Some(prefix) = prefix else {
             return report("has a malformed path, and is not served");
         };
         if self.table.route(&route.host, &prefix).is_some() {
@@ -115,7 +119,8 @@ impl Builder<'_> {
         let has_certificate = self.table.identities.get(&route.host).is_some();
 
         let routes = self.table.routes.get_or_default(&route.host);
-        let place = routes.partition_point(|other| other.prefix.segments() >= prefix.segments());
+        let rank = |it: &Prefix| (it.segments(), it.is_exact());
+        let place = routes.partition_point(|other| rank(&other.prefix) >= rank(&prefix));
         let route = Route {
             rotation: Rotation::new(targets.iter().map(|target| target.weight)),
             targets,
@@ -129,7 +134,7 @@ impl Builder<'_> {
             tls: route.tls,
             redirect: route.redirect && route.tls && has_certificate,
             host: route.host,
-            path: route.path,
+            path,
             prefix,
         };
         routes.insert(place, Arc::new(route));

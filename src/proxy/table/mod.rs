@@ -24,7 +24,7 @@ use crate::tls::Identity;
 
 #[derive(Default)]
 pub(crate) struct Table {
-    /// Each host's routes, longest path first.
+    /// Each host's routes, longest path first, and exact paths before equal prefixes.
     routes: ByHost<Vec<Arc<Route>>>,
     pub(crate) identities: ByHost<Identity>,
     /// Those of `identities` whose host is an IP address.
@@ -37,7 +37,7 @@ pub(crate) struct Table {
 
 pub(crate) struct Route {
     pub(crate) host: String,
-    /// As configured.
+    /// As configured, and followed by `$` if it is exact.
     path: String,
     pub(crate) prefix: Prefix,
     targets: Vec<Target>,
@@ -77,9 +77,10 @@ pub(crate) struct Backend {
 }
 
 impl Table {
-    /// The route for a request: the longest path of the exact host, or else of its wildcard.
+    /// The route for a request: the longest path of the exact host, or else of its wildcard. A host
+    /// that has neither takes the routes of `*`.
     pub(crate) fn find(&self, host: &str, path: &Path<'_>) -> Result<&Arc<Route>, Refusal> {
-        for route in self.routes.matching(host).flatten() {
+        for route in self.routes.matching_or_any(host).flatten() {
             if path.is_under(&route.prefix) {
                 let may_escape = path.hides_dot_segment && route.prefix.segments() > 0;
                 return if may_escape {

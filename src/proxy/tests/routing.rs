@@ -52,6 +52,62 @@ async fn the_exact_host_and_then_the_longest_path_win() {
 }
 
 #[tokio::test]
+async fn an_exact_path_matches_only_itself_and_the_catch_all_only_unknown_hosts() {
+    let mut routes = Vec::new();
+    for (place, exact, name) in [
+        ("a.test/x", false, "prefix"),
+        ("a.test/x", true, "exact"),
+        ("a.test/y/", true, "slash"),
+        ("a.test/", true, "root"),
+        ("*", false, "any"),
+    ] {
+        let route = route(place, &[echo(name).await]);
+        routes.push(Route { exact, ..route });
+    }
+    let running = Running::new(routes).await;
+    for (host, path, backend) in [
+        ("a.test", "/x?q", "exact"),
+        ("a.test", "/./%78", "exact"),
+        ("a.test", "/x/", "prefix"),
+        ("a.test", "/x/y", "prefix"),
+        ("a.test", "/y/", "slash"),
+        ("a.test", "/", "root"),
+        ("b.test", "/x", "any"),
+        ("127.0.0.1", "/", "any"),
+    ] {
+        let response = running.get(host, path, "").await;
+        assert_eq!(response.header("backend"), backend, "{host}{path}");
+    }
+    for path in ["/y", "/y/z", "/z"] {
+        assert_eq!(running.get("a.test", path, "").await.status, 404, "{path}");
+    }
+}
+
+#[tokio::test]
+async fn no_spelling_of_an_exact_path_bypasses_its_protection() {
+    let backend = [echo("web").await];
+    let protected = Route {
+        exact: true,
+        allow: vec!["192.0.2.0/24".to_owned()],
+        ..route("a.test/admin", &backend)
+    };
+    let running = Running::new(vec![route("a.test", &backend), protected]).await;
+    for (path, status) in [
+        ("//admin", 403),
+        ("/admin/", 400),
+        ("/ADMIN", 400),
+        ("/admin;x", 400),
+        ("/admin/help", 200),
+    ] {
+        assert_eq!(
+            running.get("a.test", path, "").await.status,
+            status,
+            "{path}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn no_spelling_of_a_path_bypasses_its_protection() {
     let backend = [echo("web").await];
     let protected = Route {

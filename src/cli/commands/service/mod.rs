@@ -19,7 +19,7 @@ mod planning;
 mod pod;
 mod pretty;
 mod references;
-mod routes;
+pub(crate) mod routes;
 pub(crate) mod run;
 mod run_now;
 mod runs;

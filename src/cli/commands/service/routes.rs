@@ -6,9 +6,9 @@ use swarmr_spec::routing::{HttpRoute, LABEL};
 use super::merge::by_key;
 use crate::output::failure::{Exit, Failure};
 
-pub(super) const SYNTAX: &str = "HOST[/PATH]=PORT[,OPTION…]";
-pub(super) const HELP: &str = "Route HTTP requests to a port, such as shop.example.com/api=8080,strip-prefix. \
-    The options are weight=N, sticky, strip-prefix, basic-auth=SECRET, allow=CIDR, timeout=DURATION, \
+pub(crate) const SYNTAX: &str = "HOST[/PATH]=PORT[,OPTION…]";
+pub(crate) const HELP: &str = "Route HTTP requests to a port, such as shop.example.com/api=8080,strip-prefix. \
+    The options are weight=N, exact, sticky, strip-prefix, basic-auth=SECRET, allow=CIDR, timeout=DURATION, \
     idle-timeout=DURATION, max-body=SIZE, tls=auto|acme|cluster|off|secret:NAME, redirect=BOOL and protocol=h2c";
 
 /// Removes routes, then adds routes. An added route replaces the one with its host and path.

@@ -22,11 +22,9 @@ pub fn list_routes(
         return Vec::new();
     };
     let mut groups: BTreeMap<(String, String), Vec<AssignedRoute>> = BTreeMap::new();
-    for service in state.routed_services() {
-        for assigned in state.routes_of(service) {
-            let key = (assigned.route.host(), assigned.route.path().to_owned());
-            groups.entry(key).or_default().push(assigned);
-        }
+    for assigned in state.assigned_routes() {
+        let key = (assigned.route.host(), assigned.route.pattern());
+        groups.entry(key).or_default().push(assigned);
     }
     let routes = groups.into_iter().filter_map(|((host, path), group)| {
         let is_listed = group.iter().any(|it| is_wanted(it.service, &host));
@@ -53,12 +51,13 @@ pub fn list_routes(
 
 fn target(state: &State, assigned: &AssignedRoute) -> RouteTarget {
     let backend = |backend: &RouteBackend| {
-        let slot = &state.task(backend.task)?.slot;
+        let task = state.task(backend.task)?;
+        let service = state.service_or_departed(task.service)?;
         Some(BackendInfo {
             task_id: backend.task,
-            name: format!("{}.{slot}", assigned.service_name),
+            name: format!("{}.{}", service.name(), task.slot),
             node: name(state.node(backend.node)?).to_owned(),
-            address: format!("{}:{}", backend.address, assigned.route.port),
+            address: format!("{}:{}", backend.address, backend.port(&assigned.route)?),
             weight: backend.weight,
         })
     };

@@ -25,8 +25,14 @@ const MAX_NODE_PROBLEMS: usize = 20;
 pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let with_traffic = req.query.strict_flag("traffic")?;
     let state = api.read().await?;
-    let service = req.query.get("service").map(|it| state.find_service(it));
-    let service = service.transpose()?.map(|service| service.id);
+    let service = req.query.get("service").map(|name| {
+        let selector = state.routed_selectors().find(|it| it.name() == name);
+        match selector {
+            Some(selector) => Ok(selector.route_id()),
+            None => state.find_service(name).map(|service| service.id),
+        }
+    });
+    let service = service.transpose()?;
     let host = req.query.get("host");
     let is_wanted = |other_service: ServiceId, other_host: &str| {
         service.is_none_or(|it| it == other_service)
