@@ -1,0 +1,136 @@
+//! The fields of Services, Ingresses and network policies.
+
+use swarmr_kube_model::names::INGRESS_CONTROLLER;
+
+use crate::fields::rule::When::{Entry, Is, IsNot, Set, Test};
+use crate::fields::rule::{Site, Type, fields, note, refuse, warn};
+use crate::json::{is_zero, items, text};
+use crate::network::annotations::{self, Treatment};
+use crate::network::service;
+
+const NO_SOURCE_RANGES: &str = "a load balancer's ports are open to every address that reaches a node; \
+    use an Ingress with the annotation nginx.ingress.kubernetes.io/allowlist-source-range, or a firewall";
+const ANY_NODE: &str = "connections are balanced across the pods of all nodes";
+const ONLY_IPV4: &str = "the pods' network has only IPv4; remove the field";
+const ONLY_SELECTORS: &str = "a Service's backends are only the pods that it selects; for a server outside the cluster, use the type ExternalName";
+
+#[rustfmt::skip]
+pub(super) const TYPES: &[Type] = &[
+    fields("Service", "metadata", &[
+        warn("spec", Test("without a selector", lacks_selector), ONLY_SELECTORS),
+        refuse("metadata.annotations", Entry("source ranges and internal load balancers, for the type `LoadBalancer`", restricts_load_balancer), NO_SOURCE_RANGES),
+    ]),
+    fields("ServiceSpec", "allocateLoadBalancerNodePorts clusterIP clusterIPs externalName ports publishNotReadyAddresses \
+        selector sessionAffinity sessionAffinityConfig", &[
+        note("type", "a `LoadBalancer` publishes its ports on every node, and is pending while one of them is in use"),
+        warn("externalTrafficPolicy", Is(&["Local"]), "connections are balanced across the pods of all nodes, which do not see the client's address"),
+        warn("internalTrafficPolicy", Is(&["Local"]), ANY_NODE),
+        warn("trafficDistribution", Set, ANY_NODE),
+        warn("healthCheckNodePort", Set, "every node accepts connections, so none answers health checks"),
+        warn("loadBalancerClass", Set, "there are no other load balancers, so only the node ports are published"),
+        warn("loadBalancerIP", Set, "a load balancer has the addresses of the nodes"),
+        refuse("externalIPs", Set, "ports cannot be bound to chosen addresses; use the type LoadBalancer"),
+        refuse("ipFamilies", Is(&["IPv6"]), ONLY_IPV4),
+        refuse("ipFamilyPolicy", Is(&["RequireDualStack"]), ONLY_IPV4),
+        refuse("loadBalancerSourceRanges", Test("unless `0.0.0.0/0` is among them", limits_sources), NO_SOURCE_RANGES),
+    ]),
+    fields("ServicePort", "name nodePort port targetPort", &[
+        note("appProtocol", "for `kubernetes.io/h2c` and `grpc`, an Ingress uses HTTP/2 to the pods"),
+        refuse("protocol", Is(&["SCTP"]), "only TCP and UDP are balanced; remove the port"),
+    ]),
+    fields("SessionAffinityConfig", "clientIP", &[]),
+    fields("ClientIPConfig", "", &[
+        warn("timeoutSeconds", IsNot(&["10800"]), "a client stays with its pod as long as the set of pods is unchanged"),
+    ]),
+    fields("Endpoints", "metadata", &[warn("subsets", Set, ONLY_SELECTORS)]),
+    fields("EndpointSlice", "addressType metadata", &[warn("endpoints ports", Set, ONLY_SELECTORS)]),
+    fields("Ingress", "metadata spec", &[
+        note("metadata.annotations", "these work with the prefix `nginx.ingress.kubernetes.io/` or `ingress.kubernetes.io/`: \
+            `allowlist-source-range`, `whitelist-source-range`, `ssl-redirect`, `force-ssl-redirect`, `proxy-body-size`, \
+            `proxy-read-timeout`, `affinity: cookie`, and `backend-protocol` with `HTTP` or `GRPC`"),
+        warn("metadata.annotations", Entry("other settings of ingress controllers", |key, it| has_treatment(key, it, Treatment::Ignored)),
+            "the built-in proxy does not have this setting"),
+        refuse("metadata.annotations", Entry("authentication, other address limits, firewalls, snippets, middlewares and TLS settings",
+            |key, it| has_treatment(key, it, Treatment::Protective)),
+            "the built-in proxy would serve the Ingress without this protection; remove the annotation, or install that controller and name its class"),
+        refuse("metadata.annotations", Entry("`force-ssl-redirect` without `spec.tls`", forces_missing_tls),
+            "only hosts with a certificate are redirected to HTTPS; add spec.tls, or remove the annotation"),
+        refuse("metadata.annotations", Entry("malformed values of those that work", |key, it| has_treatment(key, it, Treatment::Malformed)),
+            "the value is not valid; expected true or false, a size such as 8m, a number of seconds, or a list of address ranges, as the annotation requires"),
+    ]),
+    fields("IngressSpec", "rules", &[
+        note("defaultBackend", "it serves the remaining paths of the Ingress's hosts, or all other hosts if there are no rules"),
+        note("ingressClassName", "the built-in proxy serves Ingresses without a class, and those whose class has the controller \
+            `swarmr.io/ingress`. Others are only stored, and none of these rows applies to them"),
+        refuse("tls", Test("without a rule that has a host", has_tls_without_host),
+            "only named hosts are served over HTTPS; add the host to the rules"),
+    ]),
+    fields("IngressTLS", "hosts", &[note("secretName", "without one, the cluster's CA issues the certificate")]),
+    fields("IngressRule", "host http", &[]),
+    fields("HTTPIngressRuleValue", "paths", &[]),
+    fields("HTTPIngressPath", "backend", &[
+        note("path pathType", "the type `ImplementationSpecific` means `Prefix`. Regular expressions are refused, and so is a path that another Ingress has"),
+    ]),
+    fields("IngressBackend", "service", &[refuse("resource", Set, "only Services can be backends; use service")]),
+    fields("IngressServiceBackend", "name port", &[]),
+    fields("ServiceBackendPort", "name number", &[]),
+    fields("IngressClass", "metadata spec", &[]),
+    fields("IngressClassSpec", "", &[
+        warn("controller", IsNot(&[INGRESS_CONTROLLER]), "the Ingresses of this class are served only if that controller runs in the cluster"),
+        warn("parameters", Set, "the built-in proxy has no parameters"),
+    ]),
+    fields("NetworkPolicy", "metadata spec", &[]),
+    fields("NetworkPolicySpec", "podSelector policyTypes", &[
+        note("ingress", "the requests of an Ingress come from the nodes' addresses in the network `kube`"),
+        note("egress", "queries to the cluster's DNS are always allowed"),
+    ]),
+    fields("NetworkPolicyIngressRule", "from ports", &[]),
+    fields("NetworkPolicyEgressRule", "ports to", &[]),
+    fields("NetworkPolicyPeer", "ipBlock namespaceSelector podSelector", &[]),
+    fields("NetworkPolicyPort", "endPort port protocol", &[]),
+    fields("IPBlock", "cidr except", &[]),
+];
+
+fn has_treatment(key: &str, site: &Site<'_>, treatment: Treatment) -> bool {
+    annotations::treatment(key, text(site.value)) == treatment
+}
+
+fn forces_missing_tls(key: &str, site: &Site<'_>) -> bool {
+    key.ends_with("/force-ssl-redirect")
+        && site.value == "true"
+        && is_zero(&site.parent["spec"]["tls"])
+}
+
+fn lacks_selector(site: &Site<'_>) -> bool {
+    is_zero(&site.value["selector"])
+        && site.value["type"] != "ExternalName"
+        && !service::is_api_service(site.parent)
+}
+
+fn limits_sources(site: &Site<'_>) -> bool {
+    let ranges = items(site.value);
+    !ranges.is_empty() && !ranges.iter().any(|it| text(it).trim() == "0.0.0.0/0")
+}
+
+/// Recognizes the annotations with which cloud providers keep a load balancer from the public.
+fn restricts_load_balancer(key: &str, site: &Site<'_>) -> bool {
+    let value = text(site.value).trim();
+    let is_about_balancer = key.contains("load-balancer") || key.contains("loadbalancer");
+    let is_internal = value.eq_ignore_ascii_case("internal")
+        || (key.ends_with("-internal") && !matches!(value, "" | "false"));
+    let limits = [
+        "source-ranges",
+        "allow-rules",
+        "security-groups",
+        "firewall",
+    ];
+    let is_limited = limits.iter().any(|it| key.contains(it)) && !matches!(value, "" | "0.0.0.0/0");
+    site.parent["spec"]["type"] == "LoadBalancer"
+        && is_about_balancer
+        && (is_internal || is_limited)
+}
+
+fn has_tls_without_host(site: &Site<'_>) -> bool {
+    let mut rules = items(&site.parent["rules"]).iter();
+    !is_zero(site.value) && rules.all(|it| is_zero(&it["host"]))
+}

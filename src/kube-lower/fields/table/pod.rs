@@ -1,0 +1,143 @@
+//! The fields of a pod as a whole, and of its placement.
+
+use serde_json::Value;
+
+use super::workload::{RESERVED_LABEL, RESERVED_LABELS, is_reserved_label};
+use crate::fields::rule::When::{Entry, Is, IsNot, Present, Set, Test};
+use crate::fields::rule::{Site, Type, fields, note, refuse, warn};
+use crate::json::{all_containers, entries, is_zero, items};
+use crate::pod::{affinity, node_selection, resources};
+
+pub(super) const NO_WINDOWS: &str = "all nodes run Linux; remove the field";
+pub(super) const OWN_RESTART_POLICY: &str = "only sidecars have a restart policy of their own, which is Always; set the pod's restartPolicy";
+const SPREAD_IS_PREFERRED: &str =
+    "the workload's own pods are spread as evenly as possible, but this is only a preference";
+const POD_TERMS: &str = "terms with other namespaces, `mismatchLabelKeys`, an empty selector, operators other than `In`, \
+    or the topology of the OS, architecture or role; for affinity, also `In` with several values";
+const REQUIRED_POD_TERM: &str = "pods are matched only by label values, and within their own namespace; \
+    use matchLabels, without namespaces";
+const PREFERRED_POD_TERM: &str =
+    "a preference is ignored unless it matches label values within the pod's own namespace";
+const EQUAL_WEIGHTS: &str = "all preferences count equally";
+
+#[rustfmt::skip]
+pub(super) const TYPES: &[Type] = &[
+    fields("Pod", "metadata", &[
+        note("spec", "it cannot change after the pod is created, not even its images"),
+        refuse("metadata.labels", Entry(RESERVED_LABELS, is_reserved_label), RESERVED_LABEL),
+    ]),
+    fields("PodSpec", "activeDeadlineSeconds affinity dnsConfig hostAliases hostIPC hostPID hostname imagePullSecrets os preemptionPolicy \
+        priority priorityClassName restartPolicy securityContext serviceAccount serviceAccountName subdomain \
+        terminationGracePeriodSeconds tolerations topologySpreadConstraints", &[
+        note("automountServiceAccountToken", "changing it or `imagePullSecrets` on a ServiceAccount replaces the pods that use the account"),
+        note("enableServiceLinks", "only the variables of the `kubernetes` Service are set; find other Services by DNS"),
+        note("hostNetwork", "a Service reaches such a pod only at ports that its containers declare, and not through UDP node ports"),
+        note("nodeName", "taints and cordoning still apply"),
+        note("nodeSelector", "values are compared ignoring case, and an empty value matches every node that has the label"),
+        warn("dnsPolicy", Test("`ClusterFirstWithHostNet` with `hostNetwork`", wants_cluster_dns_on_host),
+            "pods on the host network use their node's name servers"),
+        warn("hostnameOverride setHostnameAsFQDN", Set, "the host name is always the short one"),
+        warn("shareProcessNamespace", Set, "each container has its own process namespace, and cannot signal the others"),
+        refuse("containers initContainers", Test("GPUs or other extended resources outside the first of `containers`", has_misplaced_devices),
+            "only the pod's first container can have GPUs and extended resources; list that container first"),
+        refuse("containers", Test("with a `restartPolicy`", has_own_restart_policy), OWN_RESTART_POLICY),
+        refuse("volumes", Test("`hostPath` or `nfs`, mounted with `subPathExpr`", has_expanded_host_path),
+            "a path on the host or on a file server cannot depend on variables; use subPath"),
+        refuse("ephemeralContainers", Set, "containers cannot be added to a running pod; use kubectl exec, or kubectl debug --copy-to"),
+        refuse("hostUsers", Is(&["false"]), "pods have no user namespaces of their own; remove the field, and set userns-remap on the engines"),
+        refuse("overhead runtimeClassName", Set, "there are no RuntimeClasses; remove the field"),
+        refuse("readinessGates schedulingGates", Set, "nothing can open a gate, because pods' status is computed; remove the field"),
+        refuse("resourceClaims", Set, "dynamic resource allocation is not supported; request nvidia.com/gpu in the container's limits"),
+        refuse("resources", Set, "only containers have resources; move them there"),
+        refuse("schedulerName", IsNot(&["default-scheduler"]), "there is only one scheduler; remove the field"),
+    ]),
+    fields("PodOS", "", &[refuse("name", IsNot(&["linux"]), NO_WINDOWS)]),
+    fields("HostAlias", "hostnames ip", &[]),
+    fields("PodDNSConfig", "options searches", &[
+        note("nameservers", "the names of the cluster still resolve, and these servers get all other queries"),
+    ]),
+    fields("PodDNSConfigOption", "name value", &[]),
+    fields("PodSecurityContext", "appArmorProfile fsGroup runAsGroup runAsNonRoot runAsUser seLinuxOptions seccompProfile \
+        supplementalGroups", &[
+        note("fsGroupChangePolicy", "both values mean `OnRootMismatch`"),
+        note("sysctls", "every sysctl that applies only within the pod's namespaces is allowed"),
+        warn("seLinuxChangePolicy", Set, "the engine decides how volumes are labelled"),
+        refuse("supplementalGroupsPolicy", IsNot(&["Merge"]), "the engine may add the groups that the image gives the user; remove the field"),
+        refuse("windowsOptions", Set, NO_WINDOWS),
+    ]),
+    fields("Sysctl", "name value", &[]),
+    fields("Toleration", "effect key operator value", &[
+        warn("tolerationSeconds", Present, "a taint is tolerated without a time limit, and the pods of a failed node are replaced when swarmr declares it down"),
+    ]),
+    fields("TopologySpreadConstraint", "topologyKey", &[
+        note("labelSelector matchLabelKeys maxSkew nodeAffinityPolicy nodeTaintsPolicy", SPREAD_IS_PREFERRED),
+        warn("whenUnsatisfiable", Is(&["DoNotSchedule"]), SPREAD_IS_PREFERRED),
+        warn("minDomains", Set, SPREAD_IS_PREFERRED),
+    ]),
+    fields("Affinity", "nodeAffinity podAffinity podAntiAffinity", &[]),
+    fields("NodeAffinity", "requiredDuringSchedulingIgnoredDuringExecution", &[
+        warn("preferredDuringSchedulingIgnoredDuringExecution", Set, "preferences for nodes are ignored"),
+    ]),
+    fields("NodeSelector", "", &[
+        refuse("nodeSelectorTerms", Test("alternatives that differ in more than the values of one `In`", has_alternatives),
+            "a node must satisfy all conditions; give the eligible nodes a common label, and select that"),
+    ]),
+    fields("NodeSelectorTerm", "matchExpressions matchFields", &[]),
+    fields("NodeSelectorRequirement", "key operator values", &[]),
+    fields("PodAffinity", "", &[
+        refuse("requiredDuringSchedulingIgnoredDuringExecution", Test(POD_TERMS, |it| has_unsupported_term(it, false)), REQUIRED_POD_TERM),
+        warn("preferredDuringSchedulingIgnoredDuringExecution", Test("the same terms", |it| has_unsupported_term(it, false)), PREFERRED_POD_TERM),
+        warn("preferredDuringSchedulingIgnoredDuringExecution", Test("different weights", has_different_weights), EQUAL_WEIGHTS),
+    ]),
+    fields("PodAntiAffinity", "", &[
+        refuse("requiredDuringSchedulingIgnoredDuringExecution", Test("as for `PodAffinity`", |it| has_unsupported_term(it, true)), REQUIRED_POD_TERM),
+        warn("preferredDuringSchedulingIgnoredDuringExecution", Test("the same terms", |it| has_unsupported_term(it, true)), PREFERRED_POD_TERM),
+        warn("preferredDuringSchedulingIgnoredDuringExecution", Test("different weights", has_different_weights), EQUAL_WEIGHTS),
+    ]),
+    fields("WeightedPodAffinityTerm", "podAffinityTerm weight", &[]),
+    fields("PodAffinityTerm", "labelSelector matchLabelKeys mismatchLabelKeys namespaceSelector namespaces topologyKey", &[]),
+];
+
+fn wants_cluster_dns_on_host(site: &Site<'_>) -> bool {
+    site.value == "ClusterFirstWithHostNet" && site.parent["hostNetwork"] == true
+}
+
+fn has_misplaced_devices(site: &Site<'_>) -> bool {
+    let first = &site.parent["containers"][0];
+    let mut others = items(site.value)
+        .iter()
+        .filter(|it| it["name"] != first["name"]);
+    others.any(|it| entries(&it["resources"]["limits"]).any(|(key, _)| resources::is_extended(key)))
+}
+
+fn has_own_restart_policy(site: &Site<'_>) -> bool {
+    items(site.value)
+        .iter()
+        .any(|it| !it["restartPolicy"].is_null())
+}
+
+fn has_expanded_host_path(site: &Site<'_>) -> bool {
+    let is_path = |it: &&Value| it["hostPath"].is_object() || it["nfs"].is_object();
+    let paths = Vec::from_iter(
+        items(site.value)
+            .iter()
+            .filter(is_path)
+            .map(|it| &it["name"]),
+    );
+    let mut mounts = all_containers(site.parent).flat_map(|it| items(&it["volumeMounts"]));
+    mounts.any(|it| !is_zero(&it["subPathExpr"]) && paths.contains(&&it["name"]))
+}
+
+fn has_alternatives(site: &Site<'_>) -> bool {
+    node_selection::merge_terms(site.value).is_none()
+}
+
+fn has_unsupported_term(site: &Site<'_>, is_anti: bool) -> bool {
+    let mut terms = items(site.value).iter().map(affinity::term_of);
+    terms.any(|term| affinity::rules(term, site.namespace, &Value::Null, is_anti).is_none())
+}
+
+fn has_different_weights(site: &Site<'_>) -> bool {
+    let mut terms = items(site.value).iter();
+    terms.any(|it| it["weight"] != site.value[0]["weight"])
+}

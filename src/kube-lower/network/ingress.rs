@@ -1,0 +1,108 @@
+//! Ingresses and their classes.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+use swarmr_kube_model::names::INGRESS_CONTROLLER;
+use swarmr_kube_model::{Kind, Status};
+
+use super::routes::Routes;
+use super::service::update_routes;
+use crate::fields;
+use crate::json::{name_of, text};
+use crate::lowering::Lowering;
+
+/// The class of the built-in proxy that every cluster has.
+pub(crate) const CLASS: &str = "swarmr";
+pub(crate) const IS_DEFAULT: &str = "ingressclass.kubernetes.io/is-default-class";
+
+fn class_name(ingress: &Value) -> &str {
+    let annotated = &ingress["metadata"]["annotations"]["kubernetes.io/ingress.class"];
+    text(ingress["spec"].get("ingressClassName").unwrap_or(annotated))
+}
+
+/// Returns whether the built-in proxy serves an Ingress.
+pub(crate) fn is_served(lowering: &mut Lowering<'_>, ingress: &Value) -> bool {
+    match class_name(ingress) {
+        "" => true,
+        name => match lowering.find(Kind::IngressClass, "", name) {
+            Some(class) => class["spec"]["controller"] == INGRESS_CONTROLLER,
+            None => name == CLASS,
+        },
+    }
+}
+
+/// Gives a new Ingress without a class to another controller, if that has the newest default class.
+pub(crate) fn default_class(lowering: &mut Lowering<'_>, ingress: &mut Value) {
+    if lowering.stored().is_some() || !class_name(ingress).is_empty() {
+        return;
+    }
+    let mut classes = lowering.stored_documents(Kind::IngressClass.key(), "");
+    classes.sort_by_key(|it| it.meta.created_at);
+    let mut classes = classes.into_iter().map(|it| it.json());
+    let newest = classes.rfind(|it| it["metadata"]["annotations"][IS_DEFAULT] == "true");
+    if let Some(class) = newest.filter(|it| it["spec"]["controller"] != INGRESS_CONTROLLER) {
+        ingress["spec"]["ingressClassName"] = name_of(&class).into();
+    }
+}
+
+pub(crate) fn report_other_class(lowering: &mut Lowering<'_>, ingress: &Value) {
+    let name = class_name(ingress);
+    if lowering.find(Kind::IngressClass, "", name).is_none() {
+        lowering.lowered.warnings.push(format!(
+            "spec.ingressClassName: nothing serves this Ingress while there is no IngressClass {name:?}; \
+             use the class {CLASS}, or create that class with the controller {INGRESS_CONTROLLER}"
+        ));
+    }
+}
+
+/// Updates the routes of the namespace of the Ingress that is written or removed.
+pub(crate) fn changed(lowering: &mut Lowering<'_>) -> Result<(), Status> {
+    let namespace = lowering.namespace.clone();
+    let routes = Routes::of_namespace(lowering, &namespace);
+    if lowering.object.is_some() {
+        let name = lowering.name.clone();
+        let errors = routes.errors_of(&name);
+        if !errors.is_empty() {
+            return Err(lowering.invalid(errors));
+        }
+        for service in routes.services_of(&name) {
+            if lowering.find(Kind::Service, &namespace, service).is_none() {
+                lowering.notice(format!("Service {service} does not exist, so its paths are not served until it is created"));
+            }
+        }
+    }
+    update_routes(lowering, &namespace, &routes)
+}
+
+/// Starts or stops serving the Ingresses of the class that is written or removed.
+pub(crate) fn class_changed(lowering: &mut Lowering<'_>) -> Result<(), Status> {
+    let documents = lowering.stored_documents(Kind::Ingress.key(), "");
+    let mut members = Vec::from_iter(documents.into_iter().map(|it| (&it.key, it.json())));
+    members.retain(|(_, ingress)| class_name(ingress) == lowering.name);
+    for namespace in BTreeSet::from_iter(members.iter().map(|(key, _)| &key.namespace)) {
+        let routes = Routes::of_namespace(lowering, namespace);
+        for (key, ingress) in members
+            .iter()
+            .filter(|(key, _)| key.namespace == *namespace)
+        {
+            // These were not checked while they belonged to another controller.
+            let mut errors = routes.errors_of(&key.name);
+            errors.extend(
+                fields::check(Kind::Ingress, ingress, None)
+                    .err()
+                    .into_iter()
+                    .flatten(),
+            );
+            if let Some(error) = errors.first().filter(|_| is_served(lowering, ingress)) {
+                let why = format!(
+                    "the built-in proxy cannot serve Ingress {namespace}/{}: {error}",
+                    key.name
+                );
+                return Err(lowering.refused("spec.controller", why));
+            }
+        }
+        update_routes(lowering, namespace, &routes)?;
+    }
+    Ok(())
+}

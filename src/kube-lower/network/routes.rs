@@ -1,0 +1,235 @@
+//! The HTTP routes that the Ingresses of one namespace define together.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+use swarmr_kube_model::{FieldError, Kind};
+use swarmr_spec::routing::{ANY_HOST, BackendProtocol, HttpRoute, RouteTls};
+use swarmr_spec::selector::{SelectorPort, SelectorServiceSpec};
+use swarmr_spec::validate::validate_selector_service;
+
+use super::{annotations, ingress};
+use crate::json::{items, name_of, port, text};
+use crate::lowering::Lowering;
+use crate::problems;
+
+/// One path of an Ingress, or its default backend for one host.
+struct Entry {
+    ingress: String,
+    /// The path of its field in the Ingress.
+    field: String,
+    /// An `IngressServiceBackend`.
+    backend: Value,
+    /// Its port is filled in from the Service.
+    route: HttpRoute,
+    /// The Ingress that had the same host and path first. Such an entry is not served.
+    hidden_by: Option<String>,
+}
+
+pub(super) struct Routes(Vec<Entry>);
+
+impl Routes {
+    pub(super) fn of_namespace(lowering: &mut Lowering<'_>, namespace: &str) -> Self {
+        let mut ingresses = lowering.objects(Kind::Ingress, namespace);
+        ingresses.retain(|it| ingress::is_served(lowering, it));
+        // The Ingress that is being written comes last, so it is the one that has the conflicts.
+        let is_written =
+            |it: &Value| lowering.resource.kind == Kind::Ingress && name_of(it) == lowering.name;
+        ingresses.sort_by_key(is_written);
+        let mut owners = BTreeMap::new();
+        let mut entries = Vec::new();
+        for mut entry in ingresses.iter().flat_map(paths) {
+            let address = entry.route.address();
+            entry.hidden_by = owners.get(&address).cloned();
+            owners
+                .entry(address)
+                .or_insert_with(|| entry.ingress.clone());
+            entries.push(entry);
+        }
+        // What is not a conflict must come out the same for every write.
+        ingresses.sort_by(|a, b| name_of(a).cmp(name_of(b)));
+        for entry in ingresses.iter().flat_map(fallbacks) {
+            if owners
+                .insert(entry.route.address(), entry.ingress.clone())
+                .is_none()
+            {
+                entries.push(entry);
+            }
+        }
+        // A host has one certificate, whichever Ingress names it.
+        for Entry { route, .. } in &mut entries {
+            let tls = ingresses.iter().find_map(|it| certificate(it, &route.host));
+            route.redirect = route.redirect.filter(|_| tls.is_some());
+            route.tls = tls.unwrap_or(RouteTls::Off);
+        }
+        Self(entries)
+    }
+
+    fn served(&self) -> impl Iterator<Item = &Entry> {
+        self.0.iter().filter(|it| it.hidden_by.is_none())
+    }
+
+    pub(super) fn lead_to(&self, service: &str) -> bool {
+        self.served().any(|it| it.backend["name"] == service)
+    }
+
+    pub(super) fn services_of(&self, ingress: &str) -> BTreeSet<&str> {
+        let own = self.served().filter(|it| it.ingress == ingress);
+        own.map(|it| text(&it.backend["name"])).collect()
+    }
+
+    /// Validates the routes of one Ingress, whether or not their Services exist.
+    pub(super) fn errors_of(&self, ingress: &str) -> Vec<FieldError> {
+        let mut errors = Vec::new();
+        for entry in self.0.iter().filter(|it| it.ingress == ingress) {
+            if let Some(other) = entry.hidden_by.as_ref().filter(|it| *it != ingress) {
+                let why = format!(
+                    "Ingress {other} already serves {}; remove one of the two",
+                    entry.route.address()
+                );
+                errors.push(FieldError::forbidden(entry.field.as_str(), why));
+            }
+            let port = 1;
+            let alone = SelectorServiceSpec {
+                kubernetes: true,
+                ports: vec![SelectorPort {
+                    port,
+                    ..SelectorPort::default()
+                }],
+                routes: vec![HttpRoute {
+                    port,
+                    ..entry.route.clone()
+                }],
+                ..SelectorServiceSpec::default()
+            };
+            let problems = validate_selector_service(&alone);
+            let own = problems.iter().filter(|it| it.field.starts_with("Routes"));
+            errors.extend(own.map(|it| match it.field.contains(".Allow") {
+                true => problems::at("metadata.annotations", it),
+                false => problems::at(entry.field.as_str(), it),
+            }));
+        }
+        errors
+    }
+
+    /// Returns the routes that lead to a Service.
+    pub(super) fn to_service(
+        &self,
+        lowering: &mut Lowering<'_>,
+        service: &Value,
+    ) -> Vec<HttpRoute> {
+        let (name, spec) = (name_of(service), &service["spec"]);
+        let mut routes = Vec::new();
+        for entry in self.served().filter(|it| it.backend["name"] == name) {
+            let wanted = &entry.backend["port"];
+            let is_wanted = |it: &&Value| match wanted.get("number") {
+                Some(number) => it["port"] == *number,
+                None => it["name"] == wanted["name"],
+            };
+            let mut tcp = items(&spec["ports"])
+                .iter()
+                .filter(|it| it["protocol"] == "TCP");
+            let found = tcp
+                .find(is_wanted)
+                .filter(|_| spec["type"] != "ExternalName");
+            let Some(found) = found else {
+                lowering.notice(format!(
+                    "Ingress {} does not serve {}, because Service {name} lacks that TCP port or is an ExternalName",
+                    entry.ingress,
+                    entry.route.address()
+                ));
+                continue;
+            };
+            let mut route = entry.route.clone();
+            route.port = port(&found["port"]);
+            if matches!(text(&found["appProtocol"]), "kubernetes.io/h2c" | "grpc") {
+                route.protocol = BackendProtocol::H2c;
+            }
+            routes.push(route);
+        }
+        // The order of Ingresses depends on which one is written, and must not change the spec.
+        routes.sort_by_key(HttpRoute::address);
+        routes
+    }
+}
+
+fn host(rule: &Value) -> &str {
+    Some(text(&rule["host"]))
+        .filter(|it| !it.is_empty())
+        .unwrap_or(ANY_HOST)
+}
+
+fn entry(ingress: &Value, field: String, backend: &Value, route: HttpRoute) -> Entry {
+    Entry {
+        ingress: name_of(ingress).to_owned(),
+        field,
+        backend: backend["service"].clone(),
+        route,
+        hidden_by: None,
+    }
+}
+
+fn paths(ingress: &Value) -> Vec<Entry> {
+    let options = annotations::options(ingress);
+    let mut entries = Vec::new();
+    for (rule_index, rule) in items(&ingress["spec"]["rules"]).iter().enumerate() {
+        for (index, path) in items(&rule["http"]["paths"]).iter().enumerate() {
+            let written = text(&path["path"]);
+            let route = HttpRoute {
+                host: host(rule).to_owned(),
+                exact: path["pathType"] == "Exact",
+                // Cloud load balancers write a prefix as a pattern.
+                path: match written.strip_suffix("/*") {
+                    Some(prefix) if path["pathType"] == "ImplementationSpecific" => {
+                        prefix.to_owned()
+                    }
+                    _ => written.to_owned(),
+                },
+                ..options.clone()
+            };
+            let field = format!("spec.rules[{rule_index}].http.paths[{index}]");
+            entries.push(entry(ingress, field, &path["backend"], route));
+        }
+    }
+    entries
+}
+
+fn fallbacks(ingress: &Value) -> Vec<Entry> {
+    let Some(backend) = ingress["spec"].get("defaultBackend") else {
+        return Vec::new();
+    };
+    let mut hosts = BTreeSet::from_iter(items(&ingress["spec"]["rules"]).iter().map(host));
+    if hosts.is_empty() {
+        hosts.insert(ANY_HOST);
+    }
+    let fallback = |host: &str| {
+        let route = HttpRoute {
+            host: host.to_owned(),
+            ..annotations::options(ingress)
+        };
+        entry(ingress, "spec.defaultBackend".to_owned(), backend, route)
+    };
+    hosts.into_iter().map(fallback).collect()
+}
+
+/// Returns the certificate that an Ingress names for a host.
+fn certificate(ingress: &Value, wanted: &str) -> Option<RouteTls> {
+    let spec = &ingress["spec"];
+    let domain = wanted.split_once('.').map(|(_, domain)| domain);
+    let is_wanted = |listed: &Value| {
+        listed == wanted
+            || text(listed)
+                .strip_prefix("*.")
+                .is_some_and(|it| Some(it) == domain)
+    };
+    let covers = |tls: &&Value| match items(&tls["hosts"]) {
+        [] => items(&spec["rules"]).iter().any(|it| it["host"] == wanted),
+        hosts => hosts.iter().any(is_wanted),
+    };
+    Some(
+        match text(&items(&spec["tls"]).iter().find(covers)?["secretName"]) {
+            "" => RouteTls::Cluster,
+            name => RouteTls::KubernetesSecret(name.to_owned()),
+        },
+    )
+}

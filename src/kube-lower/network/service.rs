@@ -1,0 +1,273 @@
+//! Translation of Services to selector services, and the allocation of node ports.
+
+use std::net::Ipv4Addr;
+use std::ops::RangeInclusive;
+
+use serde_json::Value;
+use swarmr_kube_model::{FieldError, Kind, Status};
+use swarmr_spec::namespace::{DEFAULT, qualify};
+use swarmr_spec::routing::HttpRoute;
+use swarmr_spec::selector::{LabelSelector, SelectorPort, SelectorServiceSpec};
+use swarmr_spec::service::Protocol;
+use swarmr_spec::validate::validate_selector_service;
+use swarmr_state::{Op, SelectorService, State};
+
+use super::load_balancer;
+use super::routes::Routes;
+use crate::json::{
+    changes, is_deleting, items, labels, name_of, namespace_of, port, port_ref, protocol, text,
+};
+use crate::lowering::Lowering;
+use crate::problems;
+
+/// The Service in the default namespace through which pods reach the API.
+pub(crate) const API_SERVICE: &str = "kubernetes";
+const NODE_PORTS: RangeInclusive<u16> = 30_000..=32_767;
+const FIELDS: [(&str, &str); 4] = [
+    ("Ports", "spec.ports"),
+    ("Selector", "spec.selector"),
+    ("ExternalName", "spec.externalName"),
+    ("Address", "spec.clusterIP"),
+];
+
+pub(crate) fn is_api_service(service: &Value) -> bool {
+    namespace_of(service) == DEFAULT && name_of(service) == API_SERVICE
+}
+
+/// Returns the selector service of that name if a Service owns it.
+pub(super) fn owned<'a>(state: &'a State, name: &str) -> Option<&'a SelectorService> {
+    let found = state.selector_service(name).filter(|it| it.spec.kubernetes);
+    found.map(|it| &**it)
+}
+
+/// Returns what keeps the selector service `own` from publishing a port on the nodes.
+pub(super) fn port_holder(
+    state: &State,
+    own: Option<&SelectorService>,
+    protocol: Protocol,
+    port: u16,
+) -> Option<String> {
+    if own.is_some_and(|it| it.published_ports().any(|it| it == (protocol, port))) {
+        return None;
+    }
+    let reserved = state.reserved_port(protocol, port);
+    let reserved = reserved.map(|purpose| format!("the nodes, for {purpose}"));
+    reserved.or_else(|| state.port_user(protocol, port))
+}
+
+/// Checks the node ports that a Service requests, and chooses the others.
+pub(crate) fn assign_node_ports(
+    lowering: &mut Lowering<'_>,
+    service: &mut Value,
+) -> Result<(), Status> {
+    let spec = &service["spec"];
+    let allocates = match text(&spec["type"]) {
+        "NodePort" => true,
+        "LoadBalancer" => spec["allocateLoadBalancerNodePorts"] != false,
+        _ => return Ok(()),
+    };
+    let state = lowering.state;
+    let own = owned(state, &qualify(&lowering.namespace, &lowering.name));
+    let mut ports = items(&spec["ports"]).to_vec();
+    for index in 0..ports.len() {
+        let (protocol, requested) = (protocol(&ports[index]), &ports[index]["nodePort"]);
+        let invalid = |lowering: &Lowering<'_>, why: String| {
+            let path = format!("spec.ports[{index}].nodePort");
+            lowering.invalid(vec![FieldError::invalid(path, requested, why)])
+        };
+        let (first, last) = (*NODE_PORTS.start(), *NODE_PORTS.end());
+        if !requested.is_null() {
+            if !NODE_PORTS.contains(&port(requested)) {
+                let why = format!(
+                    "provided port is not in the valid range. The range of valid ports is {first}-{last}"
+                );
+                return Err(invalid(lowering, why));
+            }
+            if port_holder(state, own, protocol, port(requested)).is_some() {
+                return Err(invalid(
+                    lowering,
+                    "provided port is already allocated".to_owned(),
+                ));
+            }
+        } else if allocates {
+            // A random start makes it unlikely that concurrent writes choose the same port.
+            let offset = (lowering.ids.next_u64() % u64::from(last - first + 1)) as u16;
+            let is_listed = |number: u16| {
+                ports
+                    .iter()
+                    .any(|it| it["nodePort"] == number || it["port"] == number)
+            };
+            let mut candidates = (first + offset..=last).chain(first..first + offset);
+            let free = candidates
+                .find(|it| !is_listed(*it) && port_holder(state, own, protocol, *it).is_none());
+            let why =
+                || format!("all node ports from {first} to {last} are in use; remove a Service");
+            let free = free.ok_or_else(|| invalid(lowering, why()))?;
+            ports[index]["nodePort"] = free.into();
+        }
+    }
+    if !ports.is_empty() {
+        service["spec"]["ports"] = ports.into();
+    }
+    Ok(())
+}
+
+pub(crate) fn write(lowering: &mut Lowering<'_>, service: &Value) -> Result<(), Status> {
+    let name = qualify(&lowering.namespace, &lowering.name);
+    let existing = owned(lowering.state, &name);
+    if existing.is_none() && is_deleting(service) {
+        return Ok(());
+    }
+    if existing.is_none() && lowering.state.selector_service(&name).is_some() {
+        let why =
+            format!("the selector service {name} has this name; remove it, or choose another name");
+        return Err(lowering.refused("metadata.name", why));
+    }
+    check_api_service(lowering, service)?;
+    let namespace = lowering.namespace.clone();
+    let routes = Routes::of_namespace(lowering, &namespace).to_service(lowering, service);
+    let spec = selector_service(lowering, service, existing, routes)?;
+    let problems = validate_selector_service(&spec);
+    if !problems.is_empty() {
+        return Err(lowering.invalid(problems::by_prefix(&problems, &FIELDS)));
+    }
+    load_balancer::write_both(lowering, service, spec);
+    Ok(())
+}
+
+/// Pods send their tokens to this Service, so it must not lead anywhere else.
+fn check_api_service(lowering: &Lowering<'_>, service: &Value) -> Result<(), Status> {
+    let Some(stored) = lowering.stored().filter(|_| is_api_service(service)) else {
+        return Ok(());
+    };
+    let stored = stored.json();
+    let fixed = ["ports", "selector", "type", "externalName"];
+    let mut changed = changes(&stored["spec"], &service["spec"]).into_iter();
+    match changed.find(|(name, _)| fixed.contains(name)) {
+        Some((name, _)) => Err(lowering.refused(
+            format!("spec.{name}"),
+            "this Service always leads to the cluster's API; create another one",
+        )),
+        None => Ok(()),
+    }
+}
+
+fn selector_service(
+    lowering: &Lowering<'_>,
+    service: &Value,
+    existing: Option<&SelectorService>,
+    routes: Vec<HttpRoute>,
+) -> Result<SelectorServiceSpec, Status> {
+    let (spec, network) = (&service["spec"], lowering.network()?);
+    let mut lowered = SelectorServiceSpec {
+        name: qualify(&lowering.namespace, &lowering.name),
+        network: network.id.to_string(),
+        kubernetes: true,
+        ..SelectorServiceSpec::default()
+    };
+    if spec["type"] == "ExternalName" {
+        lowered.external_name = text(&spec["externalName"]).to_owned();
+        return Ok(lowered);
+    }
+    let requested = text(&spec["clusterIP"]);
+    let address = requested.parse::<Ipv4Addr>().ok();
+    // Clients send back the address that was allocated, which is not a request for it.
+    let has_address =
+        existing.filter(|it| it.address.is_some() && (address.is_none() || it.address == address));
+    if has_address.is_none() && !matches!(requested, "" | "None") {
+        let subnet = network.subnet;
+        if !address.is_some_and(|it| subnet.contains(it)) {
+            let why = format!(
+                "the provided IP is not in the valid range. The range of valid IPs is {subnet}"
+            );
+            let error = FieldError::invalid("spec.clusterIP", &spec["clusterIP"], why);
+            return Err(lowering.invalid(vec![error]));
+        }
+    }
+    let is_published = matches!(text(&spec["type"]), "NodePort" | "LoadBalancer");
+    let convert = |it: &Value| SelectorPort {
+        name: text(&it["name"]).to_owned(),
+        protocol: protocol(it),
+        port: port(&it["port"]),
+        target: it.get("targetPort").map(port_ref),
+        published: it.get("nodePort").map(port).filter(|_| is_published),
+        ..SelectorPort::default()
+    };
+    let headless = requested == "None";
+    Ok(SelectorServiceSpec {
+        selector: LabelSelector {
+            match_labels: labels(&spec["selector"]),
+            ..LabelSelector::default()
+        },
+        ports: items(&spec["ports"]).iter().map(convert).collect(),
+        headless,
+        address: has_address
+            .map_or(address, |it| it.spec.address)
+            .filter(|_| !headless),
+        publish_not_ready: spec["publishNotReadyAddresses"] == true,
+        sticky: spec["sessionAffinity"] == "ClientIP",
+        api_server: is_api_service(service),
+        routes,
+        ..lowered
+    })
+}
+
+/// Creates or updates a selector service, unless it already has this spec.
+pub(super) fn put(lowering: &mut Lowering<'_>, spec: SelectorServiceSpec) {
+    let existing = owned(lowering.state, &spec.name);
+    if existing.is_none_or(|it| it.spec != spec) {
+        lowering.emit(Op::WriteSelectorService {
+            version: existing.map(|it| it.meta.version),
+            spec: Box::new(spec),
+        });
+    }
+}
+
+pub(super) fn delete(lowering: &mut Lowering<'_>, name: String) {
+    if owned(lowering.state, &name).is_some() {
+        lowering.emit(Op::RemoveSelectorService { name });
+    }
+}
+
+pub(crate) fn remove(lowering: &mut Lowering<'_>) -> Result<(), Status> {
+    if lowering.namespace == DEFAULT && lowering.name == API_SERVICE {
+        return Err(lowering.forbidden(
+            "pods reach the cluster's API through this Service, so it cannot be deleted",
+        ));
+    }
+    let balancer = swarmr_spec::kubernetes::load_balancer_name(&lowering.namespace, &lowering.name);
+    delete(lowering, balancer);
+    delete(lowering, qualify(&lowering.namespace, &lowering.name));
+    Ok(())
+}
+
+/// Gives the Services of a namespace the routes that its Ingresses now define.
+pub(super) fn update_routes(
+    lowering: &mut Lowering<'_>,
+    namespace: &str,
+    routes: &Routes,
+) -> Result<(), Status> {
+    for document in lowering.stored_documents(Kind::Service.key(), namespace) {
+        let name = &document.key.name;
+        let Some(existing) = owned(lowering.state, &qualify(namespace, name)) else {
+            continue;
+        };
+        if existing.spec.routes.is_empty() && !routes.lead_to(name) {
+            continue;
+        }
+        let service = document.json();
+        let spec = SelectorServiceSpec {
+            routes: routes.to_service(lowering, &service),
+            ..existing.spec.clone()
+        };
+        let problems = validate_selector_service(&spec);
+        if !problems.is_empty() {
+            return Err(
+                lowering.invalid(problems::by_prefix(&problems, &[("Routes", "spec.rules")]))
+            );
+        }
+        load_balancer::yield_to_routes(lowering, &service, &spec);
+        put(lowering, spec);
+    }
+    Ok(())
+}

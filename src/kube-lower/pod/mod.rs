@@ -1,0 +1,190 @@
+//! Translation of a pod template to the parts of a service spec that define its tasks.
+
+pub(crate) mod account;
+pub(crate) mod affinity;
+mod container;
+pub(crate) mod node_selection;
+mod ports;
+mod probes;
+pub(crate) mod resources;
+pub(crate) mod security;
+pub(crate) mod standards;
+mod variables;
+mod volumes;
+
+use serde_json::Value;
+use swarmr_spec::container::DnsConfig;
+use swarmr_spec::extension::{ContainerRole, Extension, RestartExtension, TaskContainer};
+use swarmr_spec::kubernetes::Workload;
+use swarmr_spec::policy::RestartCondition;
+use swarmr_spec::service::{NetworkAttachmentConfig, Placement};
+use swarmr_spec::{Nanos, NetworkId, RestartPolicy, ServiceSpec, TaskSpec};
+use swarmr_state::State;
+
+use crate::json::{items, labels, seconds, strings, text};
+use account::Account;
+
+/// The first delay before a Job's failed pod is replaced. It doubles with each failure.
+const JOB_RETRY_DELAY: Nanos = Nanos::from_secs(10);
+
+/// A pod template that the field table has accepted, with the namespace's defaults filled in.
+pub(crate) struct Pod<'a> {
+    pub(crate) namespace: &'a str,
+    pub(crate) metadata: &'a Value,
+    pub(crate) spec: &'a Value,
+    pub(crate) account: &'a Account,
+    /// The volume name and the claim name of each of a StatefulSet's claim templates.
+    pub(crate) claim_templates: Vec<(String, String)>,
+    pub(crate) is_job: bool,
+}
+
+impl Pod<'_> {
+    /// Returns a spec without a name or a mode, and completes `workload` in it.
+    pub(crate) fn lower(
+        &self,
+        state: &State,
+        network: NetworkId,
+        workload: Workload,
+    ) -> ServiceSpec {
+        let mut containers = items(&self.spec["containers"]).iter();
+        let main = containers.next().unwrap_or(&Value::Null);
+        let devices = resources::device_requests(main);
+        let mut main = container::lower(self, main, ContainerRole::Main);
+        self.add_shared_settings(&mut main);
+        main.options.name = main.name;
+        let (restart_policy, restart) = self.restart();
+        let (affinities, anti_affinities) = affinity::of_pod(self);
+        let target = match self.is_on_host_network() {
+            true => "host".to_owned(),
+            false => network.to_string(),
+        };
+        let fs_group = self.spec["securityContext"]["fsGroup"].as_u64();
+        let mut spec = ServiceSpec {
+            labels: labels(&self.metadata["labels"]),
+            task_template: TaskSpec {
+                container_spec: main.container_spec,
+                resources: main.resources,
+                restart_policy: Some(restart_policy),
+                placement: Some(Placement {
+                    constraints: node_selection::constraints(self.spec, state),
+                    preferences: affinity::spread_preferences(self.spec),
+                    ..Placement::default()
+                }),
+                networks: vec![NetworkAttachmentConfig {
+                    target,
+                    ..NetworkAttachmentConfig::default()
+                }],
+                runtime: Some("container".to_owned()),
+                ..TaskSpec::default()
+            },
+            swarmr: Some(Extension {
+                device_requests: devices,
+                host_config: main.host_config,
+                affinities,
+                anti_affinities,
+                restart,
+                container: Some(Box::new(main.options)),
+                containers: self.other_containers(),
+                task_volumes: volumes::task_volumes(self),
+                fs_group: fs_group.and_then(|it| it.try_into().ok()),
+                tolerations: node_selection::tolerations(self.spec),
+                kubernetes: Some(Box::new(self.describe(workload))),
+                ..Extension::default()
+            }),
+            ..ServiceSpec::default()
+        };
+        ports::publish(self, &mut spec);
+        spec
+    }
+
+    fn is_on_host_network(&self) -> bool {
+        self.spec["hostNetwork"] == true
+    }
+
+    fn other_containers(&self) -> Vec<TaskContainer> {
+        let init = items(&self.spec["initContainers"]).iter().map(|it| {
+            match it["restartPolicy"] == "Always" {
+                true => (it, ContainerRole::Sidecar),
+                false => (it, ContainerRole::Init),
+            }
+        });
+        let peers = items(&self.spec["containers"]).iter().skip(1);
+        init.chain(peers.map(|it| (it, ContainerRole::Peer)))
+            .map(|(it, role)| container::lower(self, it, role))
+            .collect()
+    }
+
+    /// Natively, the main container carries the settings that apply to the whole task.
+    fn add_shared_settings(&self, main: &mut TaskContainer) {
+        let spec = &mut main.container_spec;
+        spec.isolation = Some("default".to_owned());
+        spec.stop_grace_period = seconds(&self.spec["terminationGracePeriodSeconds"]);
+        spec.sysctls = security::sysctls(self.spec);
+        for alias in items(&self.spec["hostAliases"]) {
+            let names = strings(&alias["hostnames"]).join(" ");
+            if !names.is_empty() {
+                spec.hosts.push(format!("{} {names}", text(&alias["ip"])));
+            }
+        }
+        let dns = &self.spec["dnsConfig"];
+        let option = |it: &Value| match it["value"].as_str() {
+            None | Some("") => text(&it["name"]).to_owned(),
+            Some(value) => format!("{}:{value}", text(&it["name"])),
+        };
+        let dns = DnsConfig {
+            nameservers: strings(&dns["nameservers"]),
+            search: strings(&dns["searches"]),
+            options: items(&dns["options"]).iter().map(option).collect(),
+        };
+        spec.dns_config = Some(dns).filter(|it| *it != DnsConfig::default());
+        if self.spec["hostIPC"] == true {
+            main.host_config.get_or_insert_default().ipc_mode = "host".to_owned();
+        }
+    }
+
+    fn restart(&self) -> (RestartPolicy, Option<RestartExtension>) {
+        let condition = match text(&self.spec["restartPolicy"]) {
+            "Never" => RestartCondition::None,
+            "OnFailure" => RestartCondition::OnFailure,
+            _ => RestartCondition::Any,
+        };
+        let policy = RestartPolicy {
+            condition: Some(condition),
+            delay: Some(match self.is_job {
+                true => JOB_RETRY_DELAY,
+                false => Nanos::ZERO,
+            }),
+            ..RestartPolicy::default()
+        };
+        let in_place = (condition != RestartCondition::None).then(|| RestartExtension {
+            in_place: true,
+            ..RestartExtension::default()
+        });
+        (policy, in_place)
+    }
+
+    fn describe(&self, workload: Workload) -> Workload {
+        let has_own_dns = matches!(text(&self.spec["dnsPolicy"]), "Default" | "None");
+        Workload {
+            service_account: self.account.name.clone(),
+            hostname: text(&self.spec["hostname"]).to_owned(),
+            subdomain: text(&self.spec["subdomain"]).to_owned(),
+            pull_secrets: self.account.pull_secrets.clone(),
+            annotations: labels(&self.metadata["annotations"]),
+            cluster_dns: !has_own_dns && !self.is_on_host_network(),
+            claims: volumes::claims(self),
+            ..workload
+        }
+    }
+}
+
+/// Returns a path within a container as the kubelet resolves it, from the root.
+fn absolute(path: &str) -> String {
+    format!("/{}", relative(path))
+}
+
+/// Removes the empty and `.` components of a path.
+fn relative(path: &str) -> String {
+    let parts = path.split('/').filter(|it| !matches!(*it, "" | "."));
+    Vec::from_iter(parts).join("/")
+}

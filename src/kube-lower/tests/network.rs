@@ -1,0 +1,459 @@
+//! Tests of Services, Ingresses and network policies.
+
+use swarmr_spec::extension::PortRef;
+use swarmr_spec::routing::{HttpRoute, RouteTls};
+use swarmr_state::SelectorService;
+
+use super::*;
+use crate::pending;
+
+fn service(name: &str, spec: Value) -> Value {
+    let base = json!({"selector": {"app": name}, "ports": [{"name": "http", "port": 80, "targetPort": "web"}]});
+    object(name, json!({"spec": merged(base, spec)}))
+}
+
+fn backend(service: &str) -> Value {
+    json!({"service": {"name": service, "port": {"name": "http"}}})
+}
+
+fn ingress(name: &str, path: &str, service: &str, more: Value) -> Value {
+    let paths = json!([{"path": path, "pathType": "Prefix", "backend": backend(service)}]);
+    merged(
+        object(
+            name,
+            json!({"spec": {"rules": [{"host": "shop.test", "http": {"paths": paths}}]}}),
+        ),
+        more,
+    )
+}
+
+fn annotated(key: &str, value: &str) -> Value {
+    ingress(
+        "site",
+        "/",
+        "web",
+        json!({"metadata": {"annotations": {key: value}}}),
+    )
+}
+
+impl Cluster {
+    fn selector(&self, name: &str) -> Option<&SelectorService> {
+        self.state
+            .selector_service(&format!("{SHOP}_{name}"))
+            .map(Arc::as_ref)
+    }
+
+    fn routes(&self, name: &str) -> &[HttpRoute] {
+        &self.selector(name).unwrap().spec.routes
+    }
+
+    fn addresses(&self, name: &str) -> Vec<String> {
+        self.routes(name).iter().map(HttpRoute::address).collect()
+    }
+}
+
+#[test]
+fn a_service_keeps_its_address_and_an_unrelated_edit_changes_nothing() {
+    let mut cluster = Cluster::new();
+    assert_eq!(
+        cluster
+            .create(
+                Kind::Service,
+                service("web", json!({"sessionAffinity": "ClientIP"}))
+            )
+            .warnings,
+        [""; 0]
+    );
+    let web = cluster.selector("web").unwrap().clone();
+    assert_eq!(
+        (web.spec.ports[0].target(), web.spec.sticky),
+        (PortRef::Name("web".to_owned()), true)
+    );
+    assert_eq!(
+        cluster
+            .patch(
+                Kind::Service,
+                "web",
+                json!({"metadata": {"labels": {"a": "b"}}})
+            )
+            .effects,
+        []
+    );
+    cluster.patch(Kind::Service, "web", json!({"spec": {"type": "NodePort"}}));
+    assert_eq!(cluster.selector("web").unwrap().address, web.address);
+    cluster.delete(Kind::Service, "web");
+    assert!(cluster.selector("web").is_none());
+}
+
+#[test]
+fn services_of_every_type_are_lowered() {
+    let mut cluster = Cluster::new();
+    cluster.create(
+        Kind::Service,
+        service(
+            "peers",
+            json!({"clusterIP": "None", "publishNotReadyAddresses": true}),
+        ),
+    );
+    let peers = cluster.selector("peers").unwrap();
+    assert_eq!((peers.address, peers.spec.publish_not_ready), (None, true));
+    cluster.create(
+        Kind::Service,
+        object(
+            "far",
+            json!({"spec": {"type": "ExternalName", "externalName": "db.example.com"}}),
+        ),
+    );
+    assert_eq!(
+        cluster.selector("far").unwrap().spec.external_name,
+        "db.example.com"
+    );
+    let address = cluster
+        .state
+        .find_network("kube")
+        .unwrap()
+        .subnet
+        .host(500)
+        .unwrap();
+    cluster.create(
+        Kind::Service,
+        service("fixed", json!({"clusterIP": address.to_string()})),
+    );
+    assert_eq!(cluster.selector("fixed").unwrap().address, Some(address));
+    assert_has(
+        &cluster.refusal(
+            Kind::Service,
+            service("out", json!({"clusterIP": "192.0.2.9"})),
+        ),
+        &["422", "valid range"],
+    );
+    assert_has(
+        &cluster
+            .create(Kind::Service, service("empty", json!({"selector": null})))
+            .warnings[0],
+        &["only the pods that it selects"],
+    );
+}
+
+#[test]
+fn node_ports_are_allocated_once_and_never_shared() {
+    let mut cluster = Cluster::new();
+    cluster.create(Kind::Service, service("web", json!({"type": "NodePort"})));
+    let port = cluster.selector("web").unwrap().published[0].unwrap();
+    assert!((30_000..=32_767).contains(&port));
+    assert_eq!(
+        cluster.get(Kind::Service, "web")["spec"]["ports"][0]["nodePort"],
+        port
+    );
+    assert_eq!(
+        cluster
+            .create(Kind::Service, service("web", json!({"type": "NodePort"})))
+            .effects,
+        []
+    );
+    let requesting = |port: u16| {
+        service(
+            "other",
+            json!({"type": "NodePort", "ports": [{"port": 80, "nodePort": port}]}),
+        )
+    };
+    assert_has(
+        &cluster.refusal(Kind::Service, requesting(port)),
+        &["422", "spec.ports[0].nodePort", "already allocated"],
+    );
+    assert_has(
+        &cluster.refusal(Kind::Service, requesting(8080)),
+        &["422", "30000-32767"],
+    );
+}
+
+#[test]
+fn a_load_balancer_is_pending_until_its_port_is_free() {
+    let mut cluster = Cluster::new();
+    let notices = ["first", "second", "third"].map(|it| {
+        cluster
+            .create(Kind::Service, service(it, json!({"type": "LoadBalancer"})))
+            .notices
+    });
+    assert_eq!(cluster.selector("first.lb").unwrap().published, [Some(80)]);
+    assert_has(&notices[1][0], &["pending", "port 80/tcp"]);
+    assert_eq!(
+        (cluster.selector("second.lb"), pending(&cluster.state, 1)),
+        (None, vec![])
+    );
+    cluster.patch(
+        Kind::Service,
+        "first",
+        json!({"spec": {"type": "ClusterIP"}}),
+    );
+    let [write] = &pending(&cluster.state, 1)[..] else {
+        panic!("only the oldest may get the port")
+    };
+    cluster
+        .commit(DocumentKey::new("", "", ""), None, write.clone())
+        .unwrap();
+    assert_eq!(cluster.selector("second.lb").unwrap().published, [Some(80)]);
+    cluster.delete(Kind::Service, "second");
+    assert_eq!(cluster.selector("second.lb"), None);
+}
+
+#[test]
+fn the_api_service_cannot_be_redirected() {
+    let mut cluster = Cluster::new();
+    assert!(
+        cluster
+            .state
+            .selector_service("kubernetes")
+            .unwrap()
+            .spec
+            .api_server
+    );
+    let view = swarmr_kube_view::get(
+        &cluster.state,
+        Kind::Service.resource(),
+        "default",
+        "kubernetes",
+    )
+    .unwrap();
+    assert_eq!(
+        crate::remove(&cluster.state, Kind::Service.resource(), &view, 1)
+            .unwrap_err()
+            .code,
+        403
+    );
+    let selecting = merged(view, json!({"spec": {"selector": {"app": "web"}}}));
+    assert_has(
+        &cluster.refusal(Kind::Service, selecting),
+        &["422", "spec.selector"],
+    );
+}
+
+#[test]
+fn an_ingress_and_its_service_work_in_any_order() {
+    let objects = [
+        (Kind::Ingress, ingress("site", "/api", "web", json!({}))),
+        (
+            Kind::Service,
+            service("web", json!({"type": "LoadBalancer"})),
+        ),
+    ];
+    for first in 0..2 {
+        let mut cluster = Cluster::new();
+        for (kind, object) in objects.iter().cycle().skip(first).take(2) {
+            cluster.create(*kind, object.clone());
+        }
+        let [route] = cluster.routes("web") else {
+            panic!()
+        };
+        assert_eq!(
+            (route.address().as_str(), route.port, &route.tls),
+            ("shop.test/api", 80, &RouteTls::Off)
+        );
+        // The proxy needs the load balancer's port.
+        assert_eq!(
+            (cluster.selector("web.lb"), pending(&cluster.state, 1).len()),
+            (None, 0)
+        );
+        cluster.delete(Kind::Ingress, "site");
+        assert_eq!(
+            (
+                cluster.routes("web").len(),
+                pending(&cluster.state, 1).len()
+            ),
+            (0, 1)
+        );
+    }
+}
+
+#[test]
+fn the_ingresses_of_a_host_share_its_certificate_and_not_its_paths() {
+    let mut cluster = Cluster::new();
+    for name in ["web", "api"] {
+        cluster.create(Kind::Service, service(name, json!({})));
+    }
+    cluster.create(Kind::Ingress, ingress("site", "/", "web", json!({})));
+    let tls = json!({"spec": {"tls": [{"hosts": ["*.test"], "secretName": "cert"}]}});
+    cluster.create(Kind::Ingress, ingress("more", "/api", "api", tls));
+    for name in ["web", "api"] {
+        assert_eq!(
+            cluster.routes(name)[0].tls,
+            RouteTls::KubernetesSecret("cert".to_owned())
+        );
+    }
+    assert_has(
+        &cluster.refusal(Kind::Ingress, ingress("copy", "/api/", "web", json!({}))),
+        &["422", "Ingress more already serves"],
+    );
+    cluster.create(Kind::Ingress, ingress("more", "/api", "web", json!({})));
+    assert_eq!(
+        (cluster.addresses("web"), cluster.addresses("api").len()),
+        (vec!["shop.test".to_owned(), "shop.test/api".to_owned()], 0)
+    );
+    assert_has(
+        &cluster.refusal(Kind::Ingress, ingress("odd", "/a(.*)", "none", json!({}))),
+        &["422", "spec.rules[0].http.paths[0]"],
+    );
+}
+
+#[test]
+fn a_default_backend_takes_the_remaining_requests() {
+    let mut cluster = Cluster::new();
+    for name in ["web", "rest"] {
+        cluster.create(Kind::Service, service(name, json!({})));
+    }
+    let fallback = json!({"spec": {"defaultBackend": backend("rest")}});
+    cluster.create(
+        Kind::Ingress,
+        ingress("site", "/api", "web", fallback.clone()),
+    );
+    cluster.create(Kind::Ingress, object("all", fallback));
+    assert_eq!(cluster.addresses("rest"), ["*", "shop.test"]);
+    let second = object("more", json!({"spec": {"defaultBackend": backend("web")}}));
+    assert_eq!(cluster.create(Kind::Ingress, second).effects, []);
+    let edit = json!({"metadata": {"labels": {"a": "b"}}});
+    assert_eq!(cluster.patch(Kind::Ingress, "all", edit).effects, []);
+}
+
+#[test]
+fn annotations_are_applied_reported_or_refused() {
+    let mut cluster = Cluster::new();
+    cluster.create(Kind::Service, service("web", json!({})));
+    let nginx =
+        |name: &str, value| annotated(&format!("nginx.ingress.kubernetes.io/{name}"), value);
+    assert_eq!(
+        cluster
+            .create(
+                Kind::Ingress,
+                nginx("whitelist-source-range", "10.0.0.0/8, 192.0.2.1")
+            )
+            .warnings,
+        [""; 0]
+    );
+    assert_eq!(cluster.routes("web")[0].allow, ["10.0.0.0/8", "192.0.2.1"]);
+    cluster.create(Kind::Ingress, nginx("proxy-body-size", "8m"));
+    assert_eq!(cluster.routes("web")[0].max_body_bytes, Some(8 << 20));
+    cluster.create(Kind::Ingress, nginx("proxy-body-size", "0"));
+    assert_eq!(cluster.routes("web")[0].max_body_bytes, None);
+    assert_has(
+        &cluster
+            .create(Kind::Ingress, nginx("rewrite-target", "/"))
+            .warnings[0],
+        &["rewrite-target"],
+    );
+    assert_eq!(
+        cluster
+            .create(Kind::Ingress, annotated("example.com/author", "me"))
+            .warnings,
+        [""; 0]
+    );
+    for refused in [
+        nginx("auth-url", "https://login.test"),
+        nginx("denylist-source-range", "10.0.0.0/8"),
+        nginx("configuration-snippet", "deny all;"),
+        nginx("backend-protocol", "HTTPS"),
+        nginx("force-ssl-redirect", "true"),
+        nginx("whitelist-source-range", ""),
+        nginx("whitelist-source-range", "10.0.0.0/99"),
+        annotated(
+            "traefik.ingress.kubernetes.io/router.middlewares",
+            "auth@file",
+        ),
+        annotated("alb.ingress.kubernetes.io/scheme", "internal"),
+    ] {
+        assert_has(
+            &cluster.refusal(Kind::Ingress, refused),
+            &["422", "metadata.annotations"],
+        );
+    }
+}
+
+#[test]
+fn an_ingress_of_another_class_is_served_only_once_that_class_is_ours() {
+    let mut cluster = Cluster::new();
+    cluster.create(Kind::Service, service("web", json!({})));
+    let protected = merged(
+        annotated("nginx.ingress.kubernetes.io/auth-type", "basic"),
+        json!({"spec": {"ingressClassName": "nginx"}}),
+    );
+    assert_has(
+        &cluster.create(Kind::Ingress, protected).warnings[0],
+        &["no IngressClass \"nginx\""],
+    );
+    assert_eq!(cluster.routes("web"), []);
+    let class = object(
+        "nginx",
+        json!({"spec": {"controller": "swarmr.io/ingress"}}),
+    );
+    assert_has(
+        &cluster.refusal(Kind::IngressClass, class.clone()),
+        &["422", "Ingress shop/site", "auth-type"],
+    );
+    cluster.patch(
+        Kind::Ingress,
+        "site",
+        json!({"metadata": {"annotations": null}}),
+    );
+    cluster.create(Kind::IngressClass, class);
+    assert_eq!(cluster.addresses("web"), ["shop.test"]);
+    cluster.delete(Kind::IngressClass, "nginx");
+    assert_eq!(cluster.routes("web"), []);
+}
+
+#[test]
+fn a_network_policy_restricts_only_its_listed_directions() {
+    let mut cluster = Cluster::new();
+    let from = json!([
+        {"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "ops"}}, "podSelector": {}},
+        {"ipBlock": {"cidr": "10.0.0.0/8", "except": ["10.1.0.0/16"]}},
+    ]);
+    cluster.create(Kind::NetworkPolicy, object("web", json!({"spec": {
+        "podSelector": {"matchLabels": {"app": "web"}}, "policyTypes": ["Ingress"],
+        "ingress": [{"from": from, "ports": [{"port": 80, "endPort": 90}, {"protocol": "UDP"}]}], "egress": [{}],
+    }})));
+    let spec = cluster
+        .state
+        .network_policy("shop_web")
+        .unwrap()
+        .spec
+        .clone();
+    assert_eq!(
+        (spec.selector.to_string().as_str(), &spec.egress),
+        ("app=web", &None)
+    );
+    let rule = &spec.ingress.unwrap()[0];
+    assert_eq!(
+        rule.peers[0]
+            .namespace_selector
+            .as_ref()
+            .unwrap()
+            .to_string(),
+        "swarmr.namespace=ops"
+    );
+    assert!(rule.peers[0].selector.as_ref().unwrap().is_empty());
+    assert_eq!(
+        (rule.peers[1].cidr.as_deref(), rule.peers[1].except.len()),
+        (Some("10.0.0.0/8"), 1)
+    );
+    assert_eq!(
+        (rule.ports[0].end_port, &rule.ports[1].port),
+        (Some(90), &None)
+    );
+    cluster.create(
+        Kind::NetworkPolicy,
+        object(
+            "deny",
+            json!({"spec": {"podSelector": {}, "policyTypes": ["Egress"]}}),
+        ),
+    );
+    assert_eq!(
+        cluster
+            .state
+            .network_policy("shop_deny")
+            .unwrap()
+            .spec
+            .egress,
+        Some(Vec::new())
+    );
+    cluster.delete(Kind::NetworkPolicy, "web");
+    assert!(cluster.state.network_policy("shop_web").is_none());
+}

@@ -1,0 +1,115 @@
+//! Translation of HorizontalPodAutoscalers to the autoscaling of their targets' services.
+
+use serde_json::Value;
+use swarmr_kube_model::{Kind, Status};
+use swarmr_spec::ServiceSpec;
+use swarmr_spec::extension::{Autoscale, Bounds, ContainerRole};
+use swarmr_spec::kubernetes::WorkloadKind;
+use swarmr_spec::service::Resources;
+use swarmr_spec::validate::MAX_REPLICAS;
+
+use super::{SCALABLE, Subject, replicated, stored, update};
+use crate::json::{items, name_of, seconds, text, whole};
+use crate::lowering::Lowering;
+use crate::pod::resources::nano_cpus;
+
+const MAX_PERCENT: u64 = 1_000;
+
+fn targets(autoscaler: &Value, kind: WorkloadKind, name: &str) -> bool {
+    let target = &autoscaler["spec"]["scaleTargetRef"];
+    let version = text(&target["apiVersion"]);
+    target["name"] == name
+        && target["kind"] == kind.to_string()
+        && (version.is_empty() || version.starts_with("apps/"))
+}
+
+/// Updates the previous and the new target of the autoscaler that is written or removed.
+pub(crate) fn changed(lowering: &mut Lowering<'_>) -> Result<(), Status> {
+    let (namespace, versions) = (lowering.namespace.clone(), lowering.versions());
+    let mut has_target = false;
+    for workload in stored(lowering, &SCALABLE, &namespace) {
+        let is_target = |it: &Value| targets(it, workload.kind, &workload.document.key.name);
+        has_target |= lowering.object.is_some_and(is_target);
+        if versions.iter().any(is_target) {
+            update(lowering, &workload)?;
+        }
+    }
+    if let Some(autoscaler) = lowering.object.filter(|_| !has_target) {
+        let target = &autoscaler["spec"]["scaleTargetRef"];
+        lowering.notice(format!(
+            "nothing is scaled until the Kubernetes API has a Deployment or StatefulSet {}; \
+             for a Swarm service, use swarmr service update --autoscale",
+            text(&target["name"])
+        ));
+    }
+    Ok(())
+}
+
+pub(super) fn apply(lowering: &mut Lowering<'_>, subject: &Subject<'_>, spec: &mut ServiceSpec) {
+    let mut autoscalers = lowering.objects(Kind::HorizontalPodAutoscaler, subject.namespace());
+    autoscalers.retain(|it| targets(it, subject.kind, subject.name()));
+    spec.swarmr.get_or_insert_default().autoscale = None;
+    // As in Kubernetes, scaling to zero turns autoscaling off until the workload is scaled up.
+    let (Some(autoscaler), Some(replicas @ 1..)) = (autoscalers.first(), spec.replicas()) else {
+        return;
+    };
+    let (name, own) = (name_of(autoscaler), &autoscaler["spec"]);
+    let target = format!("{} {}", subject.kind, subject.name());
+    if autoscalers.len() > 1 {
+        lowering.notice(format!(
+            "{target} has several HorizontalPodAutoscalers, of which only {name} applies"
+        ));
+    }
+    let bound = |name: &str| own[name].as_u64().unwrap_or(1).clamp(1, MAX_REPLICAS);
+    let bounds = Bounds {
+        min: bound("minReplicas"),
+        max: bound("maxReplicas"),
+    };
+    spec.mode = replicated(bounds.nearest(replicas));
+    let mut percent = |resource: &str, amount: fn(&Resources) -> i64| {
+        let metrics = items(&own["metrics"]).iter().map(|it| &it["resource"]);
+        let mut metrics = metrics.filter(|it| it["name"] == resource).peekable();
+        metrics.peek()?;
+        let Some(requested) = requested(spec, amount) else {
+            lowering.notice(format!(
+                "HorizontalPodAutoscaler {name} cannot evaluate {resource} until every container of {target} requests it"
+            ));
+            return None;
+        };
+        metrics.filter_map(|it| percent_of(it, requested)).min()
+    };
+    let autoscale = Autoscale {
+        min: Some(bounds.min),
+        max: bounds.max,
+        cpu_percent: percent("cpu", |it| it.nano_cpus),
+        memory_percent: percent("memory", |it| it.memory_bytes),
+        of_reservation: true,
+        scale_down_after: seconds(&own["behavior"]["scaleDown"]["stabilizationWindowSeconds"]),
+        ..Autoscale::default()
+    };
+    if !autoscale.targets().is_empty() {
+        spec.swarmr.get_or_insert_default().autoscale = Some(autoscale);
+    }
+}
+
+/// Returns what a pod's running containers request together, if each of them does.
+fn requested(spec: &ServiceSpec, amount: fn(&Resources) -> i64) -> Option<i64> {
+    let mut running = spec
+        .containers()
+        .filter(|it| it.role != ContainerRole::Init);
+    running.try_fold(0_i64, |sum, container| {
+        let own = container.reservations().map(amount).filter(|it| *it > 0)?;
+        Some(sum.saturating_add(own))
+    })
+}
+
+fn percent_of(metric: &Value, requested: i64) -> Option<u64> {
+    let target = &metric["target"];
+    let absolute = match text(&metric["name"]) {
+        "cpu" => nano_cpus(&target["averageValue"]),
+        _ => whole(&target["averageValue"]),
+    };
+    let absolute = absolute.map(|it| (it.saturating_mul(100) / requested).unsigned_abs());
+    let percent = target["averageUtilization"].as_u64().or(absolute)?;
+    Some(percent.clamp(1, MAX_PERCENT))
+}

@@ -1,0 +1,48 @@
+//! Translation of PodDisruptionBudgets to the budgets of the services that they select.
+
+use serde_json::Value;
+use swarmr_kube_model::{Kind, Status, selector};
+use swarmr_spec::ServiceSpec;
+use swarmr_spec::extension::DisruptionBudget;
+
+use super::{SCALABLE, Subject, stored, update};
+use crate::json::amount;
+use crate::lowering::Lowering;
+
+/// A missing selector matches no pod, and an empty one matches all.
+fn selects(budget: &Value, spec: &ServiceSpec) -> bool {
+    let selector = budget["spec"].get("selector").map(selector::from_json);
+    let labels = &spec.task_template.container_spec.labels;
+    matches!(selector, Some(Ok(selector)) if selector.matches_labels(labels))
+}
+
+/// Updates the workloads that the written or removed budget selected, or selects now.
+pub(crate) fn changed(lowering: &mut Lowering<'_>) -> Result<(), Status> {
+    let (namespace, versions) = (lowering.namespace.clone(), lowering.versions());
+    for workload in stored(lowering, &SCALABLE, &namespace) {
+        if versions
+            .iter()
+            .any(|it| selects(it, &workload.service.spec))
+        {
+            update(lowering, &workload)?;
+        }
+    }
+    Ok(())
+}
+
+/// Gives a service the strictest of the budgets that select its pods.
+pub(super) fn apply(lowering: &mut Lowering<'_>, subject: &Subject<'_>, spec: &mut ServiceSpec) {
+    let objects = lowering.objects(Kind::PodDisruptionBudget, subject.namespace());
+    let budgets = objects
+        .iter()
+        .filter(|it| selects(it, spec))
+        .map(|it| DisruptionBudget {
+            min_available: amount(&it["spec"]["minAvailable"]),
+            max_unavailable: amount(&it["spec"]["maxUnavailable"]),
+            ..DisruptionBudget::default()
+        });
+    let replicas = spec.replicas().unwrap_or(0);
+    let budgets = budgets.filter(|it| *it != DisruptionBudget::default());
+    let strictest = budgets.max_by_key(|it| it.required(replicas));
+    spec.swarmr.get_or_insert_default().disruption_budget = strictest;
+}

@@ -1,0 +1,163 @@
+//! The ServiceAccounts and PriorityClasses that pods refer to by name.
+
+use serde_json::Value;
+use swarmr_kube_model::{Kind, Status};
+use swarmr_spec::ServiceSpec;
+use swarmr_spec::kubernetes::WorkloadKind;
+
+use super::{Stored, Subject, TEMPLATED, stored, update};
+use crate::json::text;
+use crate::lowering::Lowering;
+use crate::pod::account::{Account, DEFAULT_ACCOUNT, has_token};
+
+/// Returns a pod's account, or `None` if that does not exist.
+pub(super) fn account(
+    lowering: &mut Lowering<'_>,
+    subject: &Subject<'_>,
+    pod: &Value,
+) -> Result<Option<Account>, Status> {
+    let (namespace, name) = (subject.namespace(), Account::name_in(pod));
+    let found = lowering.find(Kind::ServiceAccount, namespace, name);
+    if found.is_some() || name == DEFAULT_ACCOUNT {
+        return Ok(Some(Account::new(pod, &found.unwrap_or_default())));
+    }
+    match (subject.kind, subject.service) {
+        (WorkloadKind::Pod, None) => Err(subject.forbidden(format!(
+            "error looking up service account {namespace}/{name}: serviceaccount {name:?} not found"
+        ))),
+        (WorkloadKind::Pod, Some(_)) => Ok(None),
+        _ => {
+            lowering.notice(format!(
+                "ServiceAccount {name} does not exist, so the pods of {} {} cannot use the API until it is created",
+                subject.kind,
+                subject.name()
+            ));
+            Ok(None)
+        }
+    }
+}
+
+/// Gives an account's settings to the workloads that use it.
+pub(crate) fn account_written(lowering: &mut Lowering<'_>) -> Result<(), Status> {
+    let (namespace, name) = (lowering.namespace.clone(), lowering.name.clone());
+    for workload in stored(lowering, &TEMPLATED, &namespace) {
+        let (spec, title) = (&workload.service.spec, workload.title());
+        if spec.workload().is_none_or(|it| it.service_account != name) {
+            continue;
+        }
+        let account = Account::new(
+            &running_pod(&workload),
+            lowering.object.unwrap_or(&Value::Null),
+        );
+        if account.is_applied_to(spec) {
+            continue;
+        }
+        if workload.kind != WorkloadKind::Job {
+            update(lowering, &workload)?;
+            lowering.notice(format!(
+                "the pods of {title} are replaced to apply the account's settings"
+            ));
+        } else if workload
+            .service
+            .job
+            .iter()
+            .any(|it| it.live_runs().next().is_some())
+        {
+            // In Kubernetes, no pod of that Job would have started before its account existed.
+            if lowering.stored().is_none() && !account.mounts_token && has_token(spec) {
+                return Err(lowering.refused(
+                    "automountServiceAccountToken",
+                    format!("the pods of {title} already mount the token; delete the Job, and create it after the account"),
+                ));
+            }
+            lowering.notice(format!(
+                "the pods of {title} keep their settings until the Job is created again"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the pod spec of a workload's service, which lags behind a paused Deployment's.
+fn running_pod(workload: &Stored<'_>) -> Value {
+    let template = workload
+        .service
+        .spec
+        .workload()
+        .map_or("", |it| &it.template);
+    let template: Value = serde_json::from_str(template).unwrap_or_default();
+    template["spec"].clone()
+}
+
+/// Returns the class that a pod names, or else the global default with the lowest value.
+pub(super) fn priority_class(lowering: &mut Lowering<'_>, pod: &Value) -> Option<Value> {
+    match text(&pod["priorityClassName"]) {
+        "" => {
+            let classes = lowering.objects(Kind::PriorityClass, "").into_iter();
+            let defaults = classes.filter(|it| it["globalDefault"] == true);
+            defaults.min_by_key(|it| it["value"].as_i64())
+        }
+        name => lowering.find(Kind::PriorityClass, "", name),
+    }
+}
+
+/// Sets the priority. The global default applies only to a template that is new.
+pub(super) fn apply_priority(
+    lowering: &mut Lowering<'_>,
+    subject: &Subject<'_>,
+    pod: &Value,
+    is_new: bool,
+    spec: &mut ServiceSpec,
+) -> Result<(), Status> {
+    let name = text(&pod["priorityClassName"]);
+    if name.is_empty() && !is_new {
+        return Ok(());
+    }
+    let class = priority_class(lowering, pod);
+    if class.is_none() && !name.is_empty() {
+        let missing = format!("no PriorityClass with name {name} was found");
+        match (is_new, subject.kind) {
+            (true, WorkloadKind::Pod) => return Err(subject.forbidden(missing)),
+            (true, _) => lowering.notice(format!(
+                "{missing}, so the pods have priority 0 until it is created"
+            )),
+            (false, _) => {}
+        }
+        return Ok(());
+    }
+    let class = class.unwrap_or_default();
+    let priority = class["value"].as_i64().unwrap_or(0);
+    if is_new && pod["priority"].as_i64().is_some_and(|own| own != priority) {
+        return Err(subject.forbidden(format!(
+            "the integer value of priority ({}) must not be provided in pod spec; its PriorityClass gives it {priority}",
+            pod["priority"]
+        )));
+    }
+    let extension = spec.swarmr.get_or_insert_default();
+    extension.priority = priority.try_into().unwrap_or(0);
+    let never_preempts = [&class, pod]
+        .iter()
+        .any(|it| it["preemptionPolicy"] == "Never");
+    extension.preempt = never_preempts.then_some(false);
+    Ok(())
+}
+
+/// Gives a new class's priority to the workloads that already name it. Its value is immutable.
+pub(crate) fn priority_class_written(lowering: &mut Lowering<'_>) -> Result<(), Status> {
+    if lowering.stored().is_some() {
+        return Ok(());
+    }
+    for workload in stored(lowering, &TEMPLATED, "") {
+        let template = workload
+            .service
+            .spec
+            .workload()
+            .map_or("", |it| &it.template);
+        if template.contains(&lowering.name)
+            && running_pod(&workload)["priorityClassName"] == lowering.name
+        {
+            update(lowering, &workload)?;
+        }
+    }
+    Ok(())
+}
