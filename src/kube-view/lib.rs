@@ -1,1 +1,147 @@
 //! Kubernetes objects and their status, computed from the state.
+//!
+//! A view is a stored document with the values that the core owns put in, or an object that is
+//! derived from native ones. It depends on the state alone, so every manager serves the same
+//! objects, and a watch is the difference between two states. Objects are in their stored version.
+
+mod cluster;
+mod delta;
+mod events;
+#[doc(hidden)]
+pub mod fuzzing;
+mod json;
+mod kinds;
+pub mod metrics;
+mod network;
+mod pod;
+mod table;
+#[cfg(test)]
+mod tests;
+mod workload;
+
+use std::sync::Arc;
+
+use serde_json::Value;
+use swarmr_kube_model::selector::Filter;
+use swarmr_kube_model::{Kind, Resource};
+use swarmr_state::{State, Task};
+
+use self::delta::Delta;
+use self::json::text;
+pub use self::table::table;
+pub use self::workload::budget::blocking_budget;
+pub use self::workload::scale::scale;
+
+/// An object before and after a log entry. Each is `None` if it did not exist.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Change {
+    pub before: Option<Value>,
+    pub after: Option<Value>,
+}
+
+pub fn get(state: &State, resource: &Resource, namespace: &str, name: &str) -> Option<Value> {
+    let namespace = if resource.namespaced { namespace } else { "" };
+    match resource.kind {
+        Kind::Pod => pod::get(state, namespace, name),
+        Kind::Event => events::get(state, namespace, name),
+        _ => kinds::get(state, resource, namespace, name),
+    }
+}
+
+/// Returns the objects that pass the filter, ordered by namespace and name.
+pub fn list(
+    state: &State,
+    resource: &Resource,
+    namespace: Option<&str>,
+    filter: &Filter,
+) -> Vec<Value> {
+    let namespace = namespace.filter(|_| resource.namespaced);
+    let scope = namespace.or((!resource.namespaced).then_some(""));
+    let mut objects = match (scope.zip(filter.name()), resource.kind) {
+        (Some((namespace, name)), _) => Vec::from_iter(get(state, resource, namespace, name)),
+        (None, Kind::Pod) => pod::list(state, namespace, filter),
+        (None, Kind::Event) => events::list(state, namespace, filter),
+        (None, _) => {
+            let keys = kinds::keys(state, resource, namespace).into_iter();
+            let objects = keys.filter_map(|key| kinds::get(state, resource, &key.0, &key.1));
+            return objects.filter(|it| filter.matches(it)).collect();
+        }
+    };
+    objects.retain(|it| filter.matches(it));
+    objects
+}
+
+/// Appends the result of [`list`] as a JSON array.
+pub fn write_items(
+    state: &State,
+    resource: &Resource,
+    namespace: Option<&str>,
+    filter: &Filter,
+    out: &mut Vec<u8>,
+) {
+    match resource.kind == Kind::Pod && !filter.has_fields() {
+        true => pod::write_items(state, namespace, filter, out),
+        false => json::write(out, &list(state, resource, namespace, filter)),
+    }
+}
+
+/// Returns the objects that differ between two states, apart from their versions. All have the
+/// version of `after`. A new UID under one name is a removal, followed by an addition.
+pub fn changes(
+    before: &State,
+    after: &State,
+    resource: &Resource,
+    namespace: Option<&str>,
+) -> Vec<Change> {
+    let delta = Delta::new(before, after, namespace.filter(|_| resource.namespaced));
+    let candidates = match resource.kind {
+        Kind::Pod => pod::candidates(&delta),
+        Kind::Event => events::candidates(&delta),
+        _ => kinds::candidates(&delta, resource),
+    };
+    let mut changes = Vec::new();
+    for mut change in candidates {
+        for object in change.before.iter_mut().chain(&mut change.after) {
+            json::set_version(object, after.index());
+        }
+        let is_replaced = (change.before.as_ref().zip(change.after.as_ref()))
+            .is_some_and(|(old, new)| old["metadata"]["uid"] != new["metadata"]["uid"]);
+        if is_replaced {
+            changes.push(Change {
+                before: change.before.take(),
+                after: None,
+            });
+        }
+        if change.before != change.after {
+            changes.push(change);
+        }
+    }
+    changes
+}
+
+/// Returns the task of a pod. A pod that was only just created may have none yet.
+pub fn pod_task(state: &State, namespace: &str, name: &str) -> Option<Arc<Task>> {
+    pod::find::one(state, namespace, name)?.task.cloned()
+}
+
+/// Removes the fields that a view added to a document, and that lowering would take for a request.
+pub fn remove_computed(state: &State, resource: &Resource, object: &mut Value) {
+    let metadata = &object["metadata"];
+    let (namespace, name) = (text(&metadata["namespace"]), text(&metadata["name"]));
+    let stored = || json::document(state, resource.kind, namespace, name).map(|it| it.json());
+    match resource.kind {
+        Kind::Deployment => json::remove_annotation(object, workload::REVISION_ANNOTATION),
+        Kind::Pod => {
+            if let Some(stored) = stored() {
+                pod::remove_computed(object, &stored);
+            }
+        }
+        Kind::PersistentVolumeClaim => {
+            let own = cluster::storage::volume_name(text(&metadata["uid"]));
+            if object["spec"]["volumeName"] == own {
+                json::remove(&mut object["spec"], "volumeName");
+            }
+        }
+        _ => {}
+    }
+}

@@ -1,0 +1,81 @@
+//! The usage of ResourceQuotas.
+
+use serde_json::{Value, json};
+use swarmr_kube_model::Kind;
+use swarmr_kube_model::quantity::Quantity;
+use swarmr_state::{Document, NamespaceUsage, State};
+
+use crate::delta::{Delta, Key, key_of};
+use crate::json::{self, entries, items};
+
+/// Returns the resource whose documents count against a quota's entry, if any do.
+fn counted_resource(entry: &str) -> Option<&str> {
+    match entry.strip_prefix("count/").unwrap_or(entry) {
+        "pods" => None,
+        "requests.storage" => Some(Kind::PersistentVolumeClaim.key()),
+        "services.loadbalancers" | "services.nodeports" => Some(Kind::Service.key()),
+        resource => Some(resource),
+    }
+}
+
+fn used(state: &State, namespace: &str, usage: &NamespaceUsage, entry: &str) -> Value {
+    let documents = counted_resource(entry).into_iter();
+    let documents = documents.flat_map(|it| state.documents(it, Some(namespace)));
+    let count = match entry {
+        "cpu" | "requests.cpu" => return json::cpu(usage.nano_cpus),
+        "limits.cpu" => return json::cpu(usage.limit_nano_cpus),
+        "memory" | "requests.memory" => return json::bytes(usage.memory_bytes),
+        "limits.memory" => return json::bytes(usage.limit_memory_bytes),
+        "pods" | "count/pods" => return usage.tasks.to_string().into(),
+        "requests.storage" => {
+            let sizes = documents.filter_map(|it| {
+                Quantity::from_json(&it.json()["spec"]["resources"]["requests"]["storage"])
+            });
+            return json::bytes(sizes.map(|it| it.whole()).fold(0, i64::saturating_add));
+        }
+        "services.loadbalancers" => documents
+            .filter(|it| it.json()["spec"]["type"] == "LoadBalancer")
+            .count(),
+        "services.nodeports" => documents.map(|it| node_ports(&it.json())).sum(),
+        _ => documents.count(),
+    };
+    count.to_string().into()
+}
+
+fn node_ports(service: &Value) -> usize {
+    let ports = items(&service["spec"]["ports"]).iter();
+    ports.filter(|it| !it["nodePort"].is_null()).count()
+}
+
+/// Returns the last log index at which any of the documents changed that a quota counts.
+fn counted_until(state: &State, quota: &Value) -> u64 {
+    let resources = entries(&quota["spec"]["hard"]).filter_map(|it| counted_resource(it.0));
+    resources
+        .map(|it| state.documents_written(it))
+        .max()
+        .unwrap_or(0)
+}
+
+pub(crate) fn view(state: &State, document: &Document) -> Value {
+    let (mut quota, namespace) = (document.json(), &document.key.namespace);
+    let usage = state.namespace_usage(namespace);
+    let hard = &quota["spec"]["hard"];
+    let used = entries(hard).map(|(entry, _)| (entry, used(state, namespace, &usage, entry)));
+    quota["status"] = json::compact(json!({"hard": hard, "used": Value::from_iter(used)}), &[]);
+    let changed = counted_until(state, &quota).max(state.touched().assignments());
+    json::set_version(&mut quota, document.meta.version.max(changed));
+    quota
+}
+
+pub(crate) fn affected(delta: &Delta<'_>) -> Vec<Key> {
+    let quotas = delta
+        .after
+        .documents(Kind::ResourceQuota.key(), delta.scope);
+    let affected = quotas.filter(|quota| {
+        let [old, new] = delta
+            .states()
+            .map(|it| it.namespace_usage(&quota.key.namespace));
+        old != new || counted_until(delta.after, &quota.json()) > delta.before.index()
+    });
+    affected.map(|it| key_of(it)).collect()
+}

@@ -1,0 +1,171 @@
+//! The events of workloads, autoscalers, Services and claims.
+
+use serde_json::Value;
+use swarmr_kube_model::{Kind, time};
+use swarmr_spec::Timestamp;
+use swarmr_state::objects::job::{Record, Why};
+use swarmr_state::objects::task::Waiting;
+use swarmr_state::{Service, State, run_job_name};
+
+use super::{Event, Subject};
+use crate::delta::Key;
+use crate::json::{items, text};
+use crate::kinds;
+use crate::pod::find::is_withheld;
+use crate::workload::{self, autoscaler, revision};
+
+pub(super) const KINDS: [Kind; 8] = [
+    Kind::Deployment,
+    Kind::StatefulSet,
+    Kind::DaemonSet,
+    Kind::Job,
+    Kind::CronJob,
+    Kind::HorizontalPodAutoscaler,
+    Kind::Service,
+    Kind::PersistentVolumeClaim,
+];
+
+pub(super) fn events(state: &State, kind: Kind, key: &Key) -> Vec<Value> {
+    let Some(object) = kinds::get(state, kind.resource(), &key.0, &key.1) else {
+        return Vec::new();
+    };
+    let created_at = instant(&object["metadata"]["creationTimestamp"]);
+    let events = match kind {
+        Kind::HorizontalPodAutoscaler => {
+            let service = autoscaler::target(state, &object);
+            service.map(rescalings).unwrap_or_default()
+        }
+        Kind::Service => Vec::from_iter(pending_load_balancer(&object, created_at)),
+        Kind::PersistentVolumeClaim => Vec::from_iter(match text(&object["status"]["phase"]) {
+            "Pending" => {
+                let message = "the volume is created on the node of the first pod that mounts it";
+                Some(Event::normal("WaitForFirstConsumer", created_at, message))
+            }
+            "Lost" => Some(Event::warning(
+                "ClaimLost",
+                created_at,
+                "the volume's node or its data is gone",
+            )),
+            _ => None,
+        }),
+        _ => {
+            let service = workload::find(state, kind, (&key.0, &key.1));
+            let mut events = service
+                .map(|it| of_service(state, kind, it))
+                .unwrap_or_default();
+            events.extend(
+                items(&object["status"]["conditions"])
+                    .iter()
+                    .filter_map(of_condition),
+            );
+            events
+        }
+    };
+    let subject = Subject {
+        kind,
+        key: key.clone(),
+        uid: text(&object["metadata"]["uid"]).to_owned(),
+        resource_version: object["metadata"]["resourceVersion"].clone(),
+    };
+    events.into_iter().map(|it| it.render(&subject)).collect()
+}
+
+fn instant(value: &Value) -> Timestamp {
+    time::parse(text(value)).unwrap_or_default()
+}
+
+fn rescalings(service: &Service) -> Vec<Event> {
+    let events = service.scaling.steps.iter().map(|step| {
+        let message = format!("New size: {}; reason: {}", step.to, step.why);
+        Event::normal("SuccessfulRescale", step.at, message).with_id(step.version)
+    });
+    events.collect()
+}
+
+/// The holder of a port is not named, because it may be in another namespace.
+fn pending_load_balancer(service: &Value, at: Timestamp) -> Option<Event> {
+    let is_pending = service["spec"]["type"] == "LoadBalancer"
+        && service["status"]["loadBalancer"]["ingress"].is_null();
+    is_pending.then(|| {
+        let ports = items(&service["spec"]["ports"]).iter();
+        let ports =
+            Vec::from_iter(ports.map(|it| format!("{}/{}", it["port"], text(&it["protocol"]))));
+        let message = format!(
+            "cannot publish {} on the nodes: a port is used by another service, by the HTTP routes \
+             or by swarmr itself; free it, choose another port, or use the node port",
+            ports.join(", ")
+        );
+        Event::warning("SyncLoadBalancerFailed", at, message)
+    })
+}
+
+fn of_condition(condition: &Value) -> Option<Event> {
+    let (at, message) = (
+        instant(&condition["lastTransitionTime"]),
+        text(&condition["message"]),
+    );
+    match (text(&condition["type"]), text(&condition["reason"])) {
+        ("Complete", _) => Some(Event::normal("Completed", at, "Job completed")),
+        ("Suspended", _) => Some(Event::normal("Suspended", at, message)),
+        ("Failed", "DeadlineExceeded") => Some(Event::warning("DeadlineExceeded", at, message)),
+        ("Failed", _) => Some(Event::warning("BackoffLimitExceeded", at, message)),
+        _ => None,
+    }
+}
+
+fn of_service(state: &State, kind: Kind, service: &Service) -> Vec<Event> {
+    let mut events = Vec::new();
+    let withheld = state.tasks_of(service.id).filter(|it| is_withheld(it));
+    if let Some(task) = withheld.min_by_key(|it| it.slot) {
+        let at = task.meta.updated_at;
+        events.extend(task.waiting.as_deref().map(|waiting| match waiting {
+            Waiting::Quota(_) => Event::warning("FailedCreate", at, waiting.to_string()),
+            _ => Event::normal("Waiting", at, waiting.to_string()),
+        }));
+    }
+    let Some(workload) = service.spec.workload() else {
+        return events;
+    };
+    if !service.spec.mode.is_job() {
+        let (reason, noun) = match kind {
+            Kind::Deployment => ("ScalingReplicaSet", "replica set"),
+            _ => ("RollingOut", "controller revision"),
+        };
+        events.extend(revision::history(service).into_values().map(|it| {
+            let (name, number) = (revision::name(it.workload), it.workload.revision);
+            let message = format!("Rolling out {noun} {name} as revision {number}");
+            Event::normal(reason, it.created_at, message).with_id(name)
+        }));
+    }
+    let records = service.job.iter().flat_map(|job| &job.records);
+    events.extend(
+        records
+            .filter(|_| kind == Kind::CronJob)
+            .map(|record| match record {
+                Record::Run(run) => {
+                    let message = format!("Created job {}", run_job_name(workload, run.number));
+                    Event::normal("SuccessfulCreate", run.started_at, message).with_id(run.number)
+                }
+                Record::Omission(skipped) => {
+                    let event = match skipped.why {
+                        Why::Missed => Event::warning(
+                            "MissSchedule",
+                            skipped.first,
+                            "Missed the scheduled time to start a job",
+                        ),
+                        Why::Overlap { .. } | Why::TooMany { .. } => Event::normal(
+                            "JobAlreadyActive",
+                            skipped.first,
+                            "Not starting a job while earlier ones are active",
+                        ),
+                    };
+                    Event {
+                        last_at: skipped.last,
+                        count: skipped.count,
+                        ..event.with_id(skipped.first)
+                    }
+                }
+            }),
+    );
+    events
+}

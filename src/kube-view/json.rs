@@ -1,0 +1,166 @@
+//! Accessors and builders for the JSON of Kubernetes objects.
+
+use serde_json::{Map, Value, json};
+use swarmr_kube_model::json::is_zero;
+pub(crate) use swarmr_kube_model::json::{entries, items, lookup, text};
+use swarmr_kube_model::quantity::Quantity;
+use swarmr_kube_model::{Kind, selector, time};
+use swarmr_spec::{Timestamp, kubernetes};
+use swarmr_state::{Document, DocumentKey, State};
+
+pub(crate) fn number(value: &Value) -> u64 {
+    value.as_u64().unwrap_or_default()
+}
+
+/// Formats the JSON of a label selector.
+pub(crate) fn selector_text(value: &Value) -> String {
+    selector::from_json(value).map_or_else(|_| "<error>".to_owned(), |it| selector::to_text(&it))
+}
+
+pub(crate) fn stamp(at: Timestamp) -> Value {
+    time::format(at).into()
+}
+
+pub(crate) fn cpu(nano_cpus: i64) -> Value {
+    let milli = nano_cpus.saturating_add(999_999) / 1_000_000;
+    Quantity::from_milli(milli).to_string().into()
+}
+
+pub(crate) fn bytes(bytes: i64) -> Value {
+    Quantity::from_bytes(bytes).to_string().into()
+}
+
+/// Removes the fields that Kubernetes omits when they are empty, except those in `required`.
+pub(crate) fn compact(mut object: Value, required: &[&str]) -> Value {
+    if let Value::Object(fields) = &mut object {
+        fields.retain(|key, value| !is_zero(value) || required.contains(&key.as_str()));
+    }
+    object
+}
+
+/// Sets or, if it is empty, removes a field of an object.
+pub(crate) fn set(object: &mut Value, key: &str, value: Value) {
+    match is_zero(&value) {
+        true => remove(object, key),
+        false => object[key] = value,
+    }
+}
+
+pub(crate) fn remove(object: &mut Value, key: &str) {
+    if let Value::Object(fields) = object {
+        fields.remove(key);
+    }
+}
+
+/// Appends to a list, which need not exist yet.
+pub(crate) fn push(list: &mut Value, item: Value) {
+    match list {
+        Value::Array(list) => list.push(item),
+        other => *other = Value::Array(vec![item]),
+    }
+}
+
+/// Sets the version of an object that last changed at log index `index`.
+pub(crate) fn set_version(object: &mut Value, index: u64) {
+    object["metadata"]["resourceVersion"] = version(index).into();
+}
+
+pub(crate) fn version(index: u64) -> String {
+    index.saturating_mul(2).to_string()
+}
+
+pub(crate) fn document<'a>(
+    state: &'a State,
+    kind: Kind,
+    namespace: &str,
+    name: &str,
+) -> Option<&'a Document> {
+    let key = DocumentKey::new(kind.key(), namespace, name);
+    state.document(&key).map(AsRef::as_ref)
+}
+
+/// Returns a document as it is stored, with its version.
+pub(crate) fn stored(document: &Document) -> Value {
+    let mut object = document.json();
+    set_version(&mut object, document.meta.version);
+    object
+}
+
+/// Returns the type and metadata of an object that has no document.
+pub(crate) fn computed(
+    kind: Kind,
+    (namespace, name): (&str, &str),
+    uid: &str,
+    created_at: Timestamp,
+) -> Value {
+    let resource = kind.resource();
+    let mut metadata = Map::new();
+    metadata.insert("name".into(), name.into());
+    if resource.namespaced {
+        metadata.insert("namespace".into(), namespace.into());
+    }
+    metadata.insert("uid".into(), uid.into());
+    metadata.insert("creationTimestamp".into(), stamp(created_at));
+    json!({"apiVersion": resource.api_version(), "kind": resource.kind_name, "metadata": metadata})
+}
+
+/// Returns a UID that is the same on every manager, for an object that has no document.
+pub(crate) fn derived_uid(parts: &[&str]) -> String {
+    kubernetes::uid(hash(parts))
+}
+
+/// FNV-1a, folded so that every input byte affects both halves. It need not resist attacks.
+pub(crate) fn hash(parts: &[&str]) -> u128 {
+    const BASIS: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
+    const PRIME: u128 = (1 << 88) + 0x13b;
+    let bytes = parts.iter().flat_map(|part| part.bytes().chain([0]));
+    let hash = bytes.fold(BASIS, |hash, byte| {
+        (hash ^ u128::from(byte)).wrapping_mul(PRIME)
+    });
+    (hash ^ hash >> 64).wrapping_mul(BASIS)
+}
+
+/// Returns the owner references of an object that the given one controls.
+pub(crate) fn controlled_by(kind: Kind, name: &str, uid: &str) -> Value {
+    let resource = kind.resource();
+    json!([{
+        "apiVersion": resource.api_version(),
+        "kind": resource.kind_name,
+        "name": name,
+        "uid": uid,
+        "controller": true,
+        "blockOwnerDeletion": true,
+    }])
+}
+
+pub(crate) const fn truth(holds: bool) -> &'static str {
+    if holds { "True" } else { "False" }
+}
+
+/// Returns an entry of `status.conditions`.
+pub(crate) fn condition(
+    kind: &str,
+    status: &str,
+    since: Timestamp,
+    (reason, message): (&str, &str),
+) -> Value {
+    let condition = json!({
+        "type": kind,
+        "status": status,
+        "lastTransitionTime": stamp(since),
+        "reason": reason,
+        "message": message,
+    });
+    compact(condition, &[])
+}
+
+pub(crate) fn remove_annotation(object: &mut Value, key: &str) {
+    let metadata = &mut object["metadata"];
+    let mut annotations = metadata["annotations"].take();
+    remove(&mut annotations, key);
+    set(metadata, "annotations", annotations);
+}
+
+pub(crate) fn write(out: &mut Vec<u8>, value: &impl serde::Serialize) {
+    serde_json::to_writer(out, value).expect("views have only string keys");
+}

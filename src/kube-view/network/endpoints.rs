@@ -1,0 +1,319 @@
+//! Endpoints and EndpointSlices, which are views of a selector service's members.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr};
+
+use serde_json::{Value, json};
+use swarmr_kube_model::Kind;
+use swarmr_spec::{NodeId, TaskId};
+use swarmr_state::objects::task::TaskState;
+use swarmr_state::{Document, SelectorService, State, Task};
+
+use super::service;
+use crate::delta::{Delta, Key, covers, document_keys};
+use crate::json::{self, compact, computed, controlled_by, derived_uid, hash, items, push};
+use crate::pod::find::{affected_tasks, is_withheld};
+use crate::pod::swarm::protocol_name;
+
+/// Kubernetes truncates an Endpoints object at this many addresses.
+const ADDRESSES_MAX: usize = 1_000;
+/// A slice holds one block of 2^9 addresses, so a pod never moves to another slice, and a slice
+/// stays below the limit of 1,000 endpoints.
+const BLOCK_BITS: u32 = 9;
+
+#[derive(PartialEq)]
+struct Member {
+    address: Ipv4Addr,
+    /// `None` for a manager behind the `kubernetes` Service.
+    task: Option<TaskId>,
+    node: NodeId,
+    hostname: String,
+    /// Whether it gets new connections.
+    ready: bool,
+    serving: bool,
+    terminating: bool,
+    /// Its target for each port of the Service.
+    targets: Vec<Option<u16>>,
+}
+
+/// A Service whose endpoints are computed.
+struct Backends<'a> {
+    state: &'a State,
+    document: &'a Document,
+    native: &'a SelectorService,
+    /// Ordered by address.
+    members: Vec<Member>,
+    node_names: BTreeMap<NodeId, String>,
+}
+
+impl<'a> Backends<'a> {
+    fn of(state: &'a State, key: (&str, &str)) -> Option<Self> {
+        let native = service::native(state, key)?;
+        let document = json::document(state, Kind::Service, key.0, key.1)?;
+        let mut members = if native.spec.api_server {
+            managers(state, native)
+        } else if !native.spec.selects_tasks() {
+            return None;
+        } else {
+            pods(state, native)
+        };
+        members.retain(|it| it.targets.is_empty() || it.targets.iter().any(Option::is_some));
+        members.sort_by_key(|it| (it.address, it.task));
+        Some(Self {
+            state,
+            document,
+            native,
+            members,
+            node_names: BTreeMap::new(),
+        })
+    }
+
+    /// Takes the members of each slice, by its name. A Service without members has an empty slice.
+    fn take_slices(&mut self) -> BTreeMap<String, Vec<Member>> {
+        let mut groups: BTreeMap<_, Vec<Member>> = BTreeMap::new();
+        if self.members.is_empty() {
+            groups.insert((0, Vec::new()), Vec::new());
+        }
+        for member in self.members.drain(..) {
+            let key = (
+                member.address.to_bits() >> BLOCK_BITS,
+                member.targets.clone(),
+            );
+            groups.entry(key).or_default().push(member);
+        }
+        let slices = groups.into_iter().map(|(key, members)| {
+            let suffix = hash(&[&self.document.content.uid, &format!("{key:?}")]) >> 96;
+            (format!("{}-{suffix:08x}", self.document.key.name), members)
+        });
+        slices.collect()
+    }
+
+    /// Returns an object with the Service's labels, and the Service itself.
+    fn object(&self, kind: Kind, name: &str) -> (Value, Value) {
+        let (document, mut service) = (self.document, self.document.json());
+        let uid = derived_uid(&[&document.content.uid, kind.key(), name]);
+        let key = (&*document.key.namespace, name);
+        let mut object = computed(kind, key, &uid, document.meta.created_at);
+        object["metadata"]["labels"] = service["metadata"]["labels"].take();
+        if self.native.address.is_none() {
+            object["metadata"]["labels"]["service.kubernetes.io/headless"] = "".into();
+        }
+        let written = document
+            .meta
+            .version
+            .max(self.state.documents_written(kind.key()));
+        json::set_version(&mut object, written.max(self.state.touched().assignments()));
+        (object, service)
+    }
+
+    fn ports(&self, service: &Value, targets: &[Option<u16>]) -> Value {
+        let ports = self.native.spec.ports.iter().zip(targets);
+        let ports = ports.filter_map(|(port, target)| {
+            let mut written = items(&service["spec"]["ports"]).iter();
+            let written = written.find(|it| json::text(&it["name"]) == port.name);
+            let port = json!({
+                "name": port.name,
+                "port": (*target)?,
+                "protocol": protocol_name(port.protocol),
+                "appProtocol": written.map(|it| &it["appProtocol"]),
+            });
+            Some(compact(port, &[]))
+        });
+        ports.collect()
+    }
+
+    /// Returns the fields that both kinds have for an endpoint.
+    fn endpoint(&mut self, member: &Member) -> Value {
+        let state = self.state;
+        let Some(task) = member.task.and_then(|id| state.task(id)) else {
+            return json!({});
+        };
+        let node_name = self.node_names.entry(member.node).or_insert_with(|| {
+            let node = state.node(member.node);
+            node.map(|it| state.kubernetes_node_name(it))
+                .unwrap_or_default()
+        });
+        let endpoint = json!({
+            "hostname": member.hostname,
+            "nodeName": node_name,
+            "targetRef": {
+                "kind": "Pod",
+                "namespace": self.document.key.namespace,
+                "name": state.pod_name(task),
+                "uid": state.pod_uid(task),
+            },
+        });
+        compact(endpoint, &[])
+    }
+}
+
+fn pods(state: &State, native: &SelectorService) -> Vec<Member> {
+    let assigned = state.assigned_selector(native).into_iter();
+    let members = assigned.flat_map(|it| it.members).filter_map(|member| {
+        let task = state.task(member.task).filter(|it| !is_withheld(it))?;
+        let is_running = task.status.state == TaskState::Running;
+        Some(Member {
+            address: member.address,
+            task: Some(member.task),
+            node: member.node,
+            hostname: member.hostname,
+            ready: member.serving,
+            serving: is_running && task.is_ready() && state.is_on_live_node(task),
+            terminating: !task.is_wanted(),
+            targets: member.targets,
+        })
+    });
+    members.collect()
+}
+
+fn managers(state: &State, native: &SelectorService) -> Vec<Member> {
+    let api = state.cluster().and_then(|it| it.spec.kubernetes_api());
+    let managers = state.nodes().filter(|it| it.is_manager() && !it.is_down());
+    let members = managers.map(|node| Member {
+        address: match node.advertised_addresses()[0] {
+            IpAddr::V4(address) => address,
+            IpAddr::V6(_) => node.data_path_addr,
+        },
+        task: None,
+        node: node.id,
+        hostname: String::new(),
+        ready: true,
+        serving: true,
+        terminating: false,
+        targets: vec![api.map(|it| it.port); native.spec.ports.len()],
+    });
+    members.collect()
+}
+
+pub(crate) fn get(state: &State, key: (&str, &str)) -> Option<Value> {
+    let mut backends = Backends::of(state, key)?;
+    let (mut object, service) = backends.object(Kind::Endpoints, key.1);
+    let metadata = &mut object["metadata"];
+    metadata["labels"]["endpoints.kubernetes.io/managed-by"] = "endpoint-controller".into();
+    let mut members = std::mem::take(&mut backends.members);
+    members.retain(|it| !it.terminating);
+    if members.len() > ADDRESSES_MAX {
+        members.sort_by_key(|it| !it.ready);
+        members.truncate(ADDRESSES_MAX);
+        metadata["annotations"]["endpoints.kubernetes.io/over-capacity"] = "truncated".into();
+    }
+    let mut subsets: BTreeMap<&[Option<u16>], Value> = BTreeMap::new();
+    for member in &members {
+        let mut address = backends.endpoint(member);
+        address["ip"] = json!(member.address);
+        let subset = subsets.entry(&member.targets).or_insert_with(|| {
+            compact(
+                json!({"ports": backends.ports(&service, &member.targets)}),
+                &[],
+            )
+        });
+        let list = if member.ready {
+            "addresses"
+        } else {
+            "notReadyAddresses"
+        };
+        push(&mut subset[list], address);
+    }
+    json::set(&mut object, "subsets", subsets.into_values().collect());
+    Some(object)
+}
+
+pub(crate) fn slice(state: &State, (namespace, name): (&str, &str)) -> Option<Value> {
+    let (owner, _) = name.rsplit_once('-')?;
+    let mut backends = Backends::of(state, (namespace, owner))?;
+    let members = backends.take_slices().remove(name)?;
+    let (mut slice, service) = backends.object(Kind::EndpointSlice, name);
+    let metadata = &mut slice["metadata"];
+    metadata["generateName"] = format!("{owner}-").into();
+    metadata["ownerReferences"] =
+        controlled_by(Kind::Service, owner, &backends.document.content.uid);
+    metadata["labels"]["kubernetes.io/service-name"] = owner.into();
+    metadata["labels"]["endpointslice.kubernetes.io/managed-by"] =
+        "endpointslice-controller.k8s.io".into();
+    slice["addressType"] = "IPv4".into();
+    slice["ports"] = backends.ports(&service, members.first().map_or(&[], |it| &it.targets));
+    // Clients dereference a port's name, which Kubernetes always sets in a slice.
+    for port in slice["ports"].as_array_mut().into_iter().flatten() {
+        port["name"] = json::text(&port["name"]).into();
+    }
+    let endpoints = members.iter().map(|member| {
+        let mut endpoint = backends.endpoint(member);
+        endpoint["addresses"] = json!([member.address]);
+        endpoint["conditions"] = json!({
+            "ready": member.ready,
+            "serving": member.serving,
+            "terminating": member.terminating,
+        });
+        endpoint
+    });
+    slice["endpoints"] = endpoints.collect();
+    Some(slice)
+}
+
+fn slices(state: &State, (namespace, name): &Key) -> BTreeMap<String, Vec<Member>> {
+    let backends = Backends::of(state, (namespace, name));
+    backends.map(|mut it| it.take_slices()).unwrap_or_default()
+}
+
+pub(crate) fn slice_keys(state: &State, scope: Option<&str>) -> Vec<Key> {
+    let services = document_keys(state, Kind::Service.key(), scope).into_iter();
+    let keys = services.flat_map(|service| {
+        let names = slices(state, &service).into_keys();
+        names.map(move |name| (service.0.clone(), name))
+    });
+    keys.collect()
+}
+
+/// Returns the Services that changed themselves.
+fn rewritten(delta: &Delta<'_>) -> BTreeSet<Key> {
+    let natives = delta.selector_services().into_iter();
+    let natives = natives.map(|(state, it)| service::key_of(state, it));
+    natives
+        .chain(delta.document_keys(Kind::Service.key()))
+        .collect()
+}
+
+/// Returns the Services whose endpoints may have changed.
+pub(crate) fn affected(delta: &Delta<'_>) -> BTreeSet<Key> {
+    let mut affected = rewritten(delta);
+    let mut tasks: BTreeMap<&str, Vec<(&State, &Task)>> = BTreeMap::new();
+    for (state, task) in affected_tasks(delta) {
+        let namespace = state.namespace_of_service(task.service);
+        tasks.entry(namespace).or_default().push((state, task));
+    }
+    let may_move_api = delta.changes_any_node() || delta.changes_cluster();
+    if tasks.is_empty() && !may_move_api {
+        return affected;
+    }
+    for native in delta
+        .after
+        .selector_services()
+        .filter(|it| it.spec.kubernetes)
+    {
+        let namespace = delta.after.namespace_of(native.name());
+        let mut tasks = tasks.get(namespace).into_iter().flatten();
+        let is_affected = match native.spec.api_server {
+            true => may_move_api && covers(delta.scope, namespace),
+            false => tasks.any(|(state, task)| state.selects(&native.spec.selector, task)),
+        };
+        if is_affected {
+            affected.insert(service::key_of(delta.after, native));
+        }
+    }
+    affected
+}
+
+pub(crate) fn affected_slices(delta: &Delta<'_>) -> Vec<Key> {
+    let (rewritten, nodes) = (rewritten(delta), delta.nodes());
+    let mut keys = Vec::new();
+    for service in affected(delta) {
+        let [old, new] = delta.states().map(|state| slices(state, &service));
+        let changed = old.iter().chain(&new).filter(|(name, members)| {
+            rewritten.contains(&service)
+                || old.get(*name) != new.get(*name)
+                || members.iter().any(|it| nodes.contains(&it.node))
+        });
+        keys.extend(changed.map(|(name, _)| (service.0.clone(), name.clone())));
+    }
+    keys
+}

@@ -1,0 +1,110 @@
+//! The addresses of Services and Ingresses.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+use swarmr_kube_model::Kind;
+use swarmr_kube_model::names::INGRESS_CONTROLLER;
+use swarmr_spec::kubernetes::load_balancer_name;
+use swarmr_spec::namespace::{qualify, short_name};
+use swarmr_state::{Document, SelectorService, State};
+
+use crate::delta::{Delta, Key, covers, document_keys, key};
+use crate::json::{self, text};
+
+/// Every node accepts the traffic, but a status lists only this many.
+const ADDRESSES_MAX: usize = 16;
+
+/// Returns the selector service of a Service.
+pub(super) fn native<'a>(
+    state: &'a State,
+    (namespace, name): (&str, &str),
+) -> Option<&'a SelectorService> {
+    let found = state.selector_service(&qualify(namespace, name))?;
+    found.spec.kubernetes.then_some(found)
+}
+
+/// Returns the key of the Service that a selector service or its load balancer belongs to.
+pub(super) fn key_of(state: &State, native: &SelectorService) -> Key {
+    let namespace = state.namespace_of(native.name());
+    let name = short_name(namespace, native.name());
+    key(namespace, name.strip_suffix(".lb").unwrap_or(name))
+}
+
+/// Sets an object's load balancer to the nodes that are up, and returns their last change.
+fn add_node_addresses(state: &State, object: &mut Value) -> u64 {
+    let up = state.nodes().filter(|it| !it.is_down());
+    let addresses = BTreeSet::from_iter(up.map(|it| it.advertised_addresses()[0]));
+    let points = addresses.into_iter().take(ADDRESSES_MAX);
+    let points = points.map(|ip| json!({"ip": ip})).collect();
+    json::set(&mut object["status"]["loadBalancer"], "ingress", points);
+    state.nodes().map(|it| it.meta.version).max().unwrap_or(0)
+}
+
+pub(crate) fn view(state: &State, document: &Document) -> Value {
+    let (namespace, name) = (&*document.key.namespace, &*document.key.name);
+    let (mut service, mut version) = (document.json(), document.meta.version);
+    let spec = &mut service["spec"];
+    if let Some(native) =
+        native(state, (namespace, name)).filter(|_| spec["type"] != "ExternalName")
+    {
+        let address = native
+            .address
+            .map_or_else(|| "None".to_owned(), |it| it.to_string());
+        spec["clusterIPs"] = json!([address]);
+        spec["clusterIP"] = address.into();
+        if spec["ipFamilies"].is_null() {
+            spec["ipFamilies"] = json!(["IPv4"]);
+        }
+        if spec["ipFamilyPolicy"].is_null() {
+            spec["ipFamilyPolicy"] = "SingleStack".into();
+        }
+        version = version.max(native.meta.version);
+    }
+    service["status"] = json!({"loadBalancer": {}});
+    if let Some(balancer) = state.selector_service(&load_balancer_name(namespace, name)) {
+        let nodes = add_node_addresses(state, &mut service);
+        version = version.max(balancer.meta.version).max(nodes);
+    }
+    json::set_version(&mut service, version);
+    service
+}
+
+pub(crate) fn affected(delta: &Delta<'_>) -> Vec<Key> {
+    let mut natives = delta.selector_services();
+    if !delta.nodes().is_empty() {
+        let published = delta.after.selector_services();
+        let published = published.filter(|it| it.published_ports().next().is_some());
+        natives.extend(published.map(|it| (delta.after, &**it)));
+    }
+    let keys = natives.into_iter().map(|(state, it)| key_of(state, it));
+    keys.filter(|it| covers(delta.scope, &it.0)).collect()
+}
+
+pub(crate) fn ingress(state: &State, document: &Document) -> Value {
+    let mut ingress = document.json();
+    let classes = state.documents_written(Kind::IngressClass.key());
+    let mut version = document.meta.version.max(classes);
+    let annotation = &ingress["metadata"]["annotations"]["kubernetes.io/ingress.class"];
+    let class = ingress["spec"]["ingressClassName"]
+        .as_str()
+        .or(annotation.as_str());
+    let is_served = class.is_none_or(|class| {
+        let class = json::document(state, Kind::IngressClass, "", class);
+        class.is_some_and(|it| text(&it.json()["spec"]["controller"]) == INGRESS_CONTROLLER)
+    });
+    ingress["status"] = json!({"loadBalancer": {}});
+    if is_served {
+        version = version.max(add_node_addresses(state, &mut ingress));
+    }
+    json::set_version(&mut ingress, version);
+    ingress
+}
+
+pub(crate) fn affected_ingresses(delta: &Delta<'_>) -> Vec<Key> {
+    let classes = delta.everywhere().documents(Kind::IngressClass.key());
+    match classes.is_empty() && delta.nodes().is_empty() {
+        true => Vec::new(),
+        false => document_keys(delta.after, Kind::Ingress.key(), delta.scope),
+    }
+}

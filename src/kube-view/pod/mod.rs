@@ -1,0 +1,344 @@
+//! Pods, which are views of tasks.
+
+pub(crate) mod find;
+mod status;
+pub(crate) mod swarm;
+pub(crate) mod template;
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::rc::Rc;
+
+use serde::Serialize;
+use serde_json::{Value, json};
+use swarmr_kube_model::names::TASK_ANNOTATION;
+use swarmr_kube_model::selector::Filter;
+use swarmr_spec::kubernetes::{self, WorkloadKind};
+use swarmr_spec::service::Labels;
+use swarmr_spec::template::ORDINAL;
+use swarmr_spec::{Nanos, NetworkId, NodeId, ServiceId, ServiceSpec, Timestamp};
+use swarmr_state::{State, Task};
+
+use self::find::Pod;
+use self::status::{Host, Status, Time};
+use self::template::Template;
+use crate::delta::Delta;
+use crate::json::{self, push};
+use crate::{Change, workload};
+
+const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
+
+pub(crate) fn get(state: &State, namespace: &str, name: &str) -> Option<Value> {
+    Renderer::new(state).object(&find::one(state, namespace, name)?)
+}
+
+/// Returns a superset of the pods that pass the filter.
+pub(crate) fn list(state: &State, scope: Option<&str>, filter: &Filter) -> Vec<Value> {
+    let mut renderer = Renderer::new(state);
+    let node = filter.field("spec.nodeName").filter(|it| !it.is_empty());
+    let pods = find::all(state, scope).into_iter().filter_map(|pod| {
+        if let Some(task) = pod.task.filter(|_| pod.document.is_none()) {
+            let host = node.and_then(|_| renderer.host(task));
+            // A pod that is not placed yet may still name its node.
+            let is_elsewhere = host.is_some_and(|it| Some(it.name.as_str()) != node);
+            if is_elsewhere
+                || !(filter.is_empty() || filter.matches_labels(&state.pod_labels(task)))
+            {
+                return None;
+            }
+        }
+        renderer.object(&pod)
+    });
+    pods.collect()
+}
+
+/// Writes the pods that pass a filter without fields. Most are serialized without building values.
+pub(crate) fn write_items(state: &State, scope: Option<&str>, filter: &Filter, out: &mut Vec<u8>) {
+    let mut renderer = Renderer::new(state);
+    out.push(b'[');
+    let start = out.len();
+    for pod in find::all(state, scope) {
+        renderer.write(&pod, filter, out);
+    }
+    if out.len() > start {
+        out.pop();
+    }
+    out.push(b']');
+}
+
+pub(crate) fn candidates(delta: &Delta<'_>) -> Vec<Change> {
+    let [mut before, mut after] = delta.states().map(Renderer::new);
+    let changes = find::candidates(delta)
+        .into_iter()
+        .map(|[old, new]| Change {
+            before: old.and_then(|pod| before.object(&pod)),
+            after: new.and_then(|pod| after.object(&pod)),
+        });
+    changes.collect()
+}
+
+/// Removes what the view of a bare pod adds to its `stored` document.
+pub(crate) fn remove_computed(pod: &mut Value, stored: &Value) {
+    json::remove_annotation(pod, TASK_ANNOTATION);
+    if stored["spec"]["nodeName"].is_null() {
+        json::remove(&mut pod["spec"], "nodeName");
+    }
+    if !template::has_token_volume(&stored["spec"]) {
+        template::remove_token(&mut pod["spec"]);
+    }
+}
+
+/// Returns the last log index at which anything changed that a pod shows.
+pub(crate) fn version(state: &State, pod: &Pod<'_>) -> u64 {
+    let stored = pod.document.map_or(0, |it| it.meta.version);
+    let Some(task) = pod.task else {
+        // A bare pod may have lost its task.
+        let service = pod.document.and_then(|it| it.content.service);
+        return stored.max(service.map_or(0, |it| state.service_changed(it)));
+    };
+    let node = task.node.and_then(|node| state.node(node));
+    let service = state.service_or_departed(task.service);
+    (stored.max(task.meta.version))
+        .max(node.map_or(0, |it| it.meta.version))
+        .max(service.map_or(0, |it| it.spec_written))
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Metadata<'a> {
+    name: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    generate_name: Option<&'a str>,
+    namespace: &'a str,
+    uid: String,
+    resource_version: String,
+    generation: u8,
+    creation_timestamp: Time,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    deletion_timestamp: Option<Time>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    deletion_grace_period_seconds: Option<i64>,
+    #[serde(skip_serializing_if = "Labels::is_empty")]
+    labels: Labels,
+    annotations: Labels,
+    #[serde(skip_serializing_if = "Value::is_null")]
+    owner_references: &'a Value,
+}
+
+/// What the pods of one spec version and job run have in common.
+struct Shared {
+    template: Template,
+    owners: Value,
+    /// The spec as JSON, without `nodeName` and the closing brace. `None` if more than the node
+    /// differs between the pods.
+    open_spec: Option<Vec<u8>>,
+}
+
+/// Renders the pods of one state, and caches what they share.
+struct Renderer<'a> {
+    state: &'a State,
+    shared: BTreeMap<(ServiceId, u64, Option<u64>), Rc<Shared>>,
+    hosts: BTreeMap<NodeId, Rc<Host>>,
+}
+
+impl<'a> Renderer<'a> {
+    const fn new(state: &'a State) -> Self {
+        Self {
+            state,
+            shared: BTreeMap::new(),
+            hosts: BTreeMap::new(),
+        }
+    }
+
+    fn object(&mut self, pod: &Pod<'_>) -> Option<Value> {
+        let host = pod.task.and_then(|task| self.host(task));
+        let native = pod.task.and_then(|task| self.state.spec_of(task));
+        let mut object;
+        if let Some(document) = pod.document {
+            object = document.json();
+            let service = document
+                .content
+                .service
+                .and_then(|it| self.state.service(it));
+            let native = native.or(service.map(|it| &it.spec));
+            let template = Template::new(object["spec"].take(), native.map(AsRef::as_ref));
+            object["status"] = json!(self.status(pod, &template, host.as_deref()));
+            object["spec"] = template.spec;
+            json::set_version(&mut object, version(self.state, pod));
+            if let Some(task) = pod.task {
+                object["metadata"]["annotations"][TASK_ANNOTATION] = task.id.to_string().into();
+            }
+        } else {
+            let (task, native) = pod.task.zip(native)?;
+            let shared = self.shared(pod.namespace, task, native);
+            object = json!({
+                "apiVersion": "v1",
+                "kind": "Pod",
+                "metadata": self.metadata(pod, task, &shared, self.state.pod_labels(task)),
+                "status": self.status(pod, &shared.template, host.as_deref()),
+            });
+            object["spec"] = shared.template.spec.clone();
+            if has_identity(native) {
+                self.add_identity(&mut object["spec"], task, native);
+            }
+        }
+        if let Some(host) = host {
+            object["spec"]["nodeName"] = host.name.as_str().into();
+        }
+        Some(object)
+    }
+
+    /// Writes a pod and a comma, if it passes the filter.
+    fn write(&mut self, pod: &Pod<'_>, filter: &Filter, out: &mut Vec<u8>) {
+        let task = pod.task.filter(|_| pod.document.is_none());
+        if let Some((task, native)) = task.and_then(|it| Some((it, self.state.spec_of(it)?))) {
+            let labels = self.state.pod_labels(task);
+            if !filter.matches_labels(&labels) {
+                return;
+            }
+            let (shared, host) = (self.shared(pod.namespace, task, native), self.host(task));
+            if let Some(spec) = &shared.open_spec {
+                out.extend_from_slice(br#"{"apiVersion":"v1","kind":"Pod","metadata":"#);
+                json::write(out, &self.metadata(pod, task, &shared, labels));
+                out.extend_from_slice(br#","spec":"#);
+                out.extend_from_slice(spec);
+                if let Some(host) = &host {
+                    out.extend_from_slice(br#","nodeName":"#);
+                    json::write(out, &host.name);
+                }
+                out.extend_from_slice(br#"},"status":"#);
+                json::write(out, &self.status(pod, &shared.template, host.as_deref()));
+                out.extend_from_slice(b"},");
+                return;
+            }
+        }
+        if let Some(object) = self.object(pod).filter(|it| filter.matches(it)) {
+            json::write(out, &object);
+            out.push(b',');
+        }
+    }
+
+    fn shared(&mut self, namespace: &str, task: &Task, native: &ServiceSpec) -> Rc<Shared> {
+        let key = (task.service, task.spec_version, task.slot.run());
+        let shared = self.shared.entry(key).or_insert_with(|| {
+            let template = Template::of_tasks(native, namespace);
+            let is_uniform = !has_identity(native) && template.spec["nodeName"].is_null();
+            let open_spec = is_uniform.then(|| {
+                let mut spec = Vec::new();
+                json::write(&mut spec, &template.spec);
+                spec.pop();
+                spec
+            });
+            Rc::new(Shared {
+                template,
+                owners: workload::owners_of_pod(task, native, namespace),
+                open_spec,
+            })
+        });
+        shared.clone()
+    }
+
+    fn host(&mut self, task: &Task) -> Option<Rc<Host>> {
+        let id = task.node?;
+        let host = self.hosts.entry(id).or_insert_with(|| {
+            let node = self.state.node(id);
+            Rc::new(Host {
+                name: node.map_or_else(|| id.to_string(), |it| self.state.kubernetes_node_name(it)),
+                address: node.map(|it| it.data_path_addr),
+                down_since: match node {
+                    Some(node) => node.is_down().then_some(node.status.since),
+                    None => Some(Timestamp::default()),
+                },
+            })
+        });
+        Some(host.clone())
+    }
+
+    fn metadata<'b>(
+        &self,
+        pod: &'b Pod<'_>,
+        task: &Task,
+        shared: &'b Shared,
+        labels: Labels,
+    ) -> Metadata<'b> {
+        let mut annotations = self.state.pod_annotations(task);
+        annotations.insert(TASK_ANNOTATION.to_owned(), task.id.to_string());
+        let template = &shared.template;
+        if template.containers.len() > 1
+            && let Some(native) = self
+                .state
+                .spec_of(task)
+                .filter(|it| it.workload().is_none())
+        {
+            let main = native.main_container().name.to_owned();
+            annotations
+                .entry(DEFAULT_CONTAINER.to_owned())
+                .or_insert(main);
+        }
+        let is_terminating = !task.is_wanted() && !task.has_ended();
+        let grace = is_terminating.then_some(template.grace_seconds);
+        let prefix = pod.name.rfind('-').filter(|_| !shared.owners.is_null());
+        Metadata {
+            name: &pod.name,
+            generate_name: prefix.map(|dash| &pod.name[..=dash]),
+            namespace: pod.namespace,
+            uid: self.state.pod_uid(task),
+            resource_version: json::version(version(self.state, pod)),
+            generation: 1,
+            creation_timestamp: Time(task.meta.created_at),
+            deletion_timestamp: grace.map(|it| Time(task.meta.updated_at + Nanos::from_secs(it))),
+            deletion_grace_period_seconds: grace,
+            labels,
+            annotations,
+            owner_references: &shared.owners,
+        }
+    }
+
+    fn status<'b>(&self, pod: &Pod<'b>, template: &'b Template, host: Option<&Host>) -> Status<'b> {
+        match pod.task {
+            Some(task) => Status::of(task, template, host, self.address(task)),
+            None => Status::pending(template),
+        }
+    }
+
+    /// Returns a task's address on the pods' network, or else on its first network.
+    fn address(&self, task: &Task) -> Option<Ipv4Addr> {
+        let is_for_pods = |id: NetworkId| {
+            let network = self.state.network(id);
+            network.is_some_and(|it| it.name() == kubernetes::NETWORK)
+        };
+        let mut attachments = task.attachments.iter();
+        let preferred = attachments.find(|it| is_for_pods(it.network));
+        Some(preferred.or(task.attachments.first())?.address)
+    }
+
+    /// Adds the host name and the claims that belong to a task's slot.
+    fn add_identity(&self, spec: &mut Value, task: &Task, native: &ServiceSpec) {
+        let Some(workload) = native.workload() else {
+            return;
+        };
+        spec["hostname"] = self.state.pod_hostname(task).into();
+        json::set(spec, "subdomain", workload.subdomain.as_str().into());
+        let ordinal = task.slot.number().unwrap_or(0).saturating_sub(1);
+        let suffix = format!("-{}-{ORDINAL}", workload.name);
+        for name in workload
+            .claims
+            .iter()
+            .filter_map(|it| it.strip_suffix(&suffix))
+        {
+            let claim = json!({"claimName": format!("{name}-{}-{ordinal}", workload.name)});
+            if let Some(Value::Array(volumes)) = spec.get_mut("volumes") {
+                volumes.retain(|it| it["name"] != name);
+            }
+            push(
+                &mut spec["volumes"],
+                json!({"name": name, "persistentVolumeClaim": claim}),
+            );
+        }
+    }
+}
+
+fn has_identity(native: &ServiceSpec) -> bool {
+    let workload = native.workload();
+    workload.is_some_and(|it| it.kind == WorkloadKind::StatefulSet || it.is_indexed())
+}

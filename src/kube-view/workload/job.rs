@@ -1,0 +1,221 @@
+//! The status of Jobs and CronJobs, and the Jobs that stand for a CronJob's runs.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+use swarmr_kube_model::{Kind, complete};
+use swarmr_spec::Timestamp;
+use swarmr_spec::kubernetes::WorkloadKind;
+use swarmr_state::objects::job::{Cause, End, Outcome, Run};
+use swarmr_state::objects::task::TaskState;
+use swarmr_state::{Service, State, run_job_name, run_job_uid};
+
+use super::replicas::{created_at, is_active, is_ready};
+use super::service_of;
+use crate::json::{self, compact, computed, condition, controlled_by, stamp};
+use crate::pod::template::pod_template;
+
+pub(super) fn newest_run(service: &Service) -> Option<(&Service, &Run)> {
+    Some((service, service.job.as_ref()?.runs().next_back()?))
+}
+
+/// Returns the runs that appear as Jobs, and so keep their finished pods.
+pub(crate) fn shown_runs<'a>(state: &State, service: &'a Service) -> Vec<&'a Run> {
+    let (Some(job), Some(workload)) = (&service.job, service.spec.workload()) else {
+        return Vec::from_iter(newest_run(service).map(|it| it.1));
+    };
+    if workload.kind != WorkloadKind::CronJob {
+        return Vec::from_iter(job.runs().next_back());
+    }
+    let document = state.document_by_uid(&workload.uid);
+    let cron_job = document.map(|it| it.json()).unwrap_or_default();
+    let mut left = ["successfulJobsHistoryLimit", "failedJobsHistoryLimit"]
+        .map(|limit| json::number(&cron_job["spec"][limit]));
+    let newest_first = job.runs().rev().filter(|run| {
+        let left = match run.end.as_ref().map(|it| it.outcome) {
+            None => return true,
+            Some(Outcome::Replaced) => return false,
+            Some(Outcome::Completed) => &mut left[0],
+            Some(Outcome::Failed) => &mut left[1],
+        };
+        std::mem::replace(left, left.saturating_sub(1)) > 0
+    });
+    newest_first.collect()
+}
+
+/// Returns the Job that stands for a run of a CronJob.
+pub(super) fn of_cron_job(state: &State, key: (&str, &str)) -> Option<Value> {
+    let (owner, _) = key.1.rsplit_once('-')?;
+    let document = json::document(state, Kind::CronJob, key.0, owner)?;
+    let service = service_of(state, document)?;
+    let workload = service.spec.workload()?;
+    let mut runs = shown_runs(state, service).into_iter();
+    let run = runs.find(|run| run_job_name(workload, run.number) == key.1)?;
+    let uid = run_job_uid(workload, run.number);
+
+    let mut job = computed(Kind::Job, key, &uid, run.started_at);
+    let mut template = document.json()["spec"]["jobTemplate"].take();
+    let spec = &mut template["spec"];
+    if let Some(native) = service.spec_at(run.spec_version) {
+        spec["template"] = pod_template(native, key.0);
+    }
+    for (label, value) in [("controller-uid", uid.as_str()), ("job-name", key.1)] {
+        let labels = &mut spec["template"]["metadata"]["labels"];
+        labels[label] = value.into();
+        labels[format!("batch.kubernetes.io/{label}")] = value.into();
+    }
+    spec["selector"] = json!({"matchLabels": {"batch.kubernetes.io/controller-uid": uid}});
+    job["spec"] = spec.take();
+    let metadata = &mut job["metadata"];
+    metadata["generation"] = 1.into();
+    metadata["ownerReferences"] = controlled_by(Kind::CronJob, owner, &workload.uid);
+    for field in ["labels", "annotations"] {
+        json::set(metadata, field, template["metadata"][field].take());
+    }
+    if let Cause::Due(at) = run.cause {
+        metadata["annotations"]["batch.kubernetes.io/cronjob-scheduled-timestamp"] = stamp(at);
+    }
+    complete(Kind::Job.resource(), &mut job, None);
+    job["status"] = status(state, &job, Some((service, run)));
+    json::set_version(
+        &mut job,
+        document.meta.version.max(state.service_changed(service.id)),
+    );
+    Some(job)
+}
+
+pub(super) fn status(state: &State, job: &Value, run: Option<(&Service, &Run)>) -> Value {
+    let [mut active, mut ready, mut terminating, mut failed] = [0_u64; 4];
+    let mut completed = BTreeSet::new();
+    let tasks = run.into_iter().flat_map(|(service, run)| {
+        let tasks = state.tasks_of(service.id);
+        tasks.filter(|it| it.slot.run() == Some(run.number))
+    });
+    for task in tasks {
+        active += u64::from(is_active(task));
+        ready += u64::from(is_ready(state, task));
+        terminating += u64::from(!task.is_wanted() && !task.has_ended());
+        failed += u64::from(task.has_failed());
+        if task.status.state == TaskState::Complete {
+            completed.insert(task.slot);
+        }
+    }
+    let end = run.and_then(|it| it.1.end.as_ref());
+    let end = end.filter(|it| it.outcome != Outcome::Replaced);
+    let is_suspended = job["spec"]["suspend"] == true && end.is_none();
+    let conditions = match end {
+        Some(end) => final_conditions(end),
+        None if is_suspended => {
+            let since = run.map_or_else(|| created_at(job), |it| it.0.meta.updated_at);
+            vec![job_condition(
+                "Suspended",
+                since,
+                ("JobSuspended", "Job suspended"),
+            )]
+        }
+        None => Vec::new(),
+    };
+    let started_at = run
+        .filter(|_| !is_suspended)
+        .map(|(service, run)| run.started_at.max(service.started_at.unwrap_or_default()));
+    let is_indexed = job["spec"]["completionMode"] == "Indexed";
+    let indexes = completed.iter().filter_map(|it| it.number());
+    let status = json!({
+        "conditions": conditions,
+        "startTime": started_at.map(stamp),
+        "completionTime": end.filter(|it| it.outcome == Outcome::Completed).map(|it| stamp(it.at)),
+        "active": active,
+        "ready": ready,
+        "terminating": terminating,
+        "succeeded": end.map_or(0, |it| it.completed).max(completed.len() as u64),
+        "failed": end.map_or(0, |it| it.failed).max(failed),
+        "completedIndexes": is_indexed.then(|| ranges(indexes)),
+        "uncountedTerminatedPods": {},
+    });
+    compact(status, &["ready", "terminating", "uncountedTerminatedPods"])
+}
+
+fn job_condition(kind: &str, since: Timestamp, why: (&str, &str)) -> Value {
+    let mut condition = condition(kind, "True", since, why);
+    condition["lastProbeTime"] = stamp(since);
+    condition
+}
+
+fn final_conditions(end: &End) -> Vec<Value> {
+    let (kinds, why) = if end.outcome == Outcome::Completed {
+        let why = (
+            "CompletionsReached",
+            "Reached expected number of succeeded pods",
+        );
+        (["SuccessCriteriaMet", "Complete"], why)
+    } else if end.err.starts_with("DeadlineExceeded") {
+        let why = (
+            "DeadlineExceeded",
+            "Job was active longer than specified deadline",
+        );
+        (["FailureTarget", "Failed"], why)
+    } else {
+        let why = (
+            "BackoffLimitExceeded",
+            "Job has reached the specified backoff limit",
+        );
+        (["FailureTarget", "Failed"], why)
+    };
+    kinds.map(|kind| job_condition(kind, end.at, why)).into()
+}
+
+/// Formats ascending numbers as in `1,3-5,7,8`: three or more in a row become a range.
+fn ranges(numbers: impl Iterator<Item = u64>) -> String {
+    let mut ranges: Vec<(u64, u64)> = Vec::new();
+    for number in numbers {
+        match ranges.last_mut() {
+            Some((_, last)) if *last + 1 == number => *last = number,
+            _ => ranges.push((number, number)),
+        }
+    }
+    let texts = ranges.into_iter().map(|(first, last)| match last - first {
+        0 => first.to_string(),
+        1 => format!("{first},{last}"),
+        _ => format!("{first}-{last}"),
+    });
+    Vec::from_iter(texts).join(",")
+}
+
+pub(super) fn cron_job_status(service: Option<&Service>, namespace: &str) -> Value {
+    let Some((job, workload)) = service.and_then(|it| it.job.as_ref().zip(it.spec.workload()))
+    else {
+        return json!({});
+    };
+    let active = job.live_runs().map(|run| {
+        json!({
+            "apiVersion": "batch/v1",
+            "kind": "Job",
+            "namespace": namespace,
+            "name": run_job_name(workload, run.number),
+            "uid": run_job_uid(workload, run.number),
+        })
+    });
+    let scheduled = job.runs().filter_map(|run| match run.cause {
+        Cause::Due(at) => Some(at),
+        _ => None,
+    });
+    let ends = job.runs().filter_map(|run| run.end.as_ref());
+    let successes = ends.filter(|it| it.outcome == Outcome::Completed);
+    let status = json!({
+        "active": Value::from_iter(active),
+        "lastScheduleTime": scheduled.max().map(stamp),
+        "lastSuccessfulTime": successes.map(|it| it.at).max().map(stamp),
+    });
+    compact(status, &[])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ranges;
+
+    #[test]
+    fn completed_indexes_are_compressed() {
+        assert_eq!(ranges([1, 3, 4, 5, 7, 8].into_iter()), "1,3-5,7,8");
+        assert_eq!(ranges([].into_iter()), "");
+    }
+}
