@@ -173,7 +173,7 @@ impl Platform {
 }
 
 /// Maps the kernel's name for an architecture to the name that images use.
-fn canonical_architecture(name: &str) -> &str {
+pub fn canonical_architecture(name: &str) -> &str {
     match name {
         "x86_64" => "amd64",
         "aarch64" => "arm64",

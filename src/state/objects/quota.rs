@@ -179,7 +179,7 @@ impl State {
 }
 
 /// Returns the kind of a generic resource and its number of units.
-pub(crate) fn generic_amount(resource: &GenericResource) -> (&str, i64) {
+pub fn generic_amount(resource: &GenericResource) -> (&str, i64) {
     match resource {
         GenericResource::Named(named) => (&named.kind, 1),
         GenericResource::Discrete(discrete) => (&discrete.kind, discrete.value),
