@@ -1,0 +1,114 @@
+"""Compares swarmr's Kubernetes API with the reference. Run it with scripts/test-kubernetes-compatibility."""
+
+import argparse
+import json
+import sys
+import tempfile
+from collections import Counter
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from table import ROOT
+
+from . import sequences, servers
+from .cases import apply, commands, custom, generated, invalid, kinds, patches, protocol
+from .cases.definitions import WIDGET
+from .client import Client, Json
+from .compare import compare
+from .intended import INTENDED
+from .session import Session
+
+Sections = dict[str, Callable[[Session], None]]
+# The number of random sequences in the recording.
+RECORDED = 8
+SHOWN_CHARACTERS = 700
+SHOWN_CASES = 3
+
+
+def all_sections(seed: int, count: int) -> Sections:
+    return {
+        "kinds": kinds.record,
+        "invalid": invalid.record,
+        "protocol": protocol.record,
+        "custom": custom.record,
+        "patches": lambda it: sequences.run(it, patches.SEQUENCES),
+        "apply": lambda it: sequences.run(it, apply.SEQUENCES),
+        "random": lambda it: sequences.run(it, generated.sequences(seed, count)),
+        "commands": commands.record,
+    }
+
+
+def answers(client: Client, sections: Sections) -> dict[str, Json]:
+    session = Session(client)
+    session.prepare(WIDGET)
+    for name, section in sections.items():
+        session.enter(name)
+        section(session)
+    return session.cases
+
+
+def record(client: Client) -> None:
+    session = Session(client)
+    session.prepare(WIDGET)
+    applied = apply.SEQUENCES + generated.sequences(1, RECORDED)
+    for module, recorded in [("patch", patches.SEQUENCES), ("managed", applied)]:
+        session.enter(module)
+        sequences.record(session, recorded, [WIDGET], ROOT / "src" / "kube-model" / module / "reference.jsonl")
+
+
+def judge(reference: dict[str, Json], swarmr: dict[str, Json]) -> int:
+    intended: Counter[str] = Counter()
+    failures: dict[str, list[str]] = {}
+    diverged: set[str] = set()
+    for difference in compare(reference, swarmr):
+        sequence = difference.case.rpartition(" ")[0]
+        if sequence in diverged:
+            continue
+        reason = next((it.reason for it in INTENDED if it.covers(difference)), None)
+        if reason:
+            intended[reason] += 1
+        else:
+            failures.setdefault(difference.change, []).append(difference.case)
+        # The objects differ once only one server has accepted a write.
+        if difference.case.startswith("random: ") and difference.change.startswith("status: "):
+            diverged.add(sequence)
+    for change, cases in failures.items():
+        more = f" and {len(cases) - SHOWN_CASES} more" if len(cases) > SHOWN_CASES else ""
+        print(f"FAILED: {'; '.join(cases[:SHOWN_CASES])}{more}\n    {change[:SHOWN_CHARACTERS]}")
+    print("Intended differences:")
+    for reason, count in intended.most_common():
+        print(f"  {count:5} {reason}")
+    failed = {case for cases in failures.values() for case in cases}
+    print(f"{len(reference)} cases compared, {len(failed)} failed (shown as: reference -> swarmr)")
+    return 1 if failed else 0
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--swarmr", required=True, help="the program, or `reference` for a second reference server")
+    parser.add_argument("--only", action="append", choices=list(all_sections(0, 0)), help="run only this section")
+    parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--random", type=int, default=20, help="the number of random sequences")
+    parser.add_argument("--save", type=Path, help="a directory for both servers' normalised answers")
+    parser.add_argument("--record", action="store_true", help="rewrite the recordings in src/kube-model")
+    options = parser.parse_args()
+    sections = all_sections(options.seed, options.random)
+    sections = {name: it for name, it in sections.items() if name in (options.only or sections)}
+    with tempfile.TemporaryDirectory() as temporary, servers.reference(Path(temporary, "reference")) as reference:
+        if options.record:
+            record(reference.client)
+            return 0
+        directory = Path(temporary, "swarmr")
+        is_self_test = options.swarmr == "reference"
+        other = servers.reference(directory) if is_self_test else servers.swarmr(Path(options.swarmr), directory)
+        with other as tested, ThreadPoolExecutor() as pool:
+            first, second = pool.map(lambda it: answers(it.client, sections), [reference, tested])
+    if options.save:
+        options.save.mkdir(parents=True, exist_ok=True)
+        for name, cases in [("reference", first), ("swarmr", second)]:
+            (options.save / f"{name}.json").write_text(json.dumps(cases, indent=1))
+    return judge(first, second)
+
+
+sys.exit(main())
