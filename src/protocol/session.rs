@@ -73,6 +73,8 @@ pub const REPORT_TEXT_BYTES_MAX: usize = 4 << 10;
 const CONTAINER_BYTES_MAX: usize = 128;
 /// Maximum length in bytes of each name and reason in a task's detail.
 const DETAIL_TEXT_BYTES_MAX: usize = 512;
+/// Maximum size of a reason code, such as `CrashLoopBackOff`.
+const CODE_BYTES_MAX: usize = 32;
 /// Maximum number of containers in a task's detail, or in its usage. A valid spec has fewer.
 pub(crate) const CONTAINERS_MAX: usize = 64;
 
@@ -86,17 +88,23 @@ pub fn shortened(mut report: TaskReport) -> TaskReport {
         && let Some(detail) = &mut container.detail
     {
         let (mut ids, mut texts) = (vec![&mut container.id], vec![&mut detail.reason]);
+        let mut codes = Vec::new();
         detail.containers.truncate(CONTAINERS_MAX);
         for member in &mut detail.containers {
             ids.push(&mut member.id);
-            texts.extend([&mut member.name, &mut member.reason]);
+            texts.extend([&mut member.name, &mut member.reason, &mut member.image_id]);
+            codes.push(&mut member.code);
             if let Some(previous) = &mut member.previous {
                 ids.push(&mut previous.id);
                 texts.push(&mut previous.reason);
+                codes.push(&mut previous.code);
             }
         }
         for text in texts {
             text.truncate(text.floor_char_boundary(DETAIL_TEXT_BYTES_MAX));
+        }
+        for code in codes {
+            code.truncate(code.floor_char_boundary(CODE_BYTES_MAX));
         }
         for id in ids
             .into_iter()
@@ -114,7 +122,7 @@ pub fn shortened(mut report: TaskReport) -> TaskReport {
 /// detail.
 pub fn report_weight(report: &TaskReport) -> usize {
     let detail = report.container.as_ref().and_then(|it| it.detail.as_ref());
-    1 + detail.map_or(0, |it| 1 + it.containers.len().min(CONTAINERS_MAX) / 4)
+    1 + detail.map_or(0, |it| 1 + it.containers.len().min(CONTAINERS_MAX) / 3)
 }
 
 #[cfg(test)]
@@ -146,8 +154,11 @@ mod tests {
                 exit_code: 1,
                 reason: long.clone(),
                 finished_at: Timestamp(0),
+                code: long.clone(),
                 ..PreviousContainer::default()
             }),
+            code: long.clone(),
+            image_id: long.clone(),
             ..ContainerReport::default()
         };
         let report = shortened(TaskReport {
