@@ -10,7 +10,7 @@ use super::*;
 use crate::rbac::{Attributes, Rbac, Subject, initial_roles};
 use crate::{account_proposal, namespaced_proposal};
 
-const KUBE: NetworkId = NetworkId::from_bits(1);
+const KUBE: NetworkId = NetworkId::from_bits(100);
 const ROBOT: &str = "system:serviceaccount:team:robot";
 
 fn team() -> NamespaceRoles {

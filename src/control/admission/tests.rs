@@ -7,7 +7,9 @@ use swarmr_spec::remote::ClientRole;
 use swarmr_spec::secret::SecretPayload;
 use swarmr_state::command::ServiceChange;
 use swarmr_state::objects::webhook::{WebhookFormat, WebhookSpec};
-use swarmr_state::{Command, Op, State};
+use swarmr_state::{
+    Command, DocumentChange, DocumentContent, DocumentKey, DocumentWrite, Op, State,
+};
 
 use super::limits::{self, CLUSTER, ClusterLimits};
 use crate::certificates::testing::{
@@ -294,4 +296,40 @@ fn a_selector_service_publishes_no_reserved_port() {
         error.contains("Ports[0].Published: got 2378/udp"),
         "{error}"
     );
+}
+
+#[test]
+fn documents_are_limited_in_size_and_their_effects_are_admitted() {
+    let state = with_secrets();
+    let write = |bytes: usize, effects: Vec<Op>| {
+        let content = DocumentContent {
+            body: SecretPayload::new("x".repeat(bytes)),
+            ..DocumentContent::default()
+        };
+        let write = DocumentWrite {
+            changes: vec![DocumentChange {
+                key: DocumentKey::new("services", "default", "web"),
+                version: None,
+                content: Some(content),
+            }],
+            effects,
+            seen: state.index(),
+            guards: Vec::new(),
+        };
+        check(&Op::WriteDocuments(Box::new(write)), &state)
+    };
+    assert_eq!(write(3 << 20, Vec::new()), Ok(()));
+    let error = write((3 << 20) + 1, Vec::new()).unwrap_err();
+    assert!(error.contains("the limit is 3 MiB"), "{error}");
+    let guarded_by = |secret: &str| {
+        let spec = json!({"Name": "web", "Network": "n", "Selector": {"MatchLabels": {"a": "b"}},
+            "Ports": [{"Port": 80}], "Routes": [{"Host": "a.test", "Port": 80, "BasicAuth": secret}]});
+        vec![Op::WriteSelectorService {
+            version: None,
+            spec: serde_json::from_value(spec).unwrap(),
+        }]
+    };
+    assert_eq!(write(0, guarded_by("users")), Ok(()));
+    let error = write(0, guarded_by("plain")).unwrap_err();
+    assert!(error.contains("BasicAuth: got secret plain"), "{error}");
 }
