@@ -1,1 +1,35 @@
 //! Kubernetes' schemas, encodings, defaults, validation and patches.
+//!
+//! Objects are JSON values, described by one generated table. A write passes through
+//! [`decode::body`], [`prune`], [`complete`], [`prepare`] and [`validate`], in that order.
+
+pub mod convert;
+mod custom;
+pub mod decode;
+mod defaults;
+pub mod json;
+pub mod managed;
+pub mod names;
+pub mod patch;
+mod prepare;
+mod prune;
+pub mod quantity;
+mod registry;
+pub mod schema;
+pub mod selector;
+mod status;
+#[cfg(test)]
+mod tests;
+pub mod time;
+mod validation;
+
+pub use custom::{CustomResource, PrinterColumn, ScalePaths, definition_warnings};
+pub use defaults::complete;
+pub use prepare::{DEFAULT_STORAGE_CLASS, prepare};
+pub use prune::prune;
+pub use registry::{Kind, Registry, Resource};
+pub use status::{FieldError, Status};
+pub use validation::validate;
+
+/// The version that the API reports, which charts compare with their requirements.
+pub const VERSION: &str = "v1.34.0+swarmr";

@@ -1,0 +1,298 @@
+//! Custom resources: pruning, defaults and merge rules from the schema in their definition.
+
+pub(crate) mod pattern;
+
+use std::sync::OnceLock;
+
+use serde_json::Value;
+
+use crate::defaults::normalize;
+use crate::json::{Object, Path, entries, items, lookup, strings, text};
+use crate::prune::Pruner;
+use crate::registry::group_version;
+use crate::schema::{Field, ListType, Node, OBJECT_META, Presence, Schema, Struct, Type};
+
+pub(crate) const PRESERVE_UNKNOWN: &str = "x-kubernetes-preserve-unknown-fields";
+pub(crate) const EMBEDDED: &str = "x-kubernetes-embedded-resource";
+pub(crate) const INT_OR_STRING: &str = "x-kubernetes-int-or-string";
+pub(crate) const LIST_TYPE: &str = "x-kubernetes-list-type";
+pub(crate) const LIST_KEYS: &str = "x-kubernetes-list-map-keys";
+
+/// The settings of one version of a CustomResourceDefinition.
+#[derive(Debug)]
+pub struct CustomResource {
+    pub columns: Vec<PrinterColumn>,
+    pub scale: Option<ScalePaths>,
+    /// Paths without the leading dot, as field selectors name them.
+    pub selectable_fields: Vec<String>,
+    /// The warning for requests to this version, if it is deprecated.
+    pub deprecation: Option<String>,
+    pub(crate) key: String,
+    pub(crate) list_kind: String,
+    pub(crate) stored_api_version: String,
+    pub(crate) openapi: Value,
+    node: OnceLock<Node>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PrinterColumn {
+    pub name: String,
+    /// The column's `type`.
+    pub kind: String,
+    pub format: String,
+    pub description: String,
+    pub json_path: String,
+    pub priority: i64,
+}
+
+/// The fields behind the scale subresource, as in the definition: `.spec.replicas`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ScalePaths {
+    pub spec_replicas: String,
+    pub status_replicas: String,
+    pub label_selector: Option<String>,
+}
+
+impl CustomResource {
+    pub(crate) fn new(definition: &Value, version: &Value) -> Self {
+        let owned = |value: &Value| text(value).to_owned();
+        let (spec, names) = (&definition["spec"], &definition["spec"]["names"]);
+        let group = text(&spec["group"]);
+        let mut versions = items(&spec["versions"]).iter();
+        let stored = versions.find(|it| it["storage"] == true).unwrap_or(version);
+        let columns = items(&version["additionalPrinterColumns"]).iter();
+        let selectable = items(&version["selectableFields"]).iter();
+        let default_deprecation = || {
+            let (version, kind) = (text(&version["name"]), text(&names["kind"]));
+            format!("{group}/{version} {kind} is deprecated")
+        };
+        Self {
+            columns: Vec::from_iter(columns.map(|it| PrinterColumn {
+                name: owned(&it["name"]),
+                kind: owned(&it["type"]),
+                format: owned(&it["format"]),
+                description: owned(&it["description"]),
+                json_path: owned(&it["jsonPath"]),
+                priority: it["priority"].as_i64().unwrap_or(0),
+            })),
+            scale: version["subresources"].get("scale").map(|it| ScalePaths {
+                spec_replicas: owned(&it["specReplicasPath"]),
+                status_replicas: owned(&it["statusReplicasPath"]),
+                label_selector: it.get("labelSelectorPath").map(owned),
+            }),
+            selectable_fields: Vec::from_iter(
+                selectable.map(|it| text(&it["jsonPath"]).trim_start_matches('.').to_owned()),
+            ),
+            deprecation: (version["deprecated"] == true).then(|| {
+                let warning = version.get("deprecationWarning");
+                warning.map_or_else(default_deprecation, owned)
+            }),
+            key: format!("{}.{group}", text(&names["plural"])),
+            list_kind: owned(&names["listKind"]),
+            stored_api_version: group_version(group, text(&stored["name"])),
+            openapi: version["schema"]["openAPIV3Schema"].clone(),
+            node: OnceLock::new(),
+        }
+    }
+
+    pub(crate) fn schema(&self) -> Schema<'_> {
+        Schema(self.node.get_or_init(|| node(&self.openapi, true)))
+    }
+}
+
+/// Returns whether a field of a whole object has a fixed meaning, whatever its schema declares.
+fn is_standard(name: &str) -> bool {
+    matches!(name, "apiVersion" | "kind" | "metadata")
+}
+
+/// Returns the schema of an object's field, whether it is declared by name or for all keys.
+pub(crate) fn property<'a>(schema: &'a Value, name: &str) -> Option<&'a Value> {
+    let additional = || schema.get("additionalProperties").filter(|it| *it != false);
+    schema["properties"].get(name).or_else(additional)
+}
+
+fn node(schema: &Value, is_root: bool) -> Node {
+    let additional = schema.get("additionalProperties").filter(|it| *it != false);
+    let is_resource = is_root || schema[EMBEDDED] == true;
+    let mut node = Node::new(match (text(&schema["type"]), additional) {
+        ("string", _) => Type::String,
+        ("boolean", _) => Type::Bool,
+        ("integer", _) => Type::Int64,
+        ("number", _) => Type::Double,
+        ("array", _) => Type::List(Box::new(node(&schema["items"], false))),
+        ("object", Some(values)) if !is_resource && schema["properties"].is_null() => {
+            Type::Map(Box::new(node(values, false)))
+        }
+        ("object", _) => Type::Inline(Box::new(definition(schema, is_resource))),
+        _ if is_resource => Type::Inline(Box::new(definition(schema, true))),
+        _ if schema[INT_OR_STRING] == true => Type::IntOrString,
+        _ => Type::Any,
+    });
+    node.list_type = match text(&schema[LIST_TYPE]) {
+        "set" => ListType::Set,
+        "map" => ListType::Keyed(strings(&schema[LIST_KEYS]).into()),
+        _ => ListType::Atomic,
+    };
+    node.is_atomic = Some(schema["x-kubernetes-map-type"] == "atomic");
+    node.default = schema.get("default").cloned().map(Box::new);
+    node
+}
+
+fn definition(schema: &Value, is_resource: bool) -> Struct {
+    let field = |name: &str, node| Field {
+        name: name.to_owned().into(),
+        number: 0,
+        embedded_in: 0,
+        presence: Presence::Optional,
+        is_required: false,
+        node,
+    };
+    let declared = entries(&schema["properties"])
+        .filter(|(name, _)| !(is_resource && is_standard(name)))
+        .map(|(name, schema)| field(name, node(schema, false)));
+    let mut fields = Vec::from_iter(declared);
+    if is_resource {
+        fields.push(field("apiVersion", Node::new(Type::String)));
+        fields.push(field("kind", Node::new(Type::String)));
+        fields.push(field("metadata", Node::named(OBJECT_META)));
+    }
+    fields.sort_by(|a, b| a.name.cmp(&b.name));
+    let has_additional = schema.get("additionalProperties");
+    Struct {
+        is_open: schema[PRESERVE_UNKNOWN] == true || has_additional.is_some_and(|it| it != false),
+        fields,
+        ..Struct::default()
+    }
+}
+
+/// Removes the fields that the schema does not declare, and checks the types in metadata.
+pub(crate) fn prune(
+    pruner: &mut Pruner,
+    schema: &Value,
+    value: &mut Value,
+    path: &Path<'_>,
+    is_root: bool,
+) -> Result<(), String> {
+    let is_open = schema[PRESERVE_UNKNOWN] == true || *schema == true;
+    prune_value(pruner, schema, value, path, is_root, is_open)
+}
+
+fn prune_value(
+    pruner: &mut Pruner,
+    schema: &Value,
+    value: &mut Value,
+    path: &Path<'_>,
+    is_root: bool,
+    is_open: bool,
+) -> Result<(), String> {
+    let mut result = Ok(());
+    match value {
+        Value::Array(list) => {
+            // The items of an open list are open too.
+            let item = &schema["items"];
+            let is_open = is_open || item[PRESERVE_UNKNOWN] == true;
+            for (index, it) in list.iter_mut().enumerate() {
+                prune_value(pruner, item, it, &Path::Index(path, index), false, is_open)?;
+            }
+        }
+        Value::Object(object) => object.retain(|name, value| {
+            let path = Path::Field(path, name);
+            let checked = match (name.as_str(), property(schema, name)) {
+                _ if result.is_err() => return true,
+                ("metadata", _) if is_root || schema[EMBEDDED] == true => {
+                    pruner.check(Schema::named(OBJECT_META).0, value, &path, "")
+                }
+                ("apiVersion" | "kind", _) if is_root || schema[EMBEDDED] == true => Ok(()),
+                (_, Some(schema)) => prune(pruner, schema, value, &path, false),
+                _ if is_open => Ok(()),
+                _ => {
+                    pruner.report(&path);
+                    return false;
+                }
+            };
+            result = checked;
+            true
+        }),
+        _ => {}
+    }
+    result
+}
+
+/// Removes the nulls that the schema does not allow, and fills in its defaults.
+pub(crate) fn complete(schema: &Value, value: &mut Value, is_root: bool) {
+    if value.is_null()
+        && schema["nullable"] != true
+        && let Some(default) = schema.get("default")
+    {
+        *value = default.clone();
+    }
+    match value {
+        Value::Array(list) => {
+            let item = &schema["items"];
+            list.iter_mut().for_each(|it| complete(item, it, false));
+        }
+        Value::Object(object) => complete_object(schema, object, is_root),
+        _ => {}
+    }
+}
+
+fn complete_object(schema: &Value, object: &mut Object, is_root: bool) {
+    for (name, property) in entries(&schema["properties"]) {
+        if let Some(default) = property
+            .get("default")
+            .filter(|_| !object.contains_key(name))
+        {
+            object.insert(name.clone(), default.clone());
+        }
+    }
+    if is_root {
+        object.entry("metadata").or_insert(Value::Null);
+    }
+    object.retain(|name, value| {
+        if name == "metadata" && (is_root || schema[EMBEDDED] == true) {
+            normalize(Schema::named(OBJECT_META).0, value);
+        } else if let Some(property) = property(schema, name).filter(|it| it.is_object()) {
+            complete(property, value, false);
+            return !value.is_null() || property["nullable"] == true;
+        }
+        true
+    });
+}
+
+/// Returns the schemas directly inside a schema.
+fn subschemas(schema: &Value) -> impl Iterator<Item = &Value> {
+    let single = ["items", "additionalProperties", "not"].map(|it| &schema[it]);
+    let lists = ["allOf", "anyOf", "oneOf"].map(|it| items(&schema[it]));
+    (entries(&schema["properties"]).map(|(_, it)| it))
+        .chain(single)
+        .chain(lists.into_iter().flatten())
+        .filter(|it| it.is_object())
+}
+
+/// Returns a warning for each kind of check in a CustomResourceDefinition that is not enforced.
+pub fn definition_warnings(definition: &Value) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (index, version) in items(&definition["spec"]["versions"]).iter().enumerate() {
+        let mut pending = vec![lookup(version, "schema.openAPIV3Schema")];
+        let (mut rules, mut patterns) = (0, 0);
+        while let Some(schema) = pending.pop() {
+            rules += items(&schema["x-kubernetes-validations"]).len();
+            patterns += usize::from(pattern::is_unsupported(text(&schema["pattern"])));
+            pending.extend(subschemas(schema));
+        }
+        let path = format!("spec.versions[{index}].schema");
+        if rules > 0 {
+            warnings.push(format!(
+                "{path}: CEL rules (x-kubernetes-validations) are stored but not evaluated; \
+                 this version has {rules}"
+            ));
+        }
+        if patterns > 0 {
+            warnings.push(format!(
+                "{path}: patterns with Unicode classes or \\Q are stored but not checked; \
+                 this version has {patterns}"
+            ));
+        }
+    }
+    warnings
+}
