@@ -2,12 +2,14 @@
 //! input.
 //!
 //! [`targets`] lists them: messages from nodes, clients and engines (`messages`), on-disk formats
-//! (`disk`) and user-written text (`words`, `round_trips`). [`Cases`] derives inputs from a target's
-//! samples, deterministically for a seed. `main` runs each target in its own process with resource limits,
-//! and `cover` lets libFuzzer search for inputs that reach more code.
+//! (`disk`), user-written text (`words`, `round_trips`) and the Kubernetes API (`kubernetes`).
+//! [`Cases`] derives inputs from a target's samples, deterministically for a seed. `main` runs each
+//! target in its own process with resource limits, and `cover` lets libFuzzer search for inputs that
+//! reach more code.
 
 mod cases;
 mod disk;
+mod kubernetes;
 mod messages;
 mod round_trips;
 mod words;
@@ -40,6 +42,7 @@ const fn target(
 pub fn targets() -> Vec<Target> {
     [
         messages::TARGETS,
+        kubernetes::TARGETS,
         disk::TARGETS,
         words::TARGETS,
         round_trips::TARGETS,
