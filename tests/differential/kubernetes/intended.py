@@ -21,7 +21,7 @@ class Intended:
 INTENDED = [
     Intended(
         "A malformed patch is the client's error, not an internal one.",
-        "(patches|apply|random): |protocol: apply with an unknown field",
+        "(patches|apply|random): ",
         r"status: 500 .* -> 400 .*",
     ),
     Intended(
@@ -44,5 +44,64 @@ INTENDED = [
         "",
         r'body(\.items\[\d+\])?\.metadata\.annotations(\.deployment\.kubernetes\.io/revision: \(missing\) -> "\d+"'
         r'|: \(missing\) -> \{"deployment.kubernetes.io/revision":"\d+"\})',
+    ),
+    Intended(
+        "The server has added an annotation before, so no manager owns the map of annotations.",
+        "kinds: (DaemonSet|Deployment)|protocol: |patches: |commands: ",
+        r"body\.metadata\.managedFields\..* apps/v1\.fields\.f:metadata\.f:annotations\.\.: \{\} -> \(missing\)",
+    ),
+    Intended(
+        "The reference runs no scheduler, and no admission of service accounts.",
+        "kinds: Pod |commands: run ",
+        r"body\.(spec\.(nodeName|serviceAccount(Name)?|volumes|containers\[0\]\.volumeMounts)"
+        r"|metadata\.annotations\.swarmr\.io/task): \(missing\) -> .*|body.*f:annotations\.\.: \{\} -> \(missing\)",
+    ),
+    Intended(
+        "Pods get no default tolerations, because the planner decides when to replace those of a failed node.",
+        "kinds: Pod |commands: run ",
+        r"body\.spec\.tolerations: .*node\.kubernetes\.io/not-ready.* -> .*",
+    ),
+    Intended(
+        "A Job's pods are never orphaned, so it is deleted at once.",
+        "kinds: Job deleted",
+        r'body: "Job" -> .*"status":"Success"\}',
+    ),
+    Intended(
+        "Null and empty fields are left out, which clients decode alike.",
+        "",
+        r'body\.(\S+: null|details: \{\}|metadata\.continue: "") -> \(missing\)',
+    ),
+    Intended(
+        "The items of a list state their type.",
+        "protocol: list",
+        r"body\.items\[\d+\]\.(apiVersion|kind): \(missing\) -> .*",
+    ),
+    Intended(
+        "Nobody owns a field that the server generates or has dropped.",
+        "kinds: (DaemonSet|LimitRange)|protocol: Service (becomes ClusterIP|keeps)",
+        r"body\.metadata\.managedFields.*(f:deprecated\.daemonset|f:limits|f:allocateLoad|f:externalTraffic)"
+        r".* -> \(missing\)",
+    ),
+    Intended(
+        "The last applied configuration always has the namespace, as when kubectl sends it.",
+        "apply: client-side",
+        r'body\.metadata\.annotations\..*last-applied-configuration: .* -> .*\\"namespace\\".*',
+    ),
+    Intended(
+        "An apply follows fieldValidation like other writes, so an unknown field is a warning by default.",
+        "protocol: apply with an unknown field",
+        r"status: 500 .* -> 200",
+    ),
+    Intended(
+        "Label selectors have no numeric comparisons.",
+        "protocol: labelSelector zone>0",
+        r"status: 200 -> 400 .*",
+    ),
+    Intended(
+        "The same error is worded differently, mostly because the reference prints its internal types.",
+        "invalid: (metadata: owner|ConfigMap: too large|PodDisruptionBudget: both|(Deployment|RoleBinding): immutable)"
+        "|protocol: (another kind|unacceptable|patch with an unknown|patch as JSON|delete with another|new finalizer)"
+        "|custom: (definition: no |wrong type|update without)|apply: refused [45]|commands: apply with an unknown",
+        r"(body\.(message|details\.\w+)|errors\[0\]): .*",
     ),
 ]

@@ -11,8 +11,8 @@ GENERATED_NAME = re.compile(r"generated-[a-z0-9]{5}\b")
 ADDRESS = re.compile(r"\b10\.\d+\.\d+\.\d+\b")
 # The error for a patch with an unknown field repeats the patched object.
 REPEATED_OBJECT = re.compile(r'(?<=Invalid value: )"\{.*\}"(?=: strict decoding error)')
-# Requests state their own node ports from here on.
-FIXED_NODE_PORTS = range(30000, 30010)
+# The node ports that requests state themselves.
+FIXED_NODE_PORTS = (30001, 30003)
 CUSTOM_GROUP = "example.test"
 
 

@@ -170,7 +170,9 @@ EXAMPLES: dict[str, tuple[Json, Json]] = {
             volumeClaimTemplates=[{"metadata": {"name": "data"}, "spec": claim()}],
         ),
     ),
-    "DaemonSet": specs(workload(), workload(RICH_POD, updateStrategy={"type": "OnDelete"}, revisionHistoryLimit=0)),
+    "DaemonSet": specs(
+        workload(), workload(pod(hostNetwork=True), updateStrategy={"type": "OnDelete"}, revisionHistoryLimit=0)
+    ),
     "Job": specs(job(), job(completions=3, parallelism=2, completionMode="Indexed", backoffLimit=0, suspend=True)),
     "CronJob": specs(
         {"schedule": "0 0 1 1 *", "jobTemplate": {"spec": job()}},

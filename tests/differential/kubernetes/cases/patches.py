@@ -37,7 +37,7 @@ STRATEGIC = [
     {"metadata": {"labels": REPLACE | {"c": "3"}}},
     {"metadata": {"labels": DELETE}},
     {"metadata": {"annotations": {"a": None, "b": "2"}}},
-    {"metadata": {"annotations": REPLACE | {"b": "2"}}},
+    {"spec": {"template": {"metadata": {"annotations": REPLACE | {"b": "2"}}}}},
     {"metadata": {"finalizers": ["a.test/w", "a.test/y"]}},
     {"metadata": {"$deleteFromPrimitiveList/finalizers": ["a.test/x", "a.test/none"]}},
     {"metadata": {"$setElementOrder/finalizers": ["a.test/z", "a.test/x"]}},

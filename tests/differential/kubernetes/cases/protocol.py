@@ -79,8 +79,9 @@ def versions(session: Session) -> None:
     session.patch("patch of a missing object", f"{path}2", "merge", {})
     session.patch("patch of the name", path, "merge", {"metadata": {"name": "other"}})
     session.patch("patch with an unknown field", f"{path}?fieldValidation=Strict", "merge", {"size": 1})
+    unknown = make("ConfigMap", "versions", size=1)
     session.patch("apply without a manager", path, "apply", body)
-    session.patch("apply with an unknown field", f"{path}?fieldManager=a", "apply", body | {"size": 1})
+    session.patch("apply with an unknown field", f"{path}?fieldManager=a&dryRun=All", "apply", unknown)
     session.patch("force without apply", f"{path}?force=true", "merge", {})
     session.send("patch as JSON", "PATCH", path, {})
     other = {"preconditions": {"uid": "00000000-0000-0000-0000-000000000000"}}
