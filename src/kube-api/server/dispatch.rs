@@ -170,7 +170,10 @@ impl Exchange {
                 of_answer(within(deadline, handling).await?, is_pretty)
             }
         };
-        add_warnings(&mut response, self.params.warnings().collect());
+        let custom = call.resource.custom.as_ref();
+        let deprecation = custom.and_then(|it| it.deprecation.clone());
+        let warnings = self.params.warnings().chain(deprecation);
+        add_warnings(&mut response, warnings.collect());
         Ok(response)
     }
 
