@@ -6,7 +6,7 @@ use super::extension::check_known;
 use super::routes::check_selector_routes;
 use super::service::check_service_name;
 use super::workload::check_owned_name;
-use super::{Findings, Problem, quoted};
+use super::{Findings, Problem, is_dns_label, quoted};
 use crate::extension::{NamedPort, PortRef};
 use crate::network::is_nodes_own;
 use crate::remote::is_host;
@@ -122,9 +122,9 @@ fn check_ports(spec: &SelectorServiceSpec, found: &mut Findings) {
         if !ports.insert((port.protocol, port.port)) {
             found.repeated(format!("{at}.Port"), port.port.to_string(), "port");
         }
-        // Kubernetes also accepts names that consist of digits.
-        let is_number = spec.kubernetes && port.name.bytes().all(|it| it.is_ascii_digit());
-        if !port.name.is_empty() && !is_number && !NamedPort::is_name(&port.name) {
+        // Kubernetes also accepts names without a letter, such as `80-8080`.
+        let is_label = spec.kubernetes && is_dns_label(&port.name);
+        if !port.name.is_empty() && !is_label && !NamedPort::is_name(&port.name) {
             found.add(format!("{at}.Name"), quoted(&port.name), PORT_NAME, "");
         } else if !port.name.is_empty() && !names.insert(&port.name) {
             found.repeated(format!("{at}.Name"), quoted(&port.name), "port name");
