@@ -72,7 +72,7 @@ says '^reported$' kubectl logs job/now
 
 kubectl create deployment web --image=web:1 >/dev/null
 kubectl set resources deployment web --requests=cpu=10m >/dev/null
-kubectl autoscale deployment web --min=3 --max=5 --cpu=80% >/dev/null
+kubectl autoscale deployment web --min=3 --max=5 --cpu-percent=80 >/dev/null
 soon 'web +3/3' kubectl get deployment web
 rolled_out deployment/web
 

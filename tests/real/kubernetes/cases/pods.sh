@@ -1,5 +1,6 @@
 # What a pod finds inside: variables, files, its identity and the API.
 start_client
+kubectl create serviceaccount reader >/dev/null
 
 apply <<'END'
 apiVersion: v1
@@ -47,7 +48,6 @@ spec:
 END
 # Charts create objects in any order.
 soon 'settings|login' kubectl events --for pod/app --types=Warning
-kubectl create serviceaccount reader >/dev/null
 kubectl create configmap settings --from-literal=colour=red >/dev/null
 kubectl create secret generic login --from-literal=password=sesame >/dev/null
 ready pod/app

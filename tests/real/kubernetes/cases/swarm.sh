@@ -26,7 +26,7 @@ docker service rm swarm_legacy >/dev/null
 kubectl create configmap notes --from-literal=a=1 --dry-run=client -o yaml >notes.yaml
 apply <notes.yaml
 kubectl diff -f notes.yaml
-KUBE_EDITOR='sed -i s/"1"/"2"/' kubectl edit configmap notes >/dev/null
+KUBE_EDITOR='sed -i /^..a:/s/1/2/' kubectl edit configmap notes >/dev/null
 refused '- +a: "2".*\+ +a: "1"' kubectl diff -f notes.yaml
 refused 'conflict' kubectl apply --server-side -f notes.yaml
 kubectl apply --server-side --force-conflicts -f notes.yaml >/dev/null
