@@ -70,7 +70,35 @@ pub fn to_text(selector: &LabelSelector) -> String {
 #[derive(Debug, Clone, Default)]
 pub struct Filter {
     labels: LabelSelector,
+    bounds: Vec<Bound>,
     fields: Vec<FieldTerm>,
+}
+
+/// `KEY<NUMBER` or `KEY>NUMBER`, which only the selector of a request can have.
+#[derive(Debug, Clone)]
+struct Bound {
+    key: String,
+    side: std::cmp::Ordering,
+    limit: i64,
+}
+
+impl Bound {
+    fn parse(term: &str) -> Option<Self> {
+        let (key, limit) = term.split_once(['<', '>'])?;
+        let (key, limit) = (key.trim(), limit.trim());
+        let is_valid =
+            names::qualified_name(key).is_empty() && names::label_value(limit).is_empty();
+        Some(Self {
+            key: key.to_owned(),
+            side: term.contains('>').cmp(&term.contains('<')),
+            limit: limit.parse().ok().filter(|_| is_valid)?,
+        })
+    }
+
+    fn holds(&self, value: Option<&str>) -> bool {
+        let number = value.and_then(|it| it.parse::<i64>().ok());
+        number.is_some_and(|it| it.cmp(&self.limit) == self.side)
+    }
 }
 
 #[derive(Debug, Clone)]
@@ -85,6 +113,9 @@ struct FieldTerm {
 impl Filter {
     pub fn parse(resource: &Resource, labels: &str, fields: &str) -> Result<Self, Status> {
         let invalid = |why| Status::bad_request(format!("unable to parse requirement: {why}"));
+        let bounds = labels.split(',').filter_map(Bound::parse).collect();
+        let others = labels.split(',').filter(|it| Bound::parse(it).is_none());
+        let labels = Vec::from_iter(others).join(",");
         let labels: LabelSelector = labels.parse().map_err(|it| invalid(format!("{it}")))?;
         let equalities = labels.match_labels.iter();
         let expressions = labels.match_expressions.iter();
@@ -104,11 +135,15 @@ impl Filter {
         let fields = split_terms(fields)
             .map(|term| FieldTerm::parse(resource, term, fields))
             .collect::<Result<_, _>>()?;
-        Ok(Self { labels, fields })
+        Ok(Self {
+            labels,
+            bounds,
+            fields,
+        })
     }
 
     pub fn is_empty(&self) -> bool {
-        self.labels.is_empty() && self.fields.is_empty()
+        self.labels.is_empty() && self.bounds.is_empty() && self.fields.is_empty()
     }
 
     pub fn has_fields(&self) -> bool {
@@ -127,12 +162,16 @@ impl Filter {
     }
 
     pub fn matches_labels(&self, labels: &Labels) -> bool {
-        self.labels.matches_labels(labels)
+        self.accepts_labels(|key| labels.get(key).map(String::as_str))
+    }
+
+    fn accepts_labels<'a>(&self, get: impl Fn(&str) -> Option<&'a str>) -> bool {
+        self.labels.matches(&get) && self.bounds.iter().all(|it| it.holds(get(&it.key)))
     }
 
     pub fn matches(&self, object: &Value) -> bool {
         let labels = &object["metadata"]["labels"];
-        self.labels.matches(|key| labels[key].as_str())
+        self.accepts_labels(|key| labels[key].as_str())
             && self.fields.iter().all(|term| term.matches(object))
     }
 }

@@ -137,3 +137,24 @@ fn statuses_have_the_texts_of_kubernetes() {
     );
     assert_eq!(invalid.details["causes"][0]["reason"], "FieldValueRequired");
 }
+
+#[test]
+fn a_request_can_compare_labels_with_numbers() {
+    let parse = |labels| Filter::parse(Kind::Pod.resource(), labels, "");
+    let object = json!({"metadata": {"labels": {"rank": "10", "tier": "web"}}});
+    for (selector, matches) in [
+        ("rank>9", true),
+        ("rank > 10", false),
+        ("tier in (db,web),rank<11", true),
+        ("tier=db,rank<11", false),
+        ("tier>0", false),
+        ("none<1", false),
+    ] {
+        assert_eq!(
+            parse(selector).unwrap().matches(&object),
+            matches,
+            "{selector}"
+        );
+    }
+    assert_eq!(parse("rank>a").unwrap_err().code, 400);
+}

@@ -93,11 +93,6 @@ INTENDED = [
         r"status: 500 .* -> 200",
     ),
     Intended(
-        "Label selectors have no numeric comparisons.",
-        "protocol: labelSelector zone>0",
-        r"status: 200 -> 400 .*",
-    ),
-    Intended(
         "The same error is worded differently, mostly because the reference prints its internal types.",
         "invalid: (metadata: owner|ConfigMap: too large|PodDisruptionBudget: both|(Deployment|RoleBinding): immutable)"
         "|protocol: (another kind|unacceptable|patch with an unknown|patch as JSON|delete with another|new finalizer)"
