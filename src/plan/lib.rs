@@ -38,7 +38,7 @@ use swarmr_spec::kubernetes::WorkloadKind;
 use swarmr_spec::{Mode, ServiceId, Timestamp};
 use swarmr_state::{Change, State};
 
-use self::reconcile::rollout::{drain, failure_policy, rebalance, update};
+use self::reconcile::rollout::{deadline, drain, failure_policy, rebalance, update};
 use self::reconcile::scheduler::{place, sharing};
 use self::reconcile::{
     enforce, gate, global, job, node_loss, ordered, reap, replicas, restart, stopped, volumes,
@@ -100,6 +100,10 @@ fn prepare<'a>(
     }
     if reconciler.service.stopped {
         stopped::settle(&mut reconciler);
+        return Break(reconciler.close());
+    }
+    if deadline::begin_if_overdue(&mut reconciler) {
+        // The rollout decides which slots are unsettled, so the other steps run in the next pass.
         return Break(reconciler.close());
     }
     enforce::reject_misplaced(&mut reconciler, capacity);

@@ -120,7 +120,9 @@ impl Update<'_> {
         self.complete(&mut object, Some(before));
         self.validate(&mut object, Some(before))?;
         let document = state.document(&key_of(resource, before));
+        let is_scaling = self.manager.subresource == "scale";
         if managed::same_except_times(&object, before) {
+            let document = document.filter(|_| !is_scaling);
             let warnings = document.map(|it| it.content.warnings.clone());
             return Ok(Plan {
                 warnings: warnings.unwrap_or_default(),
@@ -133,7 +135,13 @@ impl Update<'_> {
             .any(|it| !owner_references(before).contains(it));
         let implied = gains_owner.then(|| removal(state, resource, &current.stored));
         let implied = implied.transpose()?.map(|(write, _)| write);
-        let plan = self.lower(object, Some(&current.stored))?;
+        let keeps_settings = is_scaling || object["spec"] == before["spec"];
+        let mut plan = self.lower(object, Some(&current.stored))?;
+        // Whoever only scales or labels an object did not write the fields that it was warned about.
+        if let Some(document) = document.filter(|_| keeps_settings) {
+            let known = &document.content.warnings;
+            plan.warnings.retain(|it| !known.contains(it));
+        }
         Ok(Plan { implied, ..plan })
     }
 

@@ -123,6 +123,14 @@ pub(crate) fn write(lowering: &mut Lowering<'_>, service: &Value) -> Result<(), 
             format!("the selector service {name} has this name; remove it, or choose another name");
         return Err(lowering.refused("metadata.name", why));
     }
+    let namesake = lowering.state.service_named(&name);
+    if existing.is_none() && namesake.is_some_and(|it| it.spec.workload().is_none()) {
+        let why = format!(
+            "the Swarm service {name} has this DNS name, by which pods reach it without a Service \
+             once it is on the network kube; choose another name, as with kubectl expose --name"
+        );
+        return Err(lowering.refused("metadata.name", why));
+    }
     check_api_service(lowering, service)?;
     let namespace = lowering.namespace.clone();
     let routes = Routes::of_namespace(lowering, &namespace).to_service(lowering, service);

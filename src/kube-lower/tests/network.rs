@@ -457,3 +457,19 @@ fn a_network_policy_restricts_only_its_listed_directions() {
     cluster.delete(Kind::NetworkPolicy, "web");
     assert!(cluster.state.network_policy("shop_web").is_none());
 }
+
+#[test]
+fn a_service_with_the_name_of_a_swarm_service_is_refused_with_advice() {
+    let mut cluster = Cluster::new();
+    let spec = json!({"Name": "shop_old", "TaskTemplate": {"ContainerSpec": {"Image": "old:1"}}});
+    cluster.run(Op::CreateService {
+        id: swarmr_spec::ServiceId::from_bits(77),
+        spec: serde_json::from_value(spec).unwrap(),
+        login: None,
+    });
+    assert_has(
+        &cluster.refusal(Kind::Service, service("old", json!({}))),
+        &["422", "metadata.name", "Swarm service shop_old", "--name"],
+    );
+    cluster.create(Kind::Service, service("other", json!({})));
+}

@@ -305,3 +305,15 @@ fn the_mode_warn_accepts_the_workload() {
         &["would violate PodSecurity \"restricted:latest\""],
     );
 }
+
+#[test]
+fn a_token_that_may_live_longer_than_the_default_gets_a_warning() {
+    for (seconds, count) in [(3600, 0), (3607, 0), (86_400, 1)] {
+        let source = json!({"serviceAccountToken": {"path": "t", "expirationSeconds": seconds}});
+        let spec = json!({"volumes": [{"name": "a", "projected": {"sources": [source]}}]});
+        let web = workload("web", json!({}), pod(spec, json!({})));
+        let warnings = Cluster::new().create(Kind::Deployment, web).warnings;
+        assert_eq!(warnings.len(), count, "{warnings:?}");
+        assert!(warnings.iter().all(|it| it.contains("expirationSeconds")));
+    }
+}

@@ -103,6 +103,26 @@ fn a_stuck_rollout_exceeds_its_deadline_until_it_is_undone() {
 }
 
 #[test]
+fn a_new_deployment_exceeds_its_deadline_but_a_scaled_one_does_not() {
+    let reason = |cluster: &Cluster| {
+        condition(&cluster.get(Kind::Deployment, "web"), "Progressing")["reason"].clone()
+    };
+    let mut cluster = Cluster::new(1);
+    cluster.put(workload(Kind::Deployment, "web", "app:1", 2));
+    cluster.plan();
+    cluster.wait(590);
+    assert_eq!(reason(&cluster), "ReplicaSetUpdated");
+    cluster.wait(20);
+    assert_eq!(reason(&cluster), "ProgressDeadlineExceeded");
+    cluster.settle();
+    assert_eq!(reason(&cluster), "NewReplicaSetAvailable");
+    cluster.put(workload(Kind::Deployment, "web", "app:1", 3));
+    cluster.plan();
+    cluster.wait(610);
+    assert_ne!(reason(&cluster), "ProgressDeadlineExceeded");
+}
+
+#[test]
 fn a_pod_is_available_after_min_ready_seconds() {
     let mut cluster = Cluster::new(1);
     let mut web = workload(Kind::Deployment, "web", "app:1", 1);

@@ -115,8 +115,9 @@ pub fn wake(state: &State, service: ServiceId, now: Timestamp) -> Option<Service
 }
 
 /// Returns whether tasks are being replaced. An update that is on hold does not count, because it
-/// may wait for days.
+/// may wait for days. Nor does a Kubernetes workload's that has missed its deadline.
 fn is_rolling(service: &Service) -> bool {
     let rollout = service.rollout.as_ref();
+    let rollout = rollout.filter(|it| it.overdue.is_empty() || service.spec.workload().is_none());
     rollout.is_some_and(|rollout| rollout.state.is_active() && rollout.hold.is_none())
 }

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::client::{APPLY, JSON, MERGE};
-use super::{CONFIG_MAPS, Cluster, config_map};
+use super::{CONFIG_MAPS, Cluster, config_map, deployment};
 
 const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
 
@@ -85,4 +85,28 @@ fn unknown_fields_and_parameters_are_reported() {
     assert_eq!(warned.warnings, expected);
     assert!(warned.is(201).get("date").is_none());
     assert!(post("fieldValidation=Ignore").warnings.is_empty());
+}
+
+#[test]
+fn scaling_or_labelling_does_not_repeat_a_warning() {
+    let cluster = Cluster::start(1);
+    let (all, mut web) = (
+        "/apis/apps/v1/namespaces/default/deployments",
+        deployment("web", 0),
+    );
+    web["spec"]["template"]["spec"]["containers"][0]["resources"] =
+        json!({"limits": {"ephemeral-storage": "1Gi"}});
+    let warned = cluster.admin.post(all, &web).warnings;
+    assert_eq!(warned.len(), 1);
+    for (rest, patch, is_repeated) in [
+        ("/scale", json!({"spec": {"replicas": 1}}), false),
+        ("/scale", json!({"spec": {"replicas": 1}}), false),
+        ("", json!({"metadata": {"labels": {"a": "b"}}}), false),
+        ("", json!({"spec": {"minReadySeconds": 1}}), true),
+    ] {
+        let reply = cluster.admin.patch(&format!("{all}/web{rest}"), &patch);
+        let expected = if is_repeated { &warned[..] } else { &[] };
+        assert_eq!(reply.warnings, expected, "{patch}");
+        reply.is(200);
+    }
 }

@@ -48,7 +48,10 @@ pub(super) const TYPES: &[Type] = &[
     fields("DownwardAPIProjection", "items", &[]),
     fields("ServiceAccountTokenProjection", "path", &[
         refuse("audience", Set, "a pod's token is only for the cluster's API; remove the field, or request a token with kubectl create token --audience"),
-        refuse("expirationSeconds", IsNot(&["3600", "3607"]), "a pod's token is valid as long as the pod exists; remove the field"),
+        refuse("expirationSeconds", Test("less than the default, `3600`", |it| it.value.as_u64().is_some_and(|it| it < 3600)),
+            "a pod's token is valid as long as the pod exists; remove the field"),
+        warn("expirationSeconds", Test("more than `3607`", |it| it.value.as_u64().is_some_and(|it| it > 3607)),
+            "a pod's token is not rotated, and is valid as long as the pod exists"),
     ]),
     fields("PersistentVolumeClaim", "metadata spec", &[]),
     fields("PersistentVolumeClaimSpec", "resources", &[

@@ -1,9 +1,10 @@
 //! The progress deadline. A slot whose new task does not start running in time, or then stays not
 //! ready for as long, counts as failed, so that no rollout waits forever.
 
+use swarmr_spec::kubernetes::WorkloadKind;
 use swarmr_spec::{Nanos, Timestamp, UpdatePolicy};
 use swarmr_state::Task;
-use swarmr_state::objects::service::Rollout;
+use swarmr_state::objects::service::{Rollout, RolloutState};
 use swarmr_state::objects::task::TaskState;
 
 use super::failure_policy::Reason;
@@ -55,6 +56,46 @@ pub(crate) fn count_overdue(
         }
     }
     reason
+}
+
+/// Begins a rollout for a new Deployment once one of its first pods has missed the deadline, and
+/// returns whether it did. Creating a service starts none, but only a rollout records overdue slots.
+pub(crate) fn begin_if_overdue(reconciler: &mut ServiceReconciler<'_>) -> bool {
+    if reconciler.rollout.is_some() || !reconciler.is_workload_of(WorkloadKind::Deployment) {
+        return false;
+    }
+    let Some(allowed) = update::policy(reconciler).progress_deadline else {
+        return false;
+    };
+    let service = reconciler.service;
+    let created_at = service.meta.created_at;
+    let Some(since) = reconciler
+        .tasks()
+        .filter(|task| task.is_wanted() && !task.has_ended() && !has_been_ready(task))
+        .map(|task| task.meta.created_at)
+        .filter(|at| created_at < *at && *at < created_at + allowed)
+        .min()
+    else {
+        return false;
+    };
+    if since + allowed > reconciler.now {
+        reconciler.wake(since + allowed);
+        return false;
+    }
+    let (state, target) = (RolloutState::Updating, service.spec_version);
+    reconciler.rollout = Some(Rollout {
+        slots: service.spec.replicas().unwrap_or(0),
+        ..Rollout::started(state, target, created_at, "start in progress")
+    });
+    true
+}
+
+/// A change of readiness is the only report that moves a running task's `applied_at`.
+fn has_been_ready(task: &Task) -> bool {
+    task.is_serving()
+        || task
+            .running_since
+            .is_some_and(|since| since != task.status.applied_at)
 }
 
 /// Returns the time by which a task must be running. For a task from an earlier rollout, the

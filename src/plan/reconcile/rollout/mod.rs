@@ -1,6 +1,6 @@
 //! Deliberate replacement of running tasks: updates, rollbacks, drains and rebalancing.
 
-mod deadline;
+pub(crate) mod deadline;
 pub(crate) mod drain;
 pub(crate) mod failure_policy;
 pub(crate) mod flight;
