@@ -10,6 +10,7 @@ use swarmr_spec::routing::HttpRoute;
 use swarmr_spec::selector::{LabelSelector, SelectorPort, SelectorServiceSpec};
 use swarmr_spec::service::Protocol;
 use swarmr_spec::validate::validate_selector_service;
+use swarmr_state::objects::task_labels::SHORT_NAME_LABEL;
 use swarmr_state::{Op, SelectorService, State};
 
 use super::load_balancer;
@@ -132,6 +133,7 @@ pub(crate) fn write(lowering: &mut Lowering<'_>, service: &Value) -> Result<(), 
         return Err(lowering.refused("metadata.name", why));
     }
     check_api_service(lowering, service)?;
+    report_unreachable(lowering, service)?;
     let namespace = lowering.namespace.clone();
     let routes = Routes::of_namespace(lowering, &namespace).to_service(lowering, service);
     let spec = selector_service(lowering, service, existing, routes)?;
@@ -140,6 +142,24 @@ pub(crate) fn write(lowering: &mut Lowering<'_>, service: &Value) -> Result<(), 
         return Err(lowering.invalid(problems::by_prefix(&problems, &FIELDS)));
     }
     load_balancer::write_both(lowering, service, spec);
+    Ok(())
+}
+
+/// Tells the client if the Service selects a Swarm service whose tasks cannot be its backends.
+fn report_unreachable(lowering: &mut Lowering<'_>, service: &Value) -> Result<(), Status> {
+    let Some(selected) = service["spec"]["selector"][SHORT_NAME_LABEL].as_str() else {
+        return Ok(());
+    };
+    let (state, network) = (lowering.state, lowering.network()?.id);
+    let name = qualify(&lowering.namespace, selected);
+    let swarm = state.service_named(&name);
+    let swarm = swarm.filter(|it| it.spec.workload().is_none());
+    if swarm.is_some_and(|it| !state.networks_of(&it.spec).contains(&network)) {
+        lowering.notice(format!(
+            "the Service has no backends until the Swarm service {name} is on the network kube; \
+             use docker service update --network-add kube {name}"
+        ));
+    }
     Ok(())
 }
 

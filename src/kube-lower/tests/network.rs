@@ -459,7 +459,7 @@ fn a_network_policy_restricts_only_its_listed_directions() {
 }
 
 #[test]
-fn a_service_with_the_name_of_a_swarm_service_is_refused_with_advice() {
+fn exposing_a_swarm_service_needs_another_name_and_the_pods_network() {
     let mut cluster = Cluster::new();
     let spec = json!({"Name": "shop_old", "TaskTemplate": {"ContainerSpec": {"Image": "old:1"}}});
     cluster.run(Op::CreateService {
@@ -471,5 +471,7 @@ fn a_service_with_the_name_of_a_swarm_service_is_refused_with_advice() {
         &cluster.refusal(Kind::Service, service("old", json!({}))),
         &["422", "metadata.name", "Swarm service shop_old", "--name"],
     );
-    cluster.create(Kind::Service, service("other", json!({})));
+    let selector = json!({"selector": {"app": null, "swarmr.io/service": "old"}});
+    let exposed = cluster.create(Kind::Service, service("other", selector));
+    assert_has(&exposed.notices.concat(), &["--network-add kube shop_old"]);
 }
