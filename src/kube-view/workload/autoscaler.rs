@@ -38,7 +38,7 @@ pub(crate) fn view(state: &State, document: &Document) -> Value {
                 true => ("ValidMetricFound", "the replica count follows the metrics"),
                 false => (
                     "ScalingDisabled",
-                    "the target is scaled to zero, has no metric that can be evaluated, or has another autoscaler",
+                    "the target is scaled to zero, or none of the metrics can be evaluated for it",
                 ),
             };
             let is_limited = replicas >= number(&spec["maxReplicas"]);
