@@ -147,9 +147,11 @@ fn merge_entries(entries: Vec<Entry>, position: &str) -> Vec<Entry> {
 
 fn merge_items(items: Vec<Node>, position: &str) -> Vec<Node> {
     let key = position.rsplit('.').next().unwrap_or_default();
-    let groups = grouped(items, |item| match position {
-        "services.*.x-swarmr.routes" => route_address(item).unwrap_or_else(|| yaml::write(item)),
-        _ => identity(item, key),
+    let are_routes = position == "services.*.x-swarmr.routes"
+        || (key == "routes" && position.starts_with("x-swarmr."));
+    let groups = grouped(items, |item| match are_routes {
+        true => route_address(item).unwrap_or_else(|| yaml::write(item)),
+        false => identity(item, key),
     });
     let merged = groups.into_iter().filter_map(|mut same| match position {
         "networks.*.ipam.config" => merge(same, &path(position, "*")),

@@ -92,6 +92,13 @@ pub async fn deploy(
         journal,
     )
     .await?;
+    for route in stack
+        .selector_services
+        .iter_mut()
+        .flat_map(|it| &mut it.routes)
+    {
+        route.rename_secrets(|name| secrets.get(name).map(|file| file.name.clone()));
+    }
     let objects = StackObjects::of(client, &stack.name).await?;
     // New tasks start under their policies, and a service can take over a selector service's name.
     objects::ensure(client, &stack.network_policies, &objects.policies, journal).await?;

@@ -250,7 +250,8 @@ fn parse_extension(scope: &Scope<'_>, service: &Fields<'_>, mut node: Node) -> E
         Extension::default()
     });
     if let Some(list) = listed {
-        extension.routes.extend(routes(scope, service, list));
+        let at = format!("{}.x-swarmr.routes", service.at());
+        extension.routes.extend(routes(scope, &at, list));
     }
     extension
 }

@@ -66,6 +66,13 @@ impl Stack {
         for file in self.secrets.iter_mut().chain(&mut self.configs) {
             file.name = qualify(namespace, &file.name);
         }
+        for route in self
+            .selector_services
+            .iter_mut()
+            .flat_map(|it| &mut it.routes)
+        {
+            route.rename_secrets(|name| Some(qualify(namespace, name)));
+        }
         for spec in &mut self.services {
             spec.qualify_references(namespace, keep_networks);
             // A deployment compares the networks in this order.

@@ -6,6 +6,7 @@ use swarmr_spec::network_policy::NetworkPolicySpec;
 use swarmr_spec::selector::{LabelSelector, SelectorServiceSpec};
 use swarmr_spec::validate::{Problem, validate_network_policy, validate_selector_service};
 
+use super::routes::routes;
 use super::{Scope, networks};
 use crate::fields::Fields;
 use crate::node::{Node, Value};
@@ -41,6 +42,12 @@ pub(super) fn selector_service(
         sticky: fields.truth("sticky").unwrap_or(false),
         ..SelectorServiceSpec::default()
     };
+    if let Some(list) = fields.take("routes") {
+        spec.routes = routes(scope, &format!("{}.routes", fields.at()), list);
+    }
+    for route in &mut spec.routes {
+        route.rename_secrets(|name| scope.secrets.get(name).map(|it| it.name.clone()));
+    }
     if !spec.aliases.iter().any(|alias| alias == name) {
         spec.aliases.push(name.to_owned());
     }

@@ -1,4 +1,4 @@
-//! Converts a service's HTTP routes, from `x-swarmr.routes` and from its deploy labels.
+//! Converts the HTTP routes of services and selector services.
 
 use swarmr_spec::routing::{BackendProtocol, HttpRoute, RouteTls};
 use swarmr_spec::{ServiceSpec, parse};
@@ -7,15 +7,14 @@ use super::Scope;
 use crate::fields::Fields;
 use crate::node::{Node, Value};
 
-/// Converts the value of `x-swarmr.routes`, a list of strings in command-line syntax and of maps.
-pub(super) fn routes(scope: &Scope<'_>, service: &Fields<'_>, list: Node) -> Vec<HttpRoute> {
-    let at = format!("{}.x-swarmr.routes", service.at());
+/// Converts the value of the key `at`, a list of strings in command-line syntax and of maps.
+pub(super) fn routes(scope: &Scope<'_>, at: &str, list: Node) -> Vec<HttpRoute> {
     let items = match list.value {
         Value::List(items) => items,
         Value::Null => Vec::new(),
         _ => {
             let message = format!("expected a list, got {}", list.kind());
-            scope.findings.error(&list.place, &at, message);
+            scope.findings.error(&list.place, at, message);
             Vec::new()
         }
     };

@@ -77,7 +77,10 @@ pub(super) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failu
         DeployMode::Apply
     };
     let routed = stack.services.iter().filter(|spec| spec.has_routes());
-    let routed: Vec<String> = routed.map(|spec| spec.name.clone()).collect();
+    let mut routed: Vec<String> = routed.map(|spec| spec.name.clone()).collect();
+    let selectors = stack.selector_services.iter();
+    let selectors = selectors.filter(|spec| !spec.routes.is_empty());
+    routed.extend(selectors.map(|spec| spec.name.clone()));
     let routed: Vec<&str> = routed.iter().map(String::as_str).collect();
     let announce = async || {
         if !args.quiet && !args.dry_run {

@@ -73,6 +73,21 @@ x-swarmr:
     closed: {selector: colour, ingress: [nodes;port=8080], egress: []}
 ";
 
+const ROUTED: &str = "
+services:
+  blue: {image: web}
+secrets:
+  users: {external: true, name: staff}
+x-swarmr:
+  selector_services:
+    live:
+      selector: colour=blue
+      ports: ['80:8080']
+      routes:
+        - a.test=80
+        - {host: a.test, path: /admin, port: 80, basic_auth: users}
+";
+
 fn roles(spec: &ServiceSpec) -> String {
     Vec::from_iter(
         spec.containers()
@@ -323,6 +338,14 @@ fn selector_services_and_policies_belong_to_the_stack() {
             "network \"c\" is not defined",
         ),
         (
+            "selector_services: {b: {selector: b, routes: a.test=80}}",
+            "routes: expected a list",
+        ),
+        (
+            "selector_services: {b: {selector: b, routes: ['a.test=80,basic-auth=c']}}",
+            "\"c\" is not defined in the top-level \"secrets\"",
+        ),
+        (
             "network_policies: {b: {ingress: , egress: []}}",
             "or [] to allow nothing",
         ),
@@ -341,8 +364,22 @@ fn selector_services_and_policies_belong_to_the_stack() {
 }
 
 #[test]
+fn the_routes_of_a_selector_service_use_the_stacks_secrets() {
+    let later = "x-swarmr: {selector_services: {live: {routes: ['a.test=80,sticky']}}}";
+    let mut stack = convert(&[ROUTED, later]);
+    let routes = &stack.selector_services[0].routes;
+    assert_eq!(
+        Vec::from_iter(routes.iter().map(ToString::to_string)),
+        ["a.test=80,sticky", "a.test/admin=80,basic-auth=staff"]
+    );
+    stack.qualify("s", &[]);
+    let route = &stack.selector_services[0].routes[1];
+    assert_eq!(route.basic_auth.as_deref(), Some("s_staff"));
+}
+
+#[test]
 fn the_printed_file_converts_to_the_same_stack() {
-    for file in [POD, OBJECTS] {
+    for file in [POD, OBJECTS, ROUTED] {
         let read = |path: &str| match path.ends_with(".env") {
             true => Content::Missing,
             false => Content::Bytes(file.into()),
