@@ -6,6 +6,7 @@ use serde_json::Value;
 use swarmr_api_types::namespace::{NAMESPACE_HEADER, Namespace};
 use swarmr_client::{Client, ClientError, target};
 use swarmr_spec::ServiceSpec;
+use swarmr_spec::kubernetes::NETWORK;
 use swarmr_spec::namespace::{self, DEFAULT};
 use swarmr_spec::network::is_nodes_own;
 
@@ -56,9 +57,12 @@ impl Scope {
             Failure::new(Exit::NotFound, format!("no such namespace: {name}"))
                 .next("\"swarmr namespace ls\" lists the namespaces that you may use.")
         })?;
+        let mut shared_networks = spec.shared_networks.clone();
+        // All namespaces share the network of Kubernetes pods.
+        shared_networks.push(NETWORK.to_owned());
         Ok(Self(Some(Arc::new(Selected {
             name: spec.name.clone(),
-            shared_networks: spec.shared_networks.clone(),
+            shared_networks,
             namespaces,
         }))))
     }
@@ -284,6 +288,14 @@ mod tests {
         assert_eq!(team.short_network("team_back"), "back");
         assert_eq!(team.short_network("team_edge"), "team_edge");
         assert_eq!(team.short_network("team_host"), "team_host");
+    }
+
+    #[test]
+    fn the_network_of_pods_keeps_its_name_in_every_namespace() {
+        let other = Scope::example("other");
+        assert!(other.is_common_network("kube"));
+        assert_eq!(other.shared_networks(), ["kube"]);
+        assert_eq!(other.short_network("other_kube"), "other_kube");
     }
 
     #[test]
