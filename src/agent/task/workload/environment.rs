@@ -27,6 +27,27 @@ pub(crate) struct Text {
     is_secret: bool,
 }
 
+impl Text {
+    pub(crate) fn plain(value: &str) -> Self {
+        Self {
+            value: value.to_owned(),
+            is_secret: false,
+        }
+    }
+
+    /// Returns why mounting this subpath of `volume` has failed. Viewers can read that, and `error`
+    /// may quote any part of the path.
+    pub(crate) fn mount_error(&self, volume: &str, error: String) -> String {
+        match self.is_secret {
+            true => format!(
+                "cannot mount a subpath of volume {volume}; the reason is hidden, because the path \
+                 includes a Secret"
+            ),
+            false => error,
+        }
+    }
+}
+
 impl Environment {
     /// Evaluates a container's variables in order.
     pub(crate) fn of(values: &Values<'_>, variables: &[Variable]) -> Result<Self, FileError> {
@@ -118,7 +139,7 @@ impl Environment {
     }
 
     /// Expands a `subPathExpr`. An empty value would mount another directory than the intended one.
-    pub(crate) fn expand_path(&mut self, path: &str) -> Result<String, FileError> {
+    pub(crate) fn expand_path(&mut self, path: &str) -> Result<Text, FileError> {
         for piece in pieces(path) {
             if let Piece::Reference(reference) = piece
                 && let name = name_in(reference)
@@ -128,7 +149,7 @@ impl Environment {
                 return Err(FileError::Unresolved(why));
             }
         }
-        Ok(self.expand(path)?.value)
+        self.expand(path)
     }
 
     /// Sets the container's variables, expands its command, and labels what must stay hidden.
@@ -247,11 +268,20 @@ mod tests {
     #[test]
     fn a_subpath_needs_a_value_for_every_reference() {
         assert_eq!(
-            environment().expand_path("a/$(A)/$$(B)").unwrap(),
+            environment().expand_path("a/$(A)/$$(B)").unwrap().value,
             "a/1/$(B)"
         );
         for path in ["$(B)", "a/$(EMPTY)"] {
             assert!(environment().expand_path(path).is_err(), "{path}");
+        }
+    }
+
+    #[test]
+    fn an_error_does_not_quote_a_subpath_that_includes_a_secret() {
+        for (path, is_quoted) in [("../$(A)", true), ("../$(KEY)", false)] {
+            let path = environment().expand_path(path).unwrap();
+            let error = path.mount_error("data", format!("invalid path {}", path.value));
+            assert_eq!(error.contains(&path.value), is_quoted, "{error}");
         }
     }
 

@@ -15,7 +15,7 @@ use super::PodWorker;
 use super::desired::{desired_member, held_path};
 use super::launch::Obstacle;
 use crate::task::pod::fs_group;
-use crate::task::workload::environment::Environment;
+use crate::task::workload::environment::{Environment, Text};
 use crate::worker::image::unwanted;
 use crate::worker::memory::bind_mount;
 use crate::worker::storage::Scratch;
@@ -57,7 +57,7 @@ impl PodWorker {
         let is_kubernetes = environment.is_some();
         let mut expand = |path: &str| match &mut environment {
             Some(environment) => environment.expand_path(path),
-            None => Ok(path.to_owned()),
+            None => Ok(Text::plain(path)),
         };
         let mounts = &mut want.spec.mounts;
         for (index, mount) in mounts.iter_mut().enumerate() {
@@ -66,7 +66,7 @@ impl PodWorker {
             };
             let path = expand(path)?;
             let volume = self.held(&mount.source).await?;
-            let part = (mount.source.as_str(), path.as_str());
+            let part = (mount.source.as_str(), &path);
             if let Some(source) = self.bind((position, index), volume, part, true).await? {
                 *mount = bind_mount(&source, &mount.target, mount.read_only);
             }
@@ -86,14 +86,14 @@ impl PodWorker {
             };
             let path = match mount.expand_sub_path {
                 true => expand(&mount.sub_path)?,
-                false => mount.sub_path.clone(),
+                false => Text::plain(&mount.sub_path),
             };
-            if let Some(mountpoint) = source.take_if(|_| !path.is_empty()) {
+            if let Some(mountpoint) = source.take_if(|_| !path.value.is_empty()) {
                 let whole = HeldVolume {
                     mountpoint,
                     in_sandbox: None,
                 };
-                let (key, part) = ((position, mounts.len()), (&*mount.name, &*path));
+                let (key, part) = ((position, mounts.len()), (&*mount.name, &path));
                 // The kubelet mounts an empty directory in place of a key that does not exist.
                 let creates = is_scratch || is_kubernetes;
                 source = self.bind(key, whole, part, creates).await?;
@@ -179,19 +179,22 @@ impl PodWorker {
         &mut self,
         (position, index): (usize, usize),
         volume: HeldVolume,
-        (name, path): (&str, &str),
+        (name, sub_path): (&str, &Text),
         creates: bool,
     ) -> Result<Option<PathBuf>, Obstacle> {
         let Some(storage) = self.base.shared.storage.clone() else {
             return Ok(None);
         };
+        let (task, path) = (self.base.task, sub_path.value.clone());
         let action = format!("mount subpath {path} of volume {name}");
-        let (task, path) = (self.base.task, path.to_owned());
         let bound = self.blocking(&action, move || {
             let source = swarmr_volume::open_sub_path(volume.root()?, &path, creates)?;
             Ok(storage.bind(task, &format!("{position}-{index}"), &source)?)
         });
-        bound.await.map(Some)
+        match bound.await {
+            Err(Obstacle::Fatal(error)) => Err(Obstacle::Fatal(sub_path.mount_error(name, error))),
+            bound => bound.map(Some),
+        }
     }
 
     /// Runs `work` on another thread, and abandons it if the task should no longer run.
