@@ -30,6 +30,26 @@ pub(crate) fn is_stream(subresource: &str) -> bool {
     )
 }
 
+/// Returns the query parameters of a stream, or `None` if its query is for the pod.
+pub(crate) fn parameters(subresource: &str) -> Option<&'static [&'static str]> {
+    match subresource {
+        "log" => Some(&[
+            "container",
+            "follow",
+            "limitBytes",
+            "previous",
+            "sinceSeconds",
+            "sinceTime",
+            "tailLines",
+            "timestamps",
+        ]),
+        "exec" => Some(&["command", "container", "stderr", "stdin", "stdout", "tty"]),
+        "attach" => Some(&["container", "stderr", "stdin", "stdout", "tty"]),
+        "portforward" => Some(&["ports"]),
+        _ => None,
+    }
+}
+
 pub(super) fn account_of(workload: &Workload) -> &str {
     match workload.service_account.as_str() {
         "" => "default",

@@ -137,7 +137,8 @@ impl Exchange {
             sender: sender.clone(),
             target: target.clone(),
         };
-        let is_brief = path.subresource == "log" && self.params.text("follow").is_empty();
+        // An empty value also means true.
+        let is_brief = path.subresource == "log" && self.params.all("follow").is_empty();
         if (is_stream && !is_brief) || target.verb == "watch" {
             let slot = self
                 .request
@@ -147,13 +148,16 @@ impl Exchange {
             begun.transpose().map_err(error::of_listener)?;
         }
         if let Some(request) = self.request.take_if(|_| is_stream) {
-            return Box::pin(streams::connect(
-                &call,
-                permit(),
-                peer.revoked.clone(),
-                request,
-            ))
-            .await;
+            let connecting = streams::connect(&call, permit(), peer.revoked.clone(), request);
+            let mut response = Box::pin(connecting).await?;
+            if let Some(known) = streams::parameters(&path.subresource) {
+                // kubectl adds `timeout` to every request, and enforces it itself.
+                for &name in known.iter().chain(&["timeout"]) {
+                    self.params.all(name);
+                }
+                add_warnings(&mut response, self.params.warnings().collect());
+            }
+            return Ok(response);
         }
         let deadline = self.params.deadline()?;
         let mut response = match list {

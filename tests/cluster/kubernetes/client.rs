@@ -125,6 +125,7 @@ impl Client {
         };
         let first = stream.line()?;
         stream.code = first.split(' ').nth(1).context("no status")?.parse()?;
+        stream.length = (stream.code == 204).then_some(0);
         while let Some((name, value)) = stream.line()?.split_once(": ") {
             match name {
                 "content-length" => stream.length = Some(value.parse()?),

@@ -48,6 +48,21 @@ fn a_deployment_is_scaled_and_updated_although_its_status_changes() {
 }
 
 #[test]
+fn a_parameter_that_a_log_request_ignores_gets_a_warning() {
+    let cluster = Cluster::start(1);
+    // The fake engine has no logs, and that of a pod without a node is empty.
+    let mut unplaced = deployment("web", 1);
+    unplaced["spec"]["template"]["spec"]["nodeSelector"] = json!({"disk": "none"});
+    cluster.create(DEPLOYMENTS, &unplaced);
+    cluster.wait_for(&format!("{DEPLOYMENTS}/web"), "/status/replicas", &json!(1));
+    let pods = names(&cluster.admin.get(PODS).is(200));
+    let path = format!("{PODS}/{}/log?tailLines=1&stream=Stderr", pods[0]);
+    let reply = cluster.admin.get(&path);
+    assert_eq!((reply.code, reply.warnings.len()), (204, 1), "{reply:?}");
+    assert!(reply.warnings[0].contains("stream"), "{reply:?}");
+}
+
+#[test]
 fn an_eviction_respects_a_budget_and_a_deletion_does_not() {
     let cluster = Cluster::start(1);
     let (admin, pods) = (&cluster.admin, cluster.deploy("web", 2));
