@@ -54,6 +54,10 @@ const SUBJECTS: &[(&str, &str)] = &[
         "http admit engine context handlers openapi server fuzzing",
     ),
     (
+        "kube-api",
+        "error object request queues api auth store pods handlers maintenance server",
+    ),
+    (
         "cli",
         "output connect progress host commands args help man reference fuzzing",
     ),
