@@ -1,4 +1,4 @@
-//! The state that all requests of one listener share. It exists only while the API is on.
+//! The state that all requests of one listener share. The maintenance has one of its own.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;

@@ -27,7 +27,7 @@ use crate::workload::{autoscaler, budget, references, swarm, task};
 
 pub use bootstrap::{bootstrap, initial_objects};
 pub use network::load_balancer::pending;
-pub use workload::claims::{missing_claims, surplus_claims};
+pub use workload::claims::{SCALED_WITH, missing_claims, outdated_claims, surplus_claims};
 pub use workload::job::expired_jobs;
 
 /// The native side of one write.

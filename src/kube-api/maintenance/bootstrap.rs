@@ -41,6 +41,10 @@ fn objects() -> impl Iterator<Item = (Kind, Value)> {
         .chain(roles)
 }
 
+pub(super) fn has_objects(state: &State) -> bool {
+    KEYS.iter().all(|key| state.document(key).is_some())
+}
+
 /// Creates what is missing.
 pub(super) async fn run(api: &Api) -> Result<(), String> {
     let mut failure = String::new();
@@ -68,7 +72,7 @@ fn next_write(state: &State, now: Timestamp) -> Result<Option<DocumentWrite>, St
     if !write.changes.is_empty() || !write.effects.is_empty() {
         return Ok(Some(write));
     }
-    if KEYS.iter().all(|key| state.document(key).is_some()) {
+    if has_objects(state) {
         return Ok(None);
     }
     for (kind, object) in objects() {

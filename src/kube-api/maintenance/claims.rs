@@ -10,7 +10,7 @@ use swarmr_state::{Document, DocumentWrite, Op, State};
 use super::commit;
 use super::pass::{self, Pass};
 use crate::api::Api;
-use crate::object::{has_finalizer, remove_finalizer};
+use crate::object::{has_finalizer, remove_finalizer, set};
 use crate::store::{replacement, write_of};
 
 const PROTECTION: &str = "kubernetes.io/pvc-protection";
@@ -22,6 +22,12 @@ pub(super) fn reconcile(pass: &mut Pass<'_>) {
     for claim in swarmr_kube_lower::missing_claims(state) {
         if !pass.is_full() {
             pass.add(pass::create(state, resource, claim, pass.now).map(|it| it.write));
+        }
+    }
+    for (key, value) in swarmr_kube_lower::outdated_claims(state) {
+        if let Some(claim) = state.document(&key) {
+            let path = ["metadata", "annotations", swarmr_kube_lower::SCALED_WITH];
+            pass.edit(claim, |it| set(it, &path, value));
         }
     }
     for key in swarmr_kube_lower::surplus_claims(state) {

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use swarmr_control::compute;
 use swarmr_control::request::WriteError;
-use swarmr_state::DocumentWrite;
+use swarmr_state::{DocumentWrite, State};
 use tokio::time::{Instant, sleep, timeout};
 
 use self::pass::Pass;
@@ -34,7 +34,8 @@ const VOLUME_RETRY: Duration = Duration::from_secs(30);
 const BATCH: usize = 128;
 const BATCH_BYTES: usize = 512 << 10;
 
-pub(crate) async fn run(api: Arc<Api>) {
+/// Creates the built-in objects, for which the requests of a listener wait.
+pub(crate) async fn prepare(api: Arc<Api>) {
     while let Err(why) = bootstrap::run(&api).await {
         let failing = Bootstrap::Failing(why.clone());
         if api.bootstrap.send_replace(failing.clone()) != failing {
@@ -43,16 +44,45 @@ pub(crate) async fn run(api: Arc<Api>) {
         sleep(RETRY).await;
     }
     api.bootstrap.send_replace(Bootstrap::Done);
+}
+
+/// Runs passes whenever the API is on. This does not depend on the listener, because the other
+/// managers still serve the API if the leader cannot bind its port.
+pub(crate) async fn run(api: Arc<Api>) {
+    let mut states = api.context.control.watch_state();
+    while states.wait_for(|it| is_on(it)).await.is_ok() {
+        // A listener is about to create them, and racing it would leave rejections in the audit log.
+        let created = async {
+            states
+                .wait_for(|it| bootstrap::has_objects(it))
+                .await
+                .is_ok()
+        };
+        let _ = timeout(FOLLOWER_INTERVAL, created).await;
+        Box::pin(run_while_on(&api)).await;
+    }
+}
+
+fn is_on(state: &State) -> bool {
+    state
+        .cluster()
+        .is_some_and(|it| it.spec.kubernetes_api().is_some())
+}
+
+async fn run_while_on(api: &Api) {
     let mut states = api.context.control.watch_state();
     let mut volumes_tried = BTreeMap::new();
     loop {
-        states.mark_unchanged();
+        // `run` reads the same channel, so that it does not start this again at once.
+        if !is_on(&states.borrow_and_update()) {
+            return;
+        }
         let leader = api.context.control.consensus().leader;
         if leader.is_none() || leader != api.context.here() {
             sleep(FOLLOWER_INTERVAL).await;
             continue;
         }
-        let (pause, wake_after) = lead(&api, &mut volumes_tried).await;
+        let (pause, wake_after) = lead(api, &mut volumes_tried).await;
         sleep(pause).await;
         if let Ok(Err(_)) = timeout(wake_after, states.changed()).await {
             return;

@@ -54,18 +54,25 @@ pub async fn serve(mut context: RequestContext, docker: InProcessClient) {
         from: IpAddr::V4(Ipv4Addr::LOCALHOST),
     };
     let tasks = TaskTracker::new();
-    let open = |stop| {
-        let api = Arc::new(Api::new(
+    let new_api = |stop| {
+        Arc::new(Api::new(
             context.clone(),
             docker.clone(),
             tasks.clone(),
             stop,
-        ));
-        let maintaining = maintenance::run(api.clone());
-        tasks.spawn(api.stop.clone().run_until_cancelled_owned(maintaining));
+        ))
+    };
+    let stop = context.shutdown.child_token();
+    let maintaining = maintenance::run(new_api(stop.clone()));
+    tasks.spawn(stop.clone().run_until_cancelled_owned(maintaining));
+    let open = |stop| {
+        let api = new_api(stop);
+        let preparing = maintenance::prepare(api.clone());
+        tasks.spawn(api.stop.clone().run_until_cancelled_owned(preparing));
         api
     };
     listener::follow(context.clone(), tasks.clone(), SPEC, open).await;
+    stop.cancel();
     tasks.close();
     tasks.wait().await;
 }

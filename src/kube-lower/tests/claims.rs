@@ -3,7 +3,7 @@
 use swarmr_spec::extension::ReplaceAfter;
 
 use super::*;
-use crate::{missing_claims, surplus_claims};
+use crate::{missing_claims, outdated_claims, surplus_claims};
 
 fn database(policy: Value) -> Value {
     let claim =
@@ -56,6 +56,26 @@ fn a_stateful_set_has_a_claim_for_each_ordinal() {
             surplus_claims(&cluster.state)
         ),
         (vec![], vec![])
+    );
+}
+
+#[test]
+fn a_claim_that_was_retained_survives_a_change_of_the_policy() {
+    let mut cluster = Cluster::new();
+    cluster.create(Kind::StatefulSet, database(json!({})));
+    for claim in missing_claims(&cluster.state) {
+        cluster.create(Kind::PersistentVolumeClaim, claim);
+    }
+    cluster.patch(Kind::StatefulSet, "db", json!({"spec": {"replicas": 1}}));
+    let policy =
+        json!({"spec": {"persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete"}}});
+    cluster.patch(Kind::StatefulSet, "db", policy);
+    assert!(surplus_claims(&cluster.state).is_empty());
+    let uid = cluster.get(Kind::StatefulSet, "db")["metadata"]["uid"].clone();
+    let outdated = outdated_claims(&cluster.state).into_iter();
+    assert_eq!(
+        Vec::from_iter(outdated.map(|(key, value)| (key.name, value))),
+        [("data-db-0".to_owned(), uid)]
     );
 }
 

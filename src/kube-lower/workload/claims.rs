@@ -15,6 +15,9 @@ use crate::lowering::Lowering;
 /// The most claims of one StatefulSet that one call returns, so that a large one starves no other.
 const MAX_MISSING: usize = 100;
 const RETENTION: &str = "persistentVolumeClaimRetentionPolicy";
+/// The annotation of a claim that is deleted when its pod is scaled away. Its value is the UID of the
+/// StatefulSet. The name alone would also match claims that were retained, or never used.
+pub const SCALED_WITH: &str = "swarmr.io/scaled-with";
 
 fn templates(set: &Value) -> &[Value] {
     items(&set["spec"]["volumeClaimTemplates"])
@@ -90,6 +93,9 @@ fn claim(set: &Value, template: &Value, name: &str) -> Value {
     if let Some(annotations) = template["metadata"].get("annotations") {
         metadata["annotations"] = annotations.clone();
     }
+    if deletes(set, "whenScaled") {
+        metadata["annotations"][SCALED_WITH] = set["metadata"]["uid"].clone();
+    }
     if deletes(set, "whenDeleted") {
         metadata["ownerReferences"] = json!([{
             "apiVersion": "apps/v1",
@@ -108,21 +114,58 @@ fn claim(set: &Value, template: &Value, name: &str) -> Value {
     })
 }
 
+/// Returns the claims whose names are those of a StatefulSet's, and whether a pod needs each.
+fn claims_of<'a>(state: &'a State, set: &Value, service: &Service) -> Vec<(&'a Document, bool)> {
+    let replicas = service.spec.replicas().unwrap_or(0);
+    let live = state.tasks_of(service.id).filter(|it| !it.has_ended());
+    let slots = BTreeSet::from_iter(live.filter_map(|it| it.slot.number()));
+    let name = name_of(set);
+    let mut claims = Vec::new();
+    for claim in state.documents(Kind::PersistentVolumeClaim.key(), Some(namespace_of(set))) {
+        if !claim.content.deleting
+            && claim.key.name.contains(name)
+            && let Some(number) = ordinal(set, &claim.key.name)
+        {
+            let is_needed = number < replicas || slots.contains(&number.saturating_add(1));
+            claims.push((&**claim, is_needed));
+        }
+    }
+    claims
+}
+
+fn is_scaled_with(claim: &Document, set: &Value) -> bool {
+    // This runs often, so most claims are ruled out without parsing them.
+    String::from_utf8_lossy(claim.content.body.expose()).contains(SCALED_WITH)
+        && claim.json()["metadata"]["annotations"][SCALED_WITH] == set["metadata"]["uid"]
+}
+
+/// Returns the claims whose [`SCALED_WITH`] contradicts the retention policy, each with the right
+/// value. Null stands for none.
+pub fn outdated_claims(state: &State) -> Vec<(DocumentKey, Value)> {
+    let mut outdated = Vec::new();
+    for (set, service) in live_sets(state) {
+        let is_deleted = deletes(&set, "whenScaled");
+        for (claim, is_needed) in claims_of(state, &set, service) {
+            let value = match (is_deleted, is_scaled_with(claim, &set)) {
+                (true, false) if is_needed => set["metadata"]["uid"].clone(),
+                (false, true) => Value::Null,
+                _ => continue,
+            };
+            outdated.push((claim.key.clone(), value));
+        }
+    }
+    outdated
+}
+
 /// Returns the claims of pods that are gone after a scale-down, if the retention policy deletes them.
 pub fn surplus_claims(state: &State) -> Vec<DocumentKey> {
     let mut surplus = Vec::new();
     for (set, service) in live_sets(state).filter(|(set, _)| deletes(set, "whenScaled")) {
-        let replicas = service.spec.replicas().unwrap_or(0);
-        let live = state.tasks_of(service.id).filter(|it| !it.has_ended());
-        let slots = BTreeSet::from_iter(live.filter_map(|it| it.slot.number()));
-        let is_surplus = |claim: &Document| {
-            let ordinal = ordinal(&set, &claim.key.name);
-            !claim.content.deleting
-                && ordinal
-                    .is_some_and(|it| it >= replicas && !slots.contains(&it.saturating_add(1)))
-        };
-        let claims = state.documents(Kind::PersistentVolumeClaim.key(), Some(namespace_of(&set)));
-        surplus.extend(claims.filter(|it| is_surplus(it)).map(|it| it.key.clone()));
+        for (claim, is_needed) in claims_of(state, &set, service) {
+            if !is_needed && is_scaled_with(claim, &set) {
+                surplus.push(claim.key.clone());
+            }
+        }
     }
     surplus
 }

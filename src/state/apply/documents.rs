@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarmr_spec::Timestamp;
+use swarmr_spec::kubernetes::claim_volume;
 
 use super::{Applied, not_found};
 use crate::State;
@@ -56,6 +57,18 @@ impl State {
             if self.document(&change.key).map(|it| it.meta.version) != change.version {
                 return Err(Rejected::DocumentChanged {
                     name: change.key.to_string(),
+                });
+            }
+        }
+        for effect in &write.effects {
+            // This replaces all of a pod's own labels and annotations, and names no version.
+            if let Op::SetTaskMetadata { task, .. } = effect
+                && self
+                    .task(*task)
+                    .is_some_and(|it| it.meta.version > write.seen)
+            {
+                return Err(Rejected::DocumentChanged {
+                    name: format!("task {task}"),
                 });
             }
         }
@@ -123,6 +136,9 @@ impl State {
         }
         let Some(content) = content else {
             self.documents.remove(&key, index);
+            if key.resource == CLAIMS {
+                self.forget_unlisted_copies(index, at, &claim_volume(&key.namespace, &key.name));
+            }
             return self.route_document_written(index, &key);
         };
         let former = self

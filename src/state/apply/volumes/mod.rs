@@ -341,6 +341,14 @@ impl State {
         });
     }
 
+    /// Forgets the outdated copies of a removed claim's volume if no node lists any. Nothing else
+    /// would remove that record, and it would keep the namespace from being removed.
+    pub(super) fn forget_unlisted_copies(&mut self, index: u64, at: Timestamp, name: &str) {
+        if self.volume(name).is_some() && self.volume_copies(name).next().is_none() {
+            self.edit_volume(index, at, name, |volume| volume.outdated.clear());
+        }
+    }
+
     pub(crate) fn rebuild_volume_index(&mut self) {
         self.volume_copies = OrdMap::new();
         for node in self.nodes.clone().values() {

@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarmr_spec::container::Mount;
+use swarmr_spec::namespace::short_name;
 use swarmr_spec::template::{TemplateFields, expand};
 use swarmr_spec::volume::NameScope;
 use swarmr_spec::{Mode, NodeId, ServiceId, ServiceSpec};
 
 use crate::State;
+use crate::objects::document::{CLAIMS, DocumentKey};
 use crate::objects::level::ClusterVersion;
 use crate::objects::service::Service;
 use crate::objects::task::{Slot, Task};
@@ -122,7 +124,24 @@ impl State {
             let mut uses = slots.flat_map(|slot| self.volume_uses(service.id, spec, spec, slot));
             Some((service, uses.find(|used| used.name == name)?))
         });
-        users.collect()
+        users
+            .filter(|(service, _)| !self.has_lost_claim(service, name))
+            .collect()
+    }
+
+    /// Returns whether a workload can no longer reach a volume: its claim is being deleted, which
+    /// keeps new pods from being placed, and the pods that mounted it have ended.
+    fn has_lost_claim(&self, service: &Service, volume: &str) -> bool {
+        if service.spec.workload().is_none() {
+            return false;
+        }
+        let namespace = self.namespace_of(volume);
+        let name = short_name(namespace, volume).strip_prefix("pvc-");
+        let claim = name.and_then(|it| self.document(&DocumentKey::new(CLAIMS, namespace, it)));
+        claim.is_some_and(|it| it.content.deleting)
+            && self
+                .tasks_mounting(service, volume)
+                .all(|(task, _)| task.has_ended())
     }
 
     /// Returns the tasks that mount a volume and were assigned to a node, including finished ones,

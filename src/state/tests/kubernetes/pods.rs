@@ -261,6 +261,33 @@ fn the_labels_of_one_pod_reach_it_and_its_services() {
 }
 
 #[test]
+fn a_write_of_a_pods_labels_does_not_overwrite_one_that_it_has_not_seen() {
+    let mut log = running(reader());
+    let seen = log.state.index();
+    let label = |key: &str| {
+        let metadata = Box::new(TaskMetadata {
+            labels: [(key.to_owned(), Some("1".to_owned()))].into(),
+            ..TaskMetadata::default()
+        });
+        Op::WriteDocuments(Box::new(DocumentWrite {
+            effects: vec![Op::SetTaskMetadata {
+                task: task(1),
+                metadata,
+            }],
+            seen,
+            ..DocumentWrite::default()
+        }))
+    };
+    accepted(log.apply(label("first")));
+    assert!(matches!(
+        log.apply(label("second")),
+        Reply::Rejected(Rejected::DocumentChanged { .. })
+    ));
+    let stored = log.state.task_metadata(task(1)).unwrap();
+    assert!(stored.labels.keys().eq(["first"]));
+}
+
+#[test]
 fn a_pull_secret_gives_the_most_specific_login_for_the_image() {
     let mut spec = workload(WorkloadKind::Deployment, "h1");
     settings(&mut spec).pull_secrets = vec!["absent".to_owned(), "pull".to_owned()];
