@@ -30,8 +30,16 @@ pub(crate) fn is_current_version(
     if index > state.index() || document.is_some_and(|it| index < it.meta.version) {
         return false;
     }
-    // Other front ends change nodes and namespaces without writing their documents.
-    if document.is_some() && !matches!(resource.kind, Kind::Node | Kind::Namespace) {
+    // Other front ends change nodes, namespaces and replica counts without writing their documents.
+    let is_shared = match resource.kind {
+        Kind::Node | Kind::Namespace => true,
+        Kind::Deployment | Kind::StatefulSet => {
+            let service = document.and_then(|it| state.service(it.content.service?));
+            service.is_some_and(|it| it.spec_written.max(it.scaling.written) > index)
+        }
+        _ => false,
+    };
+    if document.is_some() && !is_shared {
         return true;
     }
     let latest = meta(current, "resourceVersion").parse::<u64>();

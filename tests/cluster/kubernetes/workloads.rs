@@ -160,3 +160,15 @@ fn a_swarm_service_can_be_read_scaled_and_measured_but_not_deleted() {
     let metrics = "/apis/metrics.k8s.io/v1beta1/namespaces/default/pods";
     cluster.wait_for(metrics, "/items/1/kind", &json!("PodMetrics"));
 }
+
+#[test]
+fn an_update_that_predates_a_native_scaling_conflicts() {
+    let cluster = Cluster::start(1);
+    let (admin, path) = (&cluster.admin, format!("{DEPLOYMENTS}/web"));
+    cluster.deploy("web", 1);
+    let stale = admin.get(&path).is(200);
+    run(cluster.node(), "service scale --detach web=3");
+    admin.put(&path, &stale).fails(409, "has been modified");
+    let fresh = admin.get(&path).is(200);
+    assert_eq!(admin.put(&path, &fresh).is(200)["spec"]["replicas"], 3);
+}
