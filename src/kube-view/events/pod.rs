@@ -47,7 +47,8 @@ pub(super) fn events(state: &State, pod: &Pod<'_>) -> Vec<Value> {
         (None, Some(since)) => events.push(Event::normal("Started", since, "Started container")),
         (None, None) => {}
     }
-    if !task.status.err.is_empty() {
+    // While a pod lives, its error only repeats what its containers report.
+    if !task.status.err.is_empty() && (task.has_ended() || task.detail().is_none()) {
         events.push(Event::warning(
             "Failed",
             task.status.at,
@@ -112,6 +113,10 @@ fn of_container(task: &Task, report: &ContainerReport) -> Vec<Event> {
         }
         (ContainerPhase::Waiting, code) => {
             Some(Event::warning("Failed", at, format!("{code}: {why}")))
+        }
+        // No probe has failed yet.
+        (ContainerPhase::Running, _) if why.starts_with("waiting for ") => {
+            Some(Event::normal("Waiting", at, why))
         }
         (ContainerPhase::Running, _) if !report.ready && !why.is_empty() => {
             Some(Event::warning("Unhealthy", at, why))

@@ -61,6 +61,20 @@ fn a_pod_goes_through_its_phases() {
     assert_eq!(cluster.select(Kind::Pod, "app=web", &node), [view]);
     assert!(cluster.select(Kind::Pod, "", "spec.nodeName=n9").is_empty());
 
+    for (reason, event) in [
+        ("waiting for its readiness probe", "Waiting"),
+        ("readiness probe failed", "Unhealthy"),
+    ] {
+        let mut report = cluster.status(&task, TaskState::Running, false);
+        let detail = report.container.as_mut().unwrap().detail.as_mut().unwrap();
+        detail.containers.last_mut().unwrap().reason = reason.to_owned();
+        report.err = reason.to_owned();
+        cluster.send(report);
+        let events = cluster.events(&pod);
+        assert!(events.contains(&format!("{event}: {reason}")), "{events}");
+        assert!(!events.contains("Failed:"), "{events}");
+    }
+
     let mut report = cluster.status(&task, TaskState::Running, false);
     let detail = report.container.as_mut().unwrap().detail.as_mut().unwrap();
     let app = detail.containers.last_mut().unwrap();
