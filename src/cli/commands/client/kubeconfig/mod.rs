@@ -21,13 +21,14 @@ use self::file::KubeconfigFile;
 use super::{PATH, RoleWord, lifetime, with_port};
 use crate::commands::grants::GrantFlags;
 use crate::connect::context::Context;
-use crate::output::failure::Failure;
+use crate::output::failure::{Exit, Failure};
 use crate::output::{SafeText, safe_format};
 
 pub(super) const CONTEXT: &str = "swarmr";
 const LIFETIME: Nanos = Nanos::from_secs(365 * 24 * 3600);
 /// How long a manager may take to open the port.
 const LISTEN_DEADLINE: Duration = Duration::from_secs(3);
+const PROBE_DEADLINE: Duration = Duration::from_millis(500);
 const LISTEN_RETRY: Duration = Duration::from_millis(5);
 
 #[derive(Debug, Args)]
@@ -124,6 +125,7 @@ async fn enable(context: &Context, port: Option<u16>) -> Result<Swarm, Failure> 
     let present = swarm.spec.kubernetes_api().map(|api| api.port);
     let port = port.or(present).unwrap_or(API_PORT);
     if present != Some(port) {
+        refuse_used_port(context, port).await?;
         let settings = swarm.spec.swarmr.get_or_insert_default();
         settings.kubernetes_api.get_or_insert_default().port = port;
         let version = swarm.meta.version.index.to_string();
@@ -131,6 +133,18 @@ async fn enable(context: &Context, port: Option<u16>) -> Result<Swarm, Failure> 
         context.client.post_bytes(&path, &swarm.spec).await?;
     }
     Ok(swarm)
+}
+
+/// Otherwise kubectl would reach another server, such as that of k3s, and complain of its certificate.
+async fn refuse_used_port(context: &Context, port: u16) -> Result<(), Failure> {
+    let address = with_port(&context.swarm_info().await?.node_addr, port);
+    match timeout(PROBE_DEADLINE, TcpStream::connect(&address)).await {
+        Ok(Ok(_)) => Err(
+            Failure::new(Exit::Conflict, format!("{address} is already in use"))
+                .next("Choose another port with --port."),
+        ),
+        _ => Ok(()),
+    }
 }
 
 /// Describes the cluster's Kubernetes API. While that is off, the port is the default one.
