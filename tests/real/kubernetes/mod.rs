@@ -3,6 +3,8 @@
 //! Each file in `cases/` is a shell session of a user on the manager, in a namespace of its own. The
 //! ignored tests are run by `scripts/test-kubernetes-clients`.
 
+mod failures;
+
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
@@ -73,11 +75,15 @@ fn on_engines(cases: &[&str]) -> Result<()> {
     hosts.explain(run(&hosts, cases))
 }
 
+/// Fetches the programs and images of these cases, because the hosts cannot download anything. Returns
+/// their paths as `NAME=VALUE` lines.
+fn prepare(cases: &[&str]) -> Result<String> {
+    Output::of(Command::new(directory().join("prepare")).args(cases))?.ok()
+}
+
 /// Runs all cases, and reports every one that failed.
 fn run(hosts: &Hosts, cases: &[&str]) -> Result<()> {
-    // The hosts cannot download anything, so programs and images are fetched first.
-    let mut prepare = Command::new(directory().join("prepare"));
-    let variables = Output::of(prepare.args(cases))?.ok()?;
+    let variables = prepare(cases)?;
     let variables: Vec<_> = variables
         .lines()
         .filter_map(|it| it.split_once('='))

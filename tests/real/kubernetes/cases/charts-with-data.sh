@@ -1,6 +1,5 @@
 # Three published charts, with images from Debian packages, serve requests and keep their data through an
-# upgrade and a rollback. Only the images differ from the defaults, and Prometheus runs without the
-# components that Debian lacks.
+# upgrade and a rollback. Only the images differ from the defaults.
 wait=(--wait --timeout 240s)
 
 # image NAME ROOTFS [DOCKERFILE-INSTRUCTION…]: imports the root file system, with the files in ./NAME added.
@@ -8,9 +7,8 @@ image() {
     local changes=()
     for change in "${@:3}"; do changes+=(--change "$change"); done
     mkdir -p "$1"
-    cp "$2" image.tar
-    tar -rf image.tar -C "$1" .
-    docker import "${changes[@]}" image.tar "local/$1:1" >/dev/null
+    tar -xf "$2" -C "$1" --skip-old-files
+    tar -c -C "$1" . | docker import "${changes[@]}" - "local/$1:1" >/dev/null
 }
 
 # survives RELEASE SELECTOR CHECK UPGRADE-VALUE VALUES…: the function CHECK prints `kept` after each step.
@@ -67,14 +65,10 @@ soon INSERT sql "create table notes (note text); insert into notes values ('kept
 read_row() { sql 'select note from notes'; }
 survives postgresql app.kubernetes.io/name=postgresql read_row primary.podLabels.round=second "${values[@]}"
 
-image prometheus "$PROMETHEUS_ROOTFS" 'ENTRYPOINT ["/usr/bin/prometheus"]'
-values=(--set 'server.image.repository=local/prometheus,server.image.tag=1,server.global.scrape_interval=10s')
-for component in configmapReload.prometheus alertmanager kube-state-metrics prometheus-node-exporter prometheus-pushgateway; do
-    values+=(--set "$component.enabled=false")
-done
-helm install prometheus "$CHARTS/prometheus" "${values[@]}" "${wait[@]}" >/dev/null
-query() { kubectl get --raw "/api/v1/namespaces/$CASE/services/prometheus-server:80/proxy/api/v1/query?query=$1"; }
-soon '"job":"prometheus".*"value":\[[0-9.]+,"1"\]' query up
-moment=$(date +%s.%N)
-read_sample() { [[ $(query "up&time=$moment") == *'"job":"prometheus"'* ]] && echo kept; }
-survives prometheus app.kubernetes.io/name=prometheus read_sample server.podLabels.round=second "${values[@]}"
+image alertmanager "$ALERTMANAGER_ROOTFS" 'ENTRYPOINT ["/usr/bin/prometheus-alertmanager"]'
+values=(--set-string 'image.repository=local/alertmanager,image.tag=1')
+helm install alertmanager "$CHARTS/alertmanager" "${values[@]}" "${wait[@]}" >/dev/null
+amtool() { kubectl exec alertmanager-0 -- amtool --alertmanager.url=http://alertmanager:9093 "$@"; }
+soon . amtool silence add alertname=disk --author=test --comment=kept
+read_silence() { amtool silence query; }
+survives alertmanager app.kubernetes.io/name=alertmanager read_silence podLabels.round=second "${values[@]}"

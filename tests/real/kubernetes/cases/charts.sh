@@ -1,22 +1,33 @@
 # Installs every chart of a directory with its default values, and waits until it is ready. A chart
 # may be refused only because it needs admission webhooks.
-installed=0 failed=0
-for chart in "$CHARTS"/*/; do
-    name=$(basename "$chart")
-    if output=$(helm install "$name" "$chart" --wait --wait-for-jobs --timeout 60s 2>&1); then
-        pods=$(kubectl get pods --no-headers | wc -l)
-        echo "ready    $name, with $pods pods"
-        helm uninstall "$name" --wait --timeout 60s >/dev/null
-        installed=$((installed + 1))
+check() {
+    local name output
+    name=$(basename "$1")
+    local -x HELM_NAMESPACE=chart-$name
+    # Only one chart at a time can have ports 80 and 443.
+    output=$(helm template "$name" "$1" --kube-version 1.34)
+    if [[ $output =~ 'kind: Ingress'|'type: LoadBalancer' ]]; then
+        exec 9>ports.lock
+        flock 9
+    fi
+    kubectl create namespace "$HELM_NAMESPACE" >/dev/null
+    if output=$(helm install "$name" "$1" --wait --wait-for-jobs --timeout 300s 2>&1); then
+        output=$(kubectl get pods -n "$HELM_NAMESPACE" --no-headers | wc -l)
+        helm uninstall "$name" --wait --timeout 120s >/dev/null
+        echo "ready    $name (pods: $output)"
     elif [[ $output == *'no matches for kind "'*'WebhookConfiguration"'* ]]; then
         echo "refused  $name: it needs admission webhooks"
     else
-        echo "FAILED   $name: $(grep -v '^level=\|^[IW][0-9]' <<<"$output" | tail -5)"
-        kubectl get pods
-        helm uninstall "$name" --ignore-not-found >/dev/null
-        failed=$((failed + 1))
+        echo "FAILED   $name: $(tail -5 <<<"$output")"
+        kubectl get pods,pvc -n "$HELM_NAMESPACE"
+        kubectl events -n "$HELM_NAMESPACE" --types=Warning
     fi
-    kubectl delete pvc --all >/dev/null
-done
-says '^0$' echo "$failed"
-((installed >= 20))
+    kubectl delete namespace "$HELM_NAMESPACE" --timeout=120s >/dev/null
+}
+
+# Most of the time goes to the initial delays of probes, so several charts are installed at once.
+export -f check
+charts=("$CHARTS"/*/)
+printf '%s\0' "${charts[@]}" | xargs -0 -n1 -P8 bash -ec 'check "$0"' | tee results
+((${#charts[@]} == $(grep -cE '^(ready|refused) ' results)))
+((20 <= $(grep -c '^ready ' results)))

@@ -29,7 +29,11 @@ spec:
     metadata: {labels: {app: agent}}
     spec:
       hostNetwork: true
-      containers: [{name: agent, image: "web:1", command: [sh, -c, "trap exit TERM; sleep 3600 & wait"]}]
+      containers:
+        - name: agent
+          image: web:1
+          command: [sh, -c, "trap exit TERM; hostname >/tmp/index.html; busybox httpd -p 9100 -h /tmp; sleep 3600 & wait"]
+          ports: [{containerPort: 9100}]
 ---
 apiVersion: batch/v1
 kind: Job
@@ -58,9 +62,11 @@ kubectl wait --for=delete --timeout=60s pod/db-1 >/dev/null
 kubectl delete pvc data-db-1 --timeout=60s >/dev/null
 kubectl scale statefulset db --replicas=2 >/dev/null
 soon '^$' inside db-1 'ls /data'
-kubectl delete statefulset db --cascade=foreground >/dev/null
 
 rolled_out daemonset/agent
+kubectl create service clusterip agent --tcp=80:9100 >/dev/null
+soon '^h1.h2.h3$' inside db-0 'for i in 1 2 3 4 5 6 7 8 9; do wget -qO- http://agent/; done | sort -u'
+kubectl delete statefulset db --cascade=foreground >/dev/null
 says "$H2" kubectl get pods -l app=agent -o wide --field-selector spec.nodeName=h2
 
 kubectl wait --for=condition=Failed --timeout=90s job/failing >/dev/null

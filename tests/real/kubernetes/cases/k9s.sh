@@ -20,7 +20,7 @@ soon 'first words' screen
 press Escape
 soon 'talker.*1/1 +Running' screen
 press s
-soon 'K9s-Shell.*# ' screen
+soon 'K9s-Shell.*/ #' screen
 press 'echo in $(hostname)' Enter
 soon 'in talker' screen
 press exit Enter

@@ -1,5 +1,5 @@
 # Prometheus, in a pod on a worker, discovers pods through the API.
-docker import "$PROMETHEUS_ROOTFS" prometheus:1 >/dev/null
+tar -C "$PROMETHEUS_BIN/.." -c bin/prometheus | docker import - prometheus:1 >/dev/null
 apply <<'END'
 apiVersion: v1
 kind: ServiceAccount
@@ -29,7 +29,7 @@ spec:
       containers:
         - name: prometheus
           image: prometheus:1
-          command: [prometheus, --config.file=/config/prometheus.yml, --storage.tsdb.path=/tmp/data]
+          command: [/bin/prometheus, --config.file=/config/prometheus.yml, --storage.tsdb.path=/data]
           ports: [{containerPort: 9090}]
           readinessProbe: {httpGet: {port: 9090, path: /-/ready}, periodSeconds: 1}
           volumeMounts: [{name: config, mountPath: /config}]

@@ -1,0 +1,67 @@
+//! A pod through a restart of its node's daemon and the loss of a manager.
+
+use anyhow::{Result, ensure};
+use testhosts::{Hosts, eventually};
+
+use super::prepare;
+use crate::real::{PATIENCE, cluster};
+
+const POD: &str = r#"
+apiVersion: v1
+kind: Pod
+metadata: {name: app}
+spec:
+  nodeName: h2
+  containers:
+    - name: app
+      image: curl:1
+      command: [sleep, "3600"]
+      volumeMounts: [{name: settings, mountPath: /settings}]
+  volumes: [{name: settings, configMap: {name: settings}}]
+"#;
+
+/// Enough requests to meet every manager.
+const CALL_API: &str = r#"kubectl exec app -- sh -ec 'cd /var/run/secrets/kubernetes.io/serviceaccount
+    for i in $(seq 12); do
+        curl -fsS --max-time 2 --cacert ca.crt -H "Authorization: Bearer $(cat token)" https://kubernetes.default/api
+    done'"#;
+
+#[test]
+fn a_pod_keeps_running_and_reaching_the_api() {
+    let hosts = cluster(3).unwrap();
+    hosts.explain(run(&hosts)).unwrap();
+}
+
+fn run(hosts: &Hosts) -> Result<()> {
+    let variables = prepare(&[])?;
+    let sh = |script: &str| {
+        let script = format!("set -e\n{variables}\nPATH=$PATH:$KUBECTL_BIN\n{script}");
+        hosts[2].sh(&script)?.ok()
+    };
+    sh(&format!(
+        "swarmr kubeconfig
+        docker import $CURL_ROOTFS curl:1
+        kubectl create configmap settings --from-literal=colour=red
+        kubectl apply -f - <<'END'{POD}END
+        kubectl wait --for=condition=Ready --timeout=120s pod/app"
+    ))?;
+    eventually("the pod reaches the API", PATIENCE, || sh(CALL_API))?;
+    sh("kubectl exec app -- touch /tmp/same-container")?;
+
+    hosts[1].kill_daemon()?;
+    hosts[1].start_daemon(&[])?;
+    eventually("its files follow the ConfigMap", PATIENCE, || {
+        let colour = sh(
+            r#"kubectl patch configmap settings -p '{"data":{"colour":"blue"}}' >&2
+            kubectl exec app -- cat /settings/colour"#,
+        )?;
+        ensure!(colour == "blue", "{colour}");
+        Ok(())
+    })?;
+
+    hosts[0].power_off()?;
+    eventually("the pod reaches the other managers", PATIENCE, || {
+        sh(CALL_API)
+    })?;
+    sh("kubectl exec app -- test -e /tmp/same-container").map(drop)
+}
