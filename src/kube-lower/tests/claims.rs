@@ -108,3 +108,21 @@ fn claims_are_deleted_only_as_the_retention_policy_says() {
         &["422", "data-db-0 would still be deleted"],
     );
 }
+
+#[test]
+fn a_scale_down_keeps_a_claim_that_another_workload_mounts() {
+    let mut cluster = Cluster::new();
+    cluster.create(Kind::StatefulSet, database(json!({"whenScaled": "Delete"})));
+    for claim in missing_claims(&cluster.state) {
+        cluster.create(Kind::PersistentVolumeClaim, claim);
+    }
+    let volume = json!({"name": "data", "persistentVolumeClaim": {"claimName": "data-db-0"}});
+    let mounts = json!({"volumeMounts": [{"name": "data", "mountPath": "/data"}]});
+    let reader = pod(json!({"volumes": [volume]}), mounts);
+    cluster.create(Kind::Deployment, workload("backup", json!({}), reader));
+    cluster.patch(Kind::StatefulSet, "db", json!({"spec": {"replicas": 0}}));
+    assert_eq!(
+        Vec::from_iter(surplus_claims(&cluster.state).into_iter().map(|it| it.name)),
+        ["data-db-1"]
+    );
+}

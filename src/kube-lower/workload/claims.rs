@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use swarmr_kube_model::{Kind, Status};
-use swarmr_spec::kubernetes::WorkloadKind;
+use swarmr_spec::kubernetes::{WorkloadKind, claim_volume};
 use swarmr_state::{Document, DocumentKey, Service, State};
 
 use super::service_of;
@@ -157,12 +157,20 @@ pub fn outdated_claims(state: &State) -> Vec<(DocumentKey, Value)> {
     outdated
 }
 
+/// Returns whether another service may mount a claim. That one may be reserved for admins, and the
+/// leader must not delete a claim that the StatefulSet's author could not.
+fn is_shared(state: &State, claim: &Document, own: &Service) -> bool {
+    let volume = claim_volume(&claim.key.namespace, &claim.key.name);
+    let mut others = state.services().filter(|it| it.id != own.id);
+    others.any(|it| it.spec.may_mount_volume(&volume))
+}
+
 /// Returns the claims of pods that are gone after a scale-down, if the retention policy deletes them.
 pub fn surplus_claims(state: &State) -> Vec<DocumentKey> {
     let mut surplus = Vec::new();
     for (set, service) in live_sets(state).filter(|(set, _)| deletes(set, "whenScaled")) {
         for (claim, is_needed) in claims_of(state, &set, service) {
-            if !is_needed && is_scaled_with(claim, &set) {
+            if !is_needed && is_scaled_with(claim, &set) && !is_shared(state, claim, service) {
                 surplus.push(claim.key.clone());
             }
         }
