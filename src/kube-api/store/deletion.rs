@@ -1,9 +1,10 @@
 //! The planning of a deletion: an object is removed at once, or marked until its finalizers are gone.
 
 use serde_json::Value;
+use swarmr_kube_model::names::ROOT_CA;
 use swarmr_kube_model::{FieldError, Kind, Resource, Status, time};
 use swarmr_spec::Timestamp;
-use swarmr_spec::kubernetes::claim_volume;
+use swarmr_spec::kubernetes::{claim_volume, uid};
 use swarmr_state::{Op, State};
 
 use super::documents::{change, edit, removal, write_of};
@@ -50,6 +51,22 @@ pub(crate) fn delete(
         }
         if resource.kind == Kind::Pod && !is_deleting(&current) {
             set_meta(&mut current, "deletionTimestamp", time::format(now));
+        }
+        let is_built_in = matches!(
+            (resource.kind, key.name.as_str()),
+            (Kind::ServiceAccount, "default") | (Kind::ConfigMap, ROOT_CA)
+        );
+        if is_built_in {
+            // kubectl waits until no object has the UID in the response, and this one keeps its UID.
+            set_meta(&mut current, "uid", uid(rand::random()));
+            let tokens = match resource.kind {
+                Kind::ServiceAccount => ", and its tokens stay valid",
+                _ => "",
+            };
+            warnings.push(format!(
+                "every namespace has the {} {}, so it is only reset{tokens}",
+                resource.kind_name, key.name
+            ));
         }
         return Ok(Plan {
             write: (document.is_some() || !write.effects.is_empty()).then_some(write),

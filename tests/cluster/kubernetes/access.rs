@@ -220,3 +220,17 @@ fn revoking_a_client_cuts_its_watches() {
     watch.is_cut();
     viewer.get(CONFIG_MAPS).fails(401, "no longer valid");
 }
+
+#[test]
+fn a_client_that_deletes_a_built_in_object_has_nothing_to_wait_for() {
+    let cluster = Cluster::start(1);
+    for (path, pointer) in [
+        (format!("{ACCOUNTS}/default"), "/metadata/uid"),
+        (format!("{CONFIG_MAPS}/kube-root-ca.crt"), "/details/uid"),
+    ] {
+        let deleted = text(&cluster.admin.delete(&path).is(200), pointer);
+        let present = text(&cluster.admin.get(&path).is(200), "/metadata/uid");
+        assert!(!deleted.is_empty());
+        assert_ne!(deleted, present, "{path}");
+    }
+}
