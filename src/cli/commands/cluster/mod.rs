@@ -7,6 +7,7 @@ pub(crate) mod join;
 pub(crate) mod lock;
 pub(crate) mod recover;
 mod routing;
+mod settings;
 pub(crate) mod token;
 pub(crate) mod tokens;
 pub(crate) mod update;

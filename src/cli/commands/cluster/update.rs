@@ -3,7 +3,7 @@
 use clap::Args;
 use swarmr_client::target;
 
-use super::init::SettingFlags;
+use super::settings::SettingFlags;
 use super::{get_swarm, lock};
 use crate::connect::context::Context;
 use crate::output::failure::Failure;
