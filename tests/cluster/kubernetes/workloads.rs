@@ -154,7 +154,11 @@ fn a_swarm_service_can_be_read_scaled_and_measured_but_not_deleted() {
     converged(cluster.node(), "legacy", 2).unwrap();
     let refused = admin.delete(&path);
     assert!(
-        refused.code >= 400 && refused.body.to_string().contains("swarmr"),
+        refused.code == 403
+            && refused
+                .body
+                .to_string()
+                .contains("docker service rm legacy"),
         "{refused:?}"
     );
     let metrics = "/apis/metrics.k8s.io/v1beta1/namespaces/default/pods";
