@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 const ENTRIES_MAX: usize = 4_096;
-/// Limit on the size of the log entries, which stands for the objects that only old states hold.
+/// Limit on the size of the log entries, which approximates that of the objects that only old states hold.
 const BYTES_MAX: usize = 64 << 20;
 /// How long a state is kept after it was superseded.
 const AGE_MAX: Duration = Duration::from_secs(5 * 60);

@@ -99,7 +99,7 @@ impl<'a> Path<'a> {
     /// Whether a server that ignores case, or that has more separators than `/`, could find this path
     /// under the prefix.
     pub(crate) fn may_be_under(&self, prefix: &Prefix) -> bool {
-        // Many servers ignore a trailing slash, so an exact path also stands for its other form.
+        // Many servers ignore a trailing slash, so an exact path also matches its other form.
         let own = self.key.strip_suffix(b"/").unwrap_or(&self.key);
         let is_clear = self.unclear_at.is_none();
         if prefix.is_exact() && is_clear {

@@ -154,7 +154,7 @@ pub struct JobLimits {
     /// How long a run may take.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub deadline: Option<Nanos>,
-    /// Whether each pod is told its completion index.
+    /// Whether each pod gets its completion index.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub indexed: bool,
 }

@@ -166,7 +166,7 @@ impl Rbac {
         all.flatten().collect()
     }
 
-    /// A `*` in the request stands for all values, so only a right to all of them covers it.
+    /// A `*` in the request means all values, so only a right to all of them covers it.
     fn holds(&self, rights: &Rights<'_>, request: &Attributes<'_>) -> bool {
         let is_granted = match rights {
             Rights::Person(person) => person.holds(request),

@@ -6,7 +6,7 @@ use swarmr_spec::remote::ClientRole;
 const ACCOUNT_PREFIX: &str = "system:serviceaccount:";
 pub(super) const ALL_ACCOUNTS: &str = "system:serviceaccounts";
 pub(super) const AUTHENTICATED: &str = "system:authenticated";
-/// Starts the groups that stand for a person's roles: `swarmr:ROLE[:NAMESPACE]`.
+/// Starts the groups that represent a person's roles: `swarmr:ROLE[:NAMESPACE]`.
 const ROLE_PREFIX: &str = "swarmr:";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,7 +57,7 @@ impl Subject {
         groups
     }
 
-    /// Returns a person who has only the role that one of [`Self::groups`] stands for.
+    /// Returns a person who has only the role that one of [`Self::groups`] represents.
     pub(super) fn of_group(group: &str) -> Option<Self> {
         let mut parts = group.strip_prefix(ROLE_PREFIX)?.splitn(2, ':');
         let name = parts.next()?;

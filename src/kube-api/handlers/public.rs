@@ -82,7 +82,7 @@ pub(crate) async fn describe(
 ) -> Result<Answer, Status> {
     let answer = match path.starts_with("/openapi/") {
         true => {
-            // It only tells caches apart.
+            // It only distinguishes cached copies.
             params.text("hash");
             compute::run(|| Some(Answer::new(200, &registry.openapi(path)?))).await
         }

@@ -137,7 +137,7 @@ impl Update<'_> {
         let implied = implied.transpose()?.map(|(write, _)| write);
         let keeps_settings = is_scaling || object["spec"] == before["spec"];
         let mut plan = self.lower(object, Some(&current.stored))?;
-        // Whoever only scales or labels an object did not write the fields that it was warned about.
+        // A client that only scales or labels an object did not write the fields that it was warned about.
         if let Some(document) = document.filter(|_| keeps_settings) {
             let known = &document.content.warnings;
             plan.warnings.retain(|it| !known.contains(it));

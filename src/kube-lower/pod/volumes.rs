@@ -105,7 +105,7 @@ fn add_files(pod: &Value, holder: &Value, inherited: Option<u32>, volume: &mut T
         let Some(source) = holder.get(name) else {
             continue;
         };
-        // Without items, an empty key and path stand for all keys.
+        // Without items, an empty key and path mean all keys.
         let all = [Value::Null];
         let listed = Some(items(&source["items"])).filter(|it| !it.is_empty());
         for item in listed.unwrap_or(&all) {

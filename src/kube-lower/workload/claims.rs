@@ -140,7 +140,7 @@ fn is_scaled_with(claim: &Document, set: &Value) -> bool {
 }
 
 /// Returns the claims whose [`SCALED_WITH`] contradicts the retention policy, each with the right
-/// value. Null stands for none.
+/// value. Null means none.
 pub fn outdated_claims(state: &State) -> Vec<(DocumentKey, Value)> {
     let mut outdated = Vec::new();
     for (set, service) in live_sets(state) {

@@ -11,7 +11,7 @@ use crate::schema::{Alternative, Node, Presence, Schema, Struct, Type};
 use crate::time;
 
 const MAGIC: &[u8] = b"k8s\0";
-/// The seconds of Go's zero time, which stands for no time.
+/// The seconds of Go's zero time, which means no time.
 const ZERO_TIME: i64 = -62_135_596_800;
 
 type Result<T> = std::result::Result<T, String>;

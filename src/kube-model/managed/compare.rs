@@ -29,7 +29,7 @@ impl Difference {
     }
 }
 
-/// `None` stands for a missing field.
+/// `None` is a missing field.
 pub(super) fn compare(old: Option<&Value>, new: Option<&Value>, schema: Schema<'_>) -> Difference {
     let mut difference = Difference::default();
     if old == new {

@@ -10,7 +10,7 @@ use crate::prune::decode_base64;
 
 const MAX_DATA_BYTES: usize = 1 << 20;
 
-/// Returns the length of the bytes that canonical base64 stands for.
+/// Returns the length of the bytes that canonical base64 encodes.
 fn decoded_len(encoded: &str) -> usize {
     encoded.trim_end_matches('=').len() * 3 / 4
 }

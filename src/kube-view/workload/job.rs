@@ -1,4 +1,4 @@
-//! The status of Jobs and CronJobs, and the Jobs that stand for a CronJob's runs.
+//! The status of Jobs and CronJobs, and the Jobs that represent a CronJob's runs.
 
 use std::collections::BTreeSet;
 
@@ -43,7 +43,7 @@ pub(crate) fn shown_runs<'a>(state: &State, service: &'a Service) -> Vec<&'a Run
     newest_first.collect()
 }
 
-/// Returns the Job that stands for a run of a CronJob.
+/// Returns the Job that represents a run of a CronJob.
 pub(super) fn of_cron_job(state: &State, key: (&str, &str)) -> Option<Value> {
     let (owner, _) = key.1.rsplit_once('-')?;
     let document = json::document(state, Kind::CronJob, key.0, owner)?;

@@ -20,7 +20,7 @@ use crate::json::{self, controlled_by};
 
 pub(crate) const REVISION_ANNOTATION: &str = "deployment.kubernetes.io/revision";
 
-/// Returns the kind and the name of the object that stands for a service.
+/// Returns the kind and the name of the object that represents a service.
 fn identity<'a>(spec: &'a ServiceSpec, namespace: &str) -> (Kind, &'a str) {
     let Some(workload) = spec.workload() else {
         let kind = match spec.mode {
@@ -107,7 +107,7 @@ pub(crate) fn get(state: &State, kind: Kind, key: (&str, &str)) -> Option<Value>
     Some(object)
 }
 
-/// Returns the keys of the objects of a kind that a service can stand behind.
+/// Returns the keys of the objects of a kind that a service may implement.
 fn keys_of(state: &State, service: &Service, kind: Kind) -> Vec<Key> {
     let namespace = state.namespace_of(service.name());
     match (identity(&service.spec, namespace), service.spec.workload()) {

@@ -10,7 +10,7 @@ use crate::State;
 use crate::objects::task::Task;
 use crate::store::difference::between;
 
-/// Placed, unfinished tasks of one spec that no selector can tell apart. It is never empty.
+/// Placed, unfinished tasks of one spec that no selector can distinguish. It is never empty.
 pub(super) struct LabelGroup<'a> {
     state: &'a State,
     pub(super) service: ServiceId,

@@ -1,4 +1,4 @@
-//! The part of an assignment that tells a pod who it is and how to reach the Kubernetes API.
+//! The part of an assignment with a pod's identity and the address of the Kubernetes API.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};

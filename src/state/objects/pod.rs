@@ -42,12 +42,12 @@ pub(super) fn overlay(values: &mut Labels, changes: &BTreeMap<String, Option<Str
     }
 }
 
-/// Returns the name of the Job that stands for a run of a CronJob.
+/// Returns the name of the Job that represents a run of a CronJob.
 pub fn run_job_name(workload: &Workload, run: u64) -> String {
     format!("{}-{run}", workload.name)
 }
 
-/// Returns the UID of the Job that stands for a run of a CronJob.
+/// Returns the UID of the Job that represents a run of a CronJob.
 pub fn run_job_uid(workload: &Workload, run: u64) -> String {
     uid(hashed(&format!("{}/{run}", workload.uid)))
 }

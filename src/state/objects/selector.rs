@@ -26,7 +26,7 @@ pub struct SelectorService {
     pub published: Vec<Option<u16>>,
 }
 
-/// Returns the ID that stands for a selector service in routes, and in the proxies' statistics.
+/// Returns the ID that represents a selector service in routes, and in the proxies' statistics.
 pub fn route_id(name: &str) -> ServiceId {
     let digest = Sha256::digest(name);
     let bits = digest

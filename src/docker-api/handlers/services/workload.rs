@@ -25,7 +25,7 @@ const DROPPED: [&str; 9] = [
     "Subpath",
 ];
 
-/// Returns the operation that an update of a workload's service stands for.
+/// Returns the operation that an update of a workload's service represents.
 pub(super) fn update(
     state: &State,
     service: &Service,

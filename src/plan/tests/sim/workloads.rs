@@ -9,7 +9,7 @@ use crate::words::{length, list, number};
 use crate::world::World;
 
 /// Makes a spec a workload's, from settings such as `kind=Deployment min-ready=5s on-delete=yes
-/// claims=data backoff-limit=2 active-deadline=1m`. The image stands for the template.
+/// claims=data backoff-limit=2 active-deadline=1m`. The image represents the template.
 pub(crate) fn add_workload(spec: &mut ServiceSpec, words: &Words) {
     let word = |key: &str| words.get(key).map(String::as_str);
     let Some(kind) = word("kind") else { return };

@@ -16,7 +16,7 @@ pub struct Variable {
 /// The source of a variable's value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum VariableValue {
-    /// Text in which `$(NAME)` stands for an earlier variable.
+    /// Text in which `$(NAME)` expands to an earlier variable.
     Literal(String),
     Key(ValueRef),
     /// One variable for each key. The variable's name is their prefix.
@@ -55,7 +55,7 @@ pub enum PodField {
     Annotation(String),
     Labels,
     Annotations,
-    /// The node's CPUs, which stand in for a limit that is not set.
+    /// The node's CPUs, which replace a limit that is not set.
     NodeCpu {
         divisor_milli: u64,
     },

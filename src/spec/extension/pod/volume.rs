@@ -60,7 +60,7 @@ pub struct VolumeFile {
 }
 
 impl VolumeFile {
-    /// Returns whether it stands for all keys of a ConfigMap or Secret, as files in the directory `path`.
+    /// Returns whether it means all keys of a ConfigMap or Secret, as files in the directory `path`.
     pub const fn is_all_keys(&self) -> bool {
         self.from.kubernetes && self.from.key.is_empty()
     }
