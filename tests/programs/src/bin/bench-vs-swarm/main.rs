@@ -17,11 +17,13 @@ use testhosts::{Words, bench};
 
 use cluster::Side;
 use report::Report;
+use rows::Row;
 
 /// The command-line options.
 struct Options {
     json: bool,
     rounds: usize,
+    rows: Vec<Row>,
     swarmr: Option<PathBuf>,
     sides: Vec<Side>,
 }
@@ -31,11 +33,11 @@ fn main() -> ExitCode {
 }
 
 fn run(options: &Options) -> Result<()> {
-    let mut report = Report::default();
+    let mut report = Report::new(&options.rows);
     for round in 1..=options.rounds {
         for side in &options.sides {
             eprintln!("round {round} of {}, {}", options.rounds, side.name());
-            measure::round(*side, options.swarmr.as_deref(), &mut report)
+            measure::round(*side, options.swarmr.as_deref(), &options.rows, &mut report)
                 .with_context(|| format!("round {round}, {}", side.name()))?;
         }
     }
@@ -52,6 +54,7 @@ fn options() -> Result<Option<Options>> {
     let mut options = Options {
         json: false,
         rounds: 3,
+        rows: Row::ALL.to_vec(),
         swarmr: None,
         sides: vec![Side::Swarmr, Side::Swarm],
     };
@@ -64,6 +67,7 @@ fn options() -> Result<Option<Options>> {
             }
             "--json" => options.json = true,
             "--rounds" => options.rounds = words.number(&word)?,
+            "--rows" => options.rows = Row::select(&words.value(&word)?)?,
             "--swarmr" => options.swarmr = Some(words.file(&word)?),
             "--only" => {
                 options.sides = match words.value(&word)?.as_str() {
@@ -72,10 +76,7 @@ fn options() -> Result<Option<Options>> {
                     other => bail!("--only takes swarmr or swarm, not {other}"),
                 }
             }
-            other => bail!(
-                "unknown option {other}; there are --json, --rounds N, --swarmr PATH and \
-                 --only swarmr|swarm"
-            ),
+            other => bail!("unknown option {other}; --help lists the options"),
         }
     }
     if options.sides.contains(&Side::Swarmr) && options.swarmr.is_none() {
@@ -85,9 +86,10 @@ fn options() -> Result<Option<Options>> {
 }
 
 fn usage() -> String {
-    let rows = rows::Row::ALL.map(|row| format!("  {:<16} {}\n", row.name(), row.what()));
+    let rows = Row::ALL.map(|row| format!("  {:<16} {}\n", row.name(), row.what()));
     format!(
-        "bench-vs-swarm [--json] [--rounds N] [--only swarmr|swarm] [--swarmr PATH]\n\nRows:\n{}",
+        "bench-vs-swarm [--json] [--rounds N] [--rows ROW,...] [--only swarmr|swarm] \
+         [--swarmr PATH]\n\nRows:\n{}",
         rows.concat()
     )
 }

@@ -1,4 +1,4 @@
-//! One round for one system, which measures every row at least once.
+//! One round for one system, which measures every selected row at least once.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -28,29 +28,54 @@ const IDLE: Duration = Duration::from_secs(30);
 const WRITING: Duration = Duration::from_secs(5);
 /// Samples of the task start time per round.
 const STARTS: usize = 5;
+/// Samples of the engine's own start time on each manager.
+const ENGINE_STARTS: usize = 2;
 
-/// Measures all rows on fresh hosts.
-pub(crate) fn round(side: Side, swarmr: Option<&Path>, report: &mut Report) -> Result<()> {
+/// Measures the `selected` rows on fresh hosts.
+pub(crate) fn round(
+    side: Side,
+    swarmr: Option<&Path>,
+    selected: &[Row],
+    report: &mut Report,
+) -> Result<()> {
     let cluster = Cluster::hosts(side, swarmr)?;
-    floors(&cluster, report)?;
+    disk_floor(&cluster, report)?;
     let mut add = |row, value| report.add(row, side, value);
-    let done = rows(&cluster, &mut add);
+    let done = rows(&cluster, selected, &mut add);
     cluster.hosts.explain(done)
 }
 
-fn rows(cluster: &Cluster, add: &mut impl FnMut(Row, f64)) -> Result<()> {
+fn rows(cluster: &Cluster, selected: &[Row], add: &mut impl FnMut(Row, f64)) -> Result<()> {
+    let any = |rows: &[Row]| rows.iter().any(|row| selected.contains(row));
+    // Runs with any selection, because an engine that has run containers uses more memory.
+    engine_start(cluster, add)?;
     add(Row::Init, ms(cluster.init()?));
     for time in cluster.join()? {
         add(Row::Join, ms(time));
     }
-    idle(cluster, add)?;
-    cluster.network()?;
-    task_start(cluster, add)?;
-    converge(cluster, add)?;
-    node_failover(cluster, add)?;
-    leader_failover(cluster, add)?;
-    add(Row::Writes1, writes(cluster, 1)?);
-    add(Row::Writes64, writes(cluster, 64)?);
+    if any(&[Row::ManagerCpu, Row::ManagerRss]) {
+        idle(cluster, add)?;
+    }
+    if any(&[Row::TaskStart, Row::Converge60, Row::NodeFailover]) {
+        warm_up(cluster)?;
+    }
+    if any(&[Row::TaskStart]) {
+        task_start(cluster, add)?;
+    }
+    if any(&[Row::Converge60]) {
+        converge(cluster, add)?;
+    }
+    if any(&[Row::NodeFailover]) {
+        node_failover(cluster, add)?;
+    }
+    if any(&[Row::LeaderFailover]) {
+        leader_failover(cluster, add)?;
+    }
+    for (row, clients) in [(Row::Writes1, 1), (Row::Writes64, 64)] {
+        if any(&[row]) {
+            add(row, writes(cluster, clients)?);
+        }
+    }
     Ok(())
 }
 
@@ -73,12 +98,18 @@ fn idle(cluster: &Cluster, add: &mut impl FnMut(Row, f64)) -> Result<()> {
     Ok(())
 }
 
-fn task_start(cluster: &Cluster, add: &mut impl FnMut(Row, f64)) -> Result<()> {
+/// Creates the network and runs tasks on every host, because a network's first task on a host also
+/// creates the network there.
+fn warm_up(cluster: &Cluster) -> Result<()> {
     let mut apps = Apps::new(cluster.hosts.iter(), PORT);
-    // Warm up, because a network's first task on each host also creates the network there.
+    cluster.network()?;
     cluster.create_service("warm", (MANAGERS + 1) * 2)?;
     apps.wait((MANAGERS + 1) * 2, PATIENCE)?;
-    remove(cluster, &mut apps, "warm")?;
+    remove(cluster, &mut apps, "warm")
+}
+
+fn task_start(cluster: &Cluster, add: &mut impl FnMut(Row, f64)) -> Result<()> {
+    let mut apps = Apps::new(cluster.hosts.iter(), PORT);
     for number in 0..STARTS {
         let name = format!("one{number}");
         let begin = Instant::now();
@@ -201,23 +232,21 @@ fn writes(cluster: &Cluster, clients: usize) -> Result<f64> {
     Ok(accepted.into_inner() as f64 / seconds)
 }
 
-/// Measures the lower bounds for any orchestrator on this machine: a container start by the engine
-/// alone, and a synced disk write.
-fn floors(cluster: &Cluster, report: &mut Report) -> Result<()> {
-    let host = &cluster.hosts[0];
-    let mut apps = Apps::new([host], PORT);
-    for _ in 0..3 {
-        let begin = Instant::now();
-        let id = start_container(host)?;
-        let took = ms(apps.wait(1, PATIENCE)? - begin);
-        report.add_floor(
-            "container started by the engine alone to its application accepting",
-            took,
-        );
-        host.engine()?
-            .delete(&format!("/containers/{id}?force=1"))?;
-        apps.wait(0, PATIENCE)?;
+/// Measures container starts by the engine alone, after one unmeasured start. It uses every manager,
+/// so that their engines are in the same state whichever becomes the leader.
+fn engine_start(cluster: &Cluster, add: &mut impl FnMut(Row, f64)) -> Result<()> {
+    cluster.hosts.each(run_container)?;
+    for host in cluster.hosts.iter().take(MANAGERS) {
+        for _ in 0..ENGINE_STARTS {
+            add(Row::EngineStart, ms(run_container(host)?));
+        }
     }
+    Ok(())
+}
+
+/// Measures a synced disk write, the lower bound of any durable write on this machine.
+fn disk_floor(cluster: &Cluster, report: &mut Report) -> Result<()> {
+    let host = &cluster.hosts[0];
     let mut file = File::create(host.folder().join("floor"))?;
     for _ in 0..20 {
         let begin = Instant::now();
@@ -231,16 +260,19 @@ fn floors(cluster: &Cluster, report: &mut Report) -> Result<()> {
     Ok(())
 }
 
-/// Starts a web server directly on the engine, and returns its ID.
-fn start_container(host: &Host) -> Result<String> {
+/// Starts a web server directly on the engine and removes it. Returns the time until it accepted a
+/// connection.
+fn run_container(host: &Host) -> Result<Duration> {
     let engine = host.engine()?;
+    let mut apps = Apps::new([host], PORT);
+    let begin = Instant::now();
     let made = engine.post("/containers/create", &json!({"Image": IMAGE_WEB_1}))?;
-    let id = made["Id"]
-        .as_str()
-        .context("the engine gave no id")?
-        .to_owned();
+    let id = made["Id"].as_str().context("the engine gave no id")?;
     engine.post(&format!("/containers/{id}/start"), &json!({}))?;
-    Ok(id)
+    let took = apps.wait(1, PATIENCE)? - begin;
+    engine.delete(&format!("/containers/{id}?force=1"))?;
+    apps.wait(0, PATIENCE)?;
+    Ok(took)
 }
 
 fn remove(cluster: &Cluster, apps: &mut Apps<'_>, service: &str) -> Result<()> {

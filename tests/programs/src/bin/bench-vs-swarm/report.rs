@@ -9,15 +9,28 @@ use crate::cluster::Side;
 use crate::rows::Row;
 
 /// All samples, by row and system.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Report {
+    /// The selected rows. Samples of others are discarded.
+    rows: Vec<Row>,
     samples: BTreeMap<(Row, Side), Vec<f64>>,
     /// The machine's lower bounds, as a reference for the rows.
     floors: BTreeMap<&'static str, Vec<f64>>,
 }
 
 impl Report {
+    pub(crate) fn new(rows: &[Row]) -> Self {
+        Self {
+            rows: rows.to_vec(),
+            samples: BTreeMap::new(),
+            floors: BTreeMap::new(),
+        }
+    }
+
     pub(crate) fn add(&mut self, row: Row, side: Side, value: f64) {
+        if !self.rows.contains(&row) {
+            return;
+        }
         eprintln!("  {:<16} {:>10} {}", row.name(), number(value), row.unit());
         self.samples.entry((row, side)).or_default().push(value);
     }
@@ -31,7 +44,7 @@ impl Report {
     /// value of a system that was not measured is null.
     pub(crate) fn json(&self) -> String {
         let mut text = String::new();
-        for row in Row::ALL {
+        for &row in &self.rows {
             let line = json!({
                 "name": row.name(),
                 "value": self.median(row, Side::Swarmr),
@@ -51,7 +64,7 @@ impl Report {
             "{:<16} {:>4} {:>26} {:>26} {:>9}  {}\n",
             "row", "unit", "swarmr (least-most)", "docker swarm (least-most)", "better", "what"
         );
-        for row in Row::ALL {
+        for &row in &self.rows {
             let _ = writeln!(
                 text,
                 "{:<16} {:>4} {:>26} {:>26} {:>9}  {}",
@@ -129,7 +142,7 @@ mod tests {
 
     #[test]
     fn ratio_shows_the_improvement_in_either_direction() {
-        let mut report = Report::default();
+        let mut report = Report::new(&Row::ALL);
         report.add(Row::Init, Side::Swarmr, 100.0);
         report.add(Row::Init, Side::Swarm, 650.0);
         report.add(Row::Writes64, Side::Swarmr, 20_000.0);
@@ -141,7 +154,7 @@ mod tests {
 
     #[test]
     fn each_row_is_one_object_a_line_and_what_was_not_measured_is_null() {
-        let mut report = Report::default();
+        let mut report = Report::new(&Row::ALL);
         report.add(Row::Init, Side::Swarm, 650.0);
         let text = report.json();
         assert_eq!(text.lines().count(), Row::ALL.len());

@@ -1,5 +1,7 @@
 //! The rows of the comparison: name, unit, and which direction is better.
 
+use anyhow::{Context, Result};
+
 /// A measured quantity. Scripts depend on the names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Row {
@@ -10,6 +12,9 @@ pub(crate) enum Row {
     /// Time from creating a one-task service on an overlay network until its application accepts a
     /// connection.
     TaskStart,
+    /// The reference of [`Self::TaskStart`]: the same container on the default bridge, started through
+    /// the engine's API before the hosts form a cluster.
+    EngineStart,
     /// Time from creating a service of 60 tasks until all of them accept connections.
     Converge60,
     /// Durable writes per second through the API, with one client.
@@ -27,10 +32,11 @@ pub(crate) enum Row {
 }
 
 impl Row {
-    pub(crate) const ALL: [Self; 10] = [
+    pub(crate) const ALL: [Self; 11] = [
         Self::Init,
         Self::Join,
         Self::TaskStart,
+        Self::EngineStart,
         Self::Converge60,
         Self::Writes1,
         Self::Writes64,
@@ -40,11 +46,28 @@ impl Row {
         Self::ManagerCpu,
     ];
 
+    /// Parses a comma-separated list of names into rows in the order of [`Self::ALL`]. `task_start`
+    /// includes its reference.
+    pub(crate) fn select(names: &str) -> Result<Vec<Self>> {
+        let named = |name: &str| {
+            let found = Self::ALL.into_iter().find(|row| row.name() == name);
+            found.with_context(|| format!("unknown row {name:?}; --help lists the rows"))
+        };
+        let mut rows = names.split(',').map(named).collect::<Result<Vec<_>>>()?;
+        if rows.contains(&Self::TaskStart) {
+            rows.push(Self::EngineStart);
+        }
+        rows.sort();
+        rows.dedup();
+        Ok(rows)
+    }
+
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Init => "init",
             Self::Join => "join",
             Self::TaskStart => "task_start",
+            Self::EngineStart => "engine_start",
             Self::Converge60 => "converge_60",
             Self::Writes1 => "writes_1",
             Self::Writes64 => "writes_64",
@@ -73,6 +96,7 @@ impl Row {
             Self::Init => "first host becomes a cluster",
             Self::Join => "a manager joins",
             Self::TaskStart => "one task created to its application accepting",
+            Self::EngineStart => "the same container started by the engine alone",
             Self::Converge60 => "60 tasks created to 60 applications accepting",
             Self::Writes1 => "durable writes, 1 client",
             Self::Writes64 => "durable writes, 64 clients",
@@ -80,6 +104,26 @@ impl Row {
             Self::NodeFailover => "worker's power lost to its tasks replaced",
             Self::ManagerRss => "memory of an idle leader, engine included",
             Self::ManagerCpu => "CPU of an idle leader, engine included",
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn selection_is_ordered_and_includes_the_reference_of_task_start() {
+        assert_eq!(
+            Row::select("manager_cpu,task_start,init,init").unwrap(),
+            [Row::Init, Row::TaskStart, Row::EngineStart, Row::ManagerCpu]
+        );
+    }
+
+    #[test]
+    fn unknown_and_empty_names_are_refused() {
+        for names in ["task-start", "", "init,"] {
+            assert!(Row::select(names).is_err(), "{names}");
         }
     }
 }
