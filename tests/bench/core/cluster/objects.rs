@@ -2,19 +2,19 @@
 
 use std::net::Ipv4Addr;
 
-use swarmr::spec::policy::UpdateConfig;
-use swarmr::spec::service::{
+use swarmr_spec::policy::UpdateConfig;
+use swarmr_spec::service::{
     Placement, PlacementPreference, Replicated, ResourceRequirements, Resources, SpreadOver,
 };
-use swarmr::spec::{
+use swarmr_spec::{
     Availability, ClusterId, ClusterSpec, Mode, NetworkId, NodeId, Role, ServiceSpec, TaskId,
     Timestamp,
 };
-use swarmr::state::Op;
-use swarmr::state::cluster::{Authority, JoinTokens};
-use swarmr::state::command::{AddNode, InitCluster, TaskReport};
-use swarmr::state::node::NodeDescription;
-use swarmr::state::task::{ContainerStatus, TaskState};
+use swarmr_state::Op;
+use swarmr_state::command::{AddNode, InitCluster, TaskReport};
+use swarmr_state::objects::cluster::{Authority, JoinTokens};
+use swarmr_state::objects::node::NodeDescription;
+use swarmr_state::objects::task::{ContainerStatus, TaskState};
 
 pub(super) const CPU: i64 = 1_000_000_000;
 const GIB: i64 = 1 << 30;

@@ -5,15 +5,15 @@ mod objects;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use swarmr::plan::WorkQueue;
-use swarmr::spec::{
+use swarmr_plan::WorkQueue;
+use swarmr_spec::{
     Availability, Nanos, NodeId, NodeSpec, ServiceId, ServiceSpec, TaskId, Timestamp,
 };
-use swarmr::state::command::{NodeObservation, ServiceChange};
-use swarmr::state::node::NodeState;
-use swarmr::state::service::RolloutState;
-use swarmr::state::task::TaskState;
-use swarmr::state::{Command, Op, State};
+use swarmr_state::command::{NodeObservation, ServiceChange};
+use swarmr_state::objects::node::NodeState;
+use swarmr_state::objects::service::RolloutState;
+use swarmr_state::objects::task::TaskState;
+use swarmr_state::{Command, Op, State};
 
 use self::objects::{CPU, add_node, init, report, service};
 
