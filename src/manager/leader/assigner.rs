@@ -15,6 +15,9 @@ use super::sessions::Sessions;
 /// keeps the total cost of a stream of writes linear: under constant change, 1,000 tasks allow a pass
 /// every 5 ms and 100,000 every 500 ms.
 const COST_PER_OBJECT: Duration = Duration::from_micros(5);
+/// What a pass is charged for each assignment that it sends. A change that concerns every node, such
+/// as a join, is then sent to 1,000 nodes at most twice a second.
+const COST_PER_ASSIGNMENT: Duration = Duration::from_micros(500);
 /// The cost that is admitted without delay after a quiet period.
 const BURST: Duration = Duration::from_secs(1);
 /// Debug builds check the cache against a full computation, in clusters of up to this many tasks.
@@ -71,16 +74,19 @@ impl Assigner {
             if now < self.not_before {
                 return Some(self.not_before);
             }
-            self.pass(state, sessions);
+            let sent = self.pass(state, sessions);
             let placed = state.nodes().map(|node| state.usage(node.id).present);
             let objects = placed.sum::<u64>() + state.services().len() as u64;
             let cost = COST_PER_OBJECT * u32::try_from(objects).unwrap_or(u32::MAX);
+            let cost = cost.max(COST_PER_ASSIGNMENT * sent);
             self.not_before = now + self.rate.charge(cost, now);
         }
         self.draining.next_deadline()
     }
 
-    fn pass(&mut self, state: &State, sessions: &mut Sessions) {
+    /// Returns the number of assignments that were queued.
+    fn pass(&mut self, state: &State, sessions: &mut Sessions) -> u32 {
+        let mut sent = 0;
         self.is_requested = false;
         self.index = state.index();
         self.stamp.revision += 1;
@@ -99,7 +105,7 @@ impl Assigner {
                     self.index
                 );
                 match assignment {
-                    Some(assignment) => sessions.assign(node, assignment),
+                    Some(assignment) => sent += u32::from(sessions.assign(node, assignment)),
                     // The node was removed from the cluster, and is notified when it reconnects.
                     None => sessions.drop_node(node),
                 }
@@ -107,7 +113,7 @@ impl Assigner {
             // A task can finish draining at once, because nodes that never had it as a backend have
             // nothing to confirm. Assignments are then computed again.
             if !self.draining.confirm(state, sessions) {
-                break;
+                return sent;
             }
             self.stamp.revision += 1;
         }

@@ -71,16 +71,18 @@ impl Sessions {
         }
     }
 
-    /// Queues an assignment, unless its content equals that of the last one.
-    pub(super) fn assign(&self, node: NodeId, assignment: AssignmentParts) {
+    /// Queues an assignment, unless its content equals that of the last one. Returns whether it did.
+    pub(super) fn assign(&self, node: NodeId, assignment: AssignmentParts) -> bool {
         let Some(session) = self.sessions.get(&node) else {
-            return;
+            return false;
         };
         let last = session.outbox.assignment.borrow().clone();
-        if !last.is_some_and(|last| last.has_same_content(&assignment)) {
+        let is_new = !last.is_some_and(|last| last.has_same_content(&assignment));
+        if is_new {
             let assignment = Some(Arc::new(assignment));
             session.outbox.assignment.send_replace(assignment);
         }
+        is_new
     }
 
     /// Grants a node's lease request for strict services.
