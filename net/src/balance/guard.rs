@@ -13,7 +13,7 @@ use super::{Address, Chain, Family, Ruleset};
 use crate::dns::LISTEN_PORT;
 
 pub(super) fn add_filters<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
-    add_input(ruleset);
+    add_input(side, ruleset);
     add_overlay_input(side, ruleset);
     add_host_input(side, ruleset);
     add_forward(side, ruleset);
@@ -22,10 +22,10 @@ pub(super) fn add_filters<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut 
 /// Adds the input chain. Load-balanced packets are forwarded to a container and never reach this
 /// chain, so a packet that arrives here for a published port means that the port has no backends.
 /// Over IPv4 that packet is refused. Over IPv6 it is left to the relay.
-fn add_input(ruleset: &mut Ruleset) {
+fn add_input<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
     let family = ruleset.family;
     let ip = family.word();
-    let mut input = input_head(family);
+    let mut input = input_head(side);
     input.extend([
         format!("{ip} daddr @gateways goto overlay_input"),
         format!("{ip} daddr @vip_addresses goto overlay_input"),

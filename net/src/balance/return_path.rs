@@ -2,6 +2,7 @@
 
 use super::element::Set;
 use super::guard::through_vip;
+use super::marks::FROM_PEER;
 use super::render::{declare, quoted};
 use super::segment::{FamilyInputs, Segment};
 use super::{Address, Chain, Collection, DesiredPort, Family, Protocol, Ruleset};
@@ -9,6 +10,10 @@ use super::{Address, Chain, Collection, DesiredPort, Family, Protocol, Ruleset};
 /// The MTU of an encrypted network when the hosts' MTU is 1,500 bytes. Unencrypted networks have a
 /// larger one.
 const DEFAULT_MTU: u32 = 1390;
+
+/// The base chain that runs before conntrack. The return path and the tunnel guard share it, because
+/// every packet pays for each base chain.
+pub(super) const RAW_PREROUTING: &str = "raw_prerouting";
 
 /// Masquerades connections whose source address the backend could not reply to. That is the case if
 /// a container was picked as the backend of its own connection (hairpin), or if the source is a
@@ -73,10 +78,10 @@ pub(super) fn add_masqueraded<A: Address>(published: &[DesiredPort<A>], ruleset:
 }
 
 /// Sends replies back through the host that forwarded the request, because only that host can
-/// reverse its NAT.
+/// reverse its NAT. Extends the NAT chain `prerouting`.
 pub(super) fn add_return_path<A: Address>(segments: &[Segment<A>], ruleset: &mut Ruleset) {
     let mut marks = Collection::new("type ifname . ether_addr : mark");
-    let mut zones = Collection::new("typeof iifname . ether saddr : ct zone");
+    let mut zones = Collection::new("typeof ether saddr : ct zone");
     let mut macs = Collection::new("type ifname . mark : ether_addr");
     let mut gateways = Collection::new(&format!("type mark : {}", A::FAMILY.kind()));
     for segment in segments {
@@ -84,7 +89,7 @@ pub(super) fn add_return_path<A: Address>(segments: &[Segment<A>], ruleset: &mut
         for peer in &segment.peers {
             let mark = format!("{:#010x}", peer.mark);
             marks.map(format!("{bridge} . {}", peer.mac), &mark);
-            zones.map(format!("{bridge} . {}", peer.mac), peer.mark & 0xffff);
+            zones.map(peer.mac, peer.mark & 0xffff);
             macs.map(format!("{bridge} . {mark}"), peer.mac);
             gateways.map(mark, peer.gateway);
         }
@@ -107,22 +112,24 @@ pub(super) fn add_return_path<A: Address>(segments: &[Segment<A>], ruleset: &mut
     let rules = rules.map(str::to_owned);
     let chains = &mut ruleset.chains;
     chains.insert("reply".to_owned(), Chain::plain(rules));
+    // A NAT chain sees only the first packet of a connection, so later packets pay nothing for this.
+    if let Some(prerouting) = chains.get_mut("prerouting") {
+        let remember = "ct mark set iifname . ether saddr map @peer_marks";
+        prerouting.rules.insert(0, remember.to_owned());
+    }
     let mesh = Chain::hooked(
         "filter hook prerouting priority -150",
-        [
-            "ct state new ct direction original \
-             ct mark set iifname . ether saddr map @peer_marks"
-                .to_owned(),
-            "ct direction reply ct mark != 0 iifname @bridges goto reply".to_owned(),
-        ],
+        ["ct mark != 0 ct direction reply iifname @bridges goto reply"],
     );
     chains.insert("mesh".to_owned(), mesh);
     // A client may use one source port towards several hosts, and after NAT those connections have
     // identical tuples. With one conntrack zone per forwarding host, the kernel gives the later
     // connection another source port.
-    let apart = "ct original zone set iifname . ether saddr map @peer_zones";
-    let origins = Chain::hooked("filter hook prerouting priority -290", [apart.to_owned()]);
-    chains.insert("origins".to_owned(), origins);
+    let apart =
+        format!("meta mark & {FROM_PEER:#x} != 0 ct original zone set ether saddr map @peer_zones");
+    // After the host's own raw chains (-300), whose choice of a zone or helper takes precedence.
+    let raw = Chain::hooked("filter hook prerouting priority -290", [apart]);
+    chains.insert(RAW_PREROUTING.to_owned(), raw);
 }
 
 /// Clamps the TCP MSS on networks with an unusually small MTU. Containers that were created before

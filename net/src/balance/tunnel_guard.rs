@@ -3,12 +3,16 @@
 //! A VXLAN socket decapsulates any packet that reaches it, and masquerading makes a container's
 //! packet to another node appear to come from the container's host. Containers are therefore
 //! blocked from these ports on every node.
+//!
+//! Every packet passes the base chains, so their rules begin with comparisons of header fields,
+//! which the kernel evaluates inline. Metadata, sets and routes each cost a function call.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use super::marks::{self, FROM_PEER};
 use super::render::quoted;
+use super::return_path::RAW_PREROUTING;
 use super::segment::FamilyInputs;
 use super::{Address, Chain, Collection, Family, Ruleset};
 use crate::overlay::DesiredNetwork;
@@ -18,6 +22,11 @@ use crate::tunnel;
 const DEFAULT_BRIDGE: &str = "docker0";
 /// The `nft` expression that reads the VNI of a VXLAN packet.
 const VNI: &str = "@th,96,24";
+/// The VNI and the reserved byte after it. Four bytes are faster to load and to look up than three.
+const VNI_WORD: &str = "@th,96,32";
+/// The match for a UDP packet's destination port. Without the first part, `nft` would read the
+/// protocol from the packet's metadata.
+const UDP_PORT: &str = "ip protocol udp udp dport";
 
 /// Adds the sets of tunnel ports and of container bridges, which both the IPv4 and the IPv6 rules
 /// use.
@@ -37,7 +46,7 @@ pub(super) fn add_tunnel_ports<A: Address>(side: &FamilyInputs<'_, A>, ruleset: 
 }
 
 /// Adds the rules that filter tunnel packets. Only the IPv4 table needs them, because all tunnels
-/// run over IPv4.
+/// run over IPv4. Extends the chain [`RAW_PREROUTING`].
 pub(super) fn add_tunnels<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
     add_addresses(side, ruleset);
     add_inbound(side.tunnels, ruleset);
@@ -47,14 +56,13 @@ pub(super) fn add_tunnels<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut 
 
 fn add_addresses<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
     let networks = || side.tunnels.iter();
-    let encrypted = networks().filter(|it| it.underlay.as_deref() == Some(tunnel::DEVICE));
     let mut nodes = address_set(networks().flat_map(sources));
     for address in side.node_addresses {
         nodes.insert(address);
     }
     let named = [
         ("vteps", address_set(networks().flat_map(vteps))),
-        ("sealed_vteps", address_set(encrypted.flat_map(vteps))),
+        ("sealed_vteps", address_set(sealed_vteps(side.tunnels))),
         ("nodes", nodes),
     ];
     for (name, collection) in named {
@@ -75,43 +83,77 @@ fn add_inbound(networks: &[DesiredNetwork], ruleset: &mut Ruleset) {
             rules.push(format!("iifname != {} drop", quoted(device)));
         }
         rules.push(format!("ip saddr != @{set} drop"));
-        rules.push(format!("{} notrack", marks::set(FROM_PEER)));
+        rules.push(format!("{} notrack accept", marks::set(FROM_PEER)));
         let chain = format!("tunnel_{vni}");
         by_vni.push(format!("{vni:#x} : goto {chain}"));
         ruleset.chains.insert(chain, Chain::plain(rules));
         let sources = address_set(sources(network));
         ruleset.collections.insert(set, sources);
     }
-    let prerouting = [
-        // The sockets also receive broadcasts and multicasts.
-        "udp dport @tunnel_ports fib daddr type != unicast goto tunnel_port",
+    let mut prerouting = shortcuts(networks);
+    prerouting.extend([
+        format!("{UDP_PORT} @tunnel_ports jump tunnel_port"),
         // swarmr's bridges route 127.0.0.0/8 so that the host can reach its published ports through
         // a loopback address. Containers must not be able to use that route.
-        "ip saddr 127.0.0.0/8 iifname @bridges drop",
-        "ip daddr 127.0.0.0/8 iifname @bridges drop",
-    ];
+        "ip saddr 127.0.0.0/8 iifname @bridges drop".to_owned(),
+        "ip daddr 127.0.0.0/8 iifname @bridges drop".to_owned(),
+    ]);
+    if let Some(chain) = ruleset.chains.get_mut(RAW_PREROUTING) {
+        chain.rules.splice(..0, prerouting);
+    }
     let mut local = vec!["iifname @container_bridges goto tunnel_port_from_container".to_owned()];
     let by_vni = by_vni.join(", ");
-    local.extend(to_vxlan(networks).map(|vxlan| format!("{vxlan} {VNI} vmap {{ {by_vni} }}")));
+    // The sockets also receive broadcasts and multicasts.
+    let received = format!("fib daddr type != unicast {VNI} vmap {{ {by_vni} }}");
+    local.extend(to_vxlan(networks).map(|vxlan| format!("{vxlan} {received}")));
+    // The remaining rules of the base chain concern only packets from bridges.
+    local.push("accept".to_owned());
     let from_container = [
+        // The forward chain checks packets to other hosts.
+        "fib daddr type unicast return",
         // Allow packets to a VIP, because a service may use the same port number as a tunnel. The
         // input chain refuses those that are not load-balanced to a backend.
-        "ip daddr @vip_addresses ip saddr != 127.0.0.0/8 accept",
+        "ip daddr @vip_addresses ip saddr != 127.0.0.0/8 return",
         "drop",
     ];
-    let hook = "filter hook prerouting priority -300";
     ruleset.add_chains([
-        ("raw_prerouting", Chain::hooked(hook, prerouting)),
         ("tunnel_port", Chain::plain(local)),
         ("tunnel_port_from_container", Chain::plain(from_container)),
     ]);
+}
+
+/// Returns rules that lead VXLAN packets for this host's own VTEPs straight to their network's
+/// checks. The chain `tunnel_port` gives the same verdicts, but needs a route lookup for them.
+fn shortcuts(networks: &[DesiredNetwork]) -> Vec<String> {
+    let mut by_match: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for network in networks {
+        let Some(to_vtep) = to_own_vtep(network) else {
+            continue;
+        };
+        let from = match &network.underlay {
+            // The network's chain drops packets from any other device.
+            Some(_) => "",
+            None => " iifname != @container_bridges",
+        };
+        let vni = network.vni;
+        let verdict = format!("{:#x} : goto tunnel_{vni}", vni << 8);
+        by_match.entry(to_vtep + from).or_default().push(verdict);
+    }
+    let rules = by_match.into_iter();
+    rules
+        .map(|(packet, by_vni)| format!("{packet} {VNI_WORD} vmap {{ {} }}", by_vni.join(", ")))
+        .collect()
 }
 
 fn add_outbound(networks: &[DesiredNetwork], ruleset: &mut Ruleset) {
     // If the WireGuard device is missing, packets that should be encrypted would leave unencrypted
     // by the default route. Drop them.
     let device = quoted(tunnel::DEVICE);
-    let mut rules = vec![format!("ip daddr @sealed_vteps oifname != {device} drop")];
+    let blocks: BTreeSet<u8> = sealed_vteps(networks).map(|it| it.octets()[0]).collect();
+    // The enclosing /8 spares other packets the lookup, and stays the same as nodes come and go.
+    let unencrypted =
+        |block| format!("ip daddr {block}.0.0.0/8 oifname != {device} ip daddr @sealed_vteps drop");
+    let mut rules: Vec<String> = blocks.into_iter().map(unencrypted).collect();
     rules.extend(to_vxlan(networks).map(|vxlan| format!("{vxlan} ip daddr @vteps notrack")));
     let hook = "filter hook output priority -300";
     ruleset.add_chains([("raw_output", Chain::hooked(hook, rules))]);
@@ -147,12 +189,19 @@ fn add_forwarded(networks: &[DesiredNetwork], ruleset: &mut Ruleset) {
 
 /// The rules that the input chain begins with, up to the one that accepts
 /// established connections.
-pub(super) fn input_head(family: Family) -> Vec<String> {
+pub(super) fn input_head<A: Address>(side: &FamilyInputs<'_, A>) -> Vec<String> {
     let established = "ct state established,related accept".to_owned();
-    match family {
+    match A::FAMILY {
         Family::V4 => {
+            // An untracked packet has not been translated, so it had this destination when
+            // `RAW_PREROUTING` checked it.
+            let own: BTreeSet<String> = side.tunnels.iter().filter_map(to_own_vtep).collect();
+            let checked = own
+                .iter()
+                .map(|it| format!("{it} ct state untracked accept"));
             let device = quoted(tunnel::DEVICE);
-            vec![format!("iifname {device} goto from_tunnel"), established]
+            let others = [format!("iifname {device} goto from_tunnel"), established];
+            checked.chain(others).collect()
         }
         // The kernel's WireGuard listens on IPv6 too.
         Family::V6 => {
@@ -174,7 +223,7 @@ pub(super) fn forward_head<A: Address>(side: &FamilyInputs<'_, A>) -> Vec<String
             vec![
                 format!("iifname {device} drop"),
                 format!("oifname {device} drop"),
-                "udp dport @tunnel_ports jump tunnel_port_forwarded".to_owned(),
+                format!("{UDP_PORT} @tunnel_ports jump tunnel_port_forwarded"),
                 established,
             ]
         }
@@ -191,7 +240,19 @@ pub(super) fn forward_head<A: Address>(side: &FamilyInputs<'_, A>) -> Vec<String
 fn to_vxlan(networks: &[DesiredNetwork]) -> Option<String> {
     let ports: BTreeSet<String> = networks.iter().map(|it| it.port.to_string()).collect();
     let ports = Vec::from_iter(ports).join(", ");
-    (!ports.is_empty()).then(|| format!("udp dport {{ {ports} }}"))
+    (!ports.is_empty()).then(|| format!("{UDP_PORT} {{ {ports} }}"))
+}
+
+/// The match for a network's VXLAN packets to this host's VTEP; `None` if it has no fixed one.
+fn to_own_vtep(network: &DesiredNetwork) -> Option<String> {
+    let (vtep, port) = (network.local_vtep, network.port);
+    (!vtep.is_unspecified()).then(|| format!("ip daddr {vtep} {UDP_PORT} {port}"))
+}
+
+/// The peers' VTEPs on encrypted networks.
+fn sealed_vteps(networks: &[DesiredNetwork]) -> impl Iterator<Item = Ipv4Addr> {
+    let is_encrypted = |it: &&DesiredNetwork| it.underlay.as_deref() == Some(tunnel::DEVICE);
+    networks.iter().filter(is_encrypted).flat_map(vteps)
 }
 
 fn vteps(network: &DesiredNetwork) -> impl Iterator<Item = Ipv4Addr> {

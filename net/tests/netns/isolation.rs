@@ -213,3 +213,31 @@ fn containers_cannot_inject_by_a_forged_source_or_an_unknown_node_address() {
     }
     check(&probes);
 }
+
+/// The input chain accepts untracked VXLAN packets early, and operators often untrack that port.
+#[test]
+fn containers_cannot_inject_on_a_host_that_untracks_the_vxlan_port() {
+    let mut nodes = Nodes::new();
+    let task = nodes.add_task(0, &[APP], 11);
+    start_sink(&task, "::", 8080);
+    let members = [nodes.add_task(0, &[APP], 12), nodes.add_task(1, &[APP], 21)];
+    let service = vip(&nodes.overlays[APP], 100, &[]);
+    nodes.apply(|want| {
+        want.balance.vips = vec![service.clone()];
+        for network in &mut want.overlay.networks {
+            network.underlay = None;
+        }
+    });
+    let [first, second] = [0, 1].map(|host| &nodes.lab.hosts[host]);
+    for host in [first, second] {
+        let rule = "-t raw -A PREROUTING -p udp --dport 4789 -j CT --notrack";
+        exec(&host.space, "iptables", rule);
+    }
+    let probe = |space, to, is_open| Probe::new(space, Kind::Vxlan(11), (to, 4789), is_open);
+    let mut probes = vec![probe(&second.space, first.address, true)];
+    for space in &members {
+        let targets = [first.address, nodes.overlays[APP].ip(1), service.address];
+        probes.extend(targets.map(|to| probe(space, to, false)));
+    }
+    check(&probes);
+}

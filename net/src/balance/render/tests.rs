@@ -157,3 +157,25 @@ fn containers_may_connect_to_the_http_proxy_without_host_access() {
     let relayed = ruleset.collections["relayed"].elements.keys();
     assert_eq!(relayed.collect::<Vec<_>>(), ["443", "80"]);
 }
+
+#[test]
+fn every_encrypted_vtep_is_kept_from_other_devices() {
+    let (mut overlay, balance) = (overlay(), DesiredBalancing::default());
+    let network = &mut overlay.networks[0];
+    network.underlay = Some(crate::tunnel::DEVICE.to_owned());
+    let vteps = [[240, 83, 0, 2], [240, 83, 1, 3], [100, 64, 0, 4]];
+    let peers = (2..).zip(vteps).map(|(last, vtep)| DesiredPeer {
+        vtep: vtep.into(),
+        gateway: ip(last),
+    });
+    network.peers = peers.collect();
+    let (services, ports) = classes();
+    let ruleset = render(&FamilyInputs::v4(&overlay, &balance), (&services, &ports));
+    let guard =
+        |block| format!("ip daddr {block} oifname != \"swr-tunnel\" ip daddr @sealed_vteps drop");
+    assert_eq!(
+        ruleset.chains["raw_output"].rules[..2],
+        ["100.0.0.0/8", "240.0.0.0/8"].map(guard)
+    );
+    assert_eq!(ruleset.collections["sealed_vteps"].elements.len(), 3);
+}
