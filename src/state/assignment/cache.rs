@@ -10,14 +10,16 @@ use std::sync::Arc;
 use swarmr_spec::{NetworkId, NodeId, ServiceId, TaskId};
 
 use super::changes::Changes;
-use super::parts::{NetworkTables, PublishedTable, TaskTables, set};
+use super::network_tables::NetworkTables;
+use super::node_lists::NodeLists;
+use super::parts::{PublishedTable, TaskTables, set};
 use super::pods::PodContext;
 use super::policy_tables::PolicyCache;
 use super::routing_tables::RoutingTables;
 use super::selector_tables::SelectorCache;
 use super::spec_counts::SpecCounts;
 use super::tasks::is_over;
-use super::{AssignmentParts, Stamp};
+use super::{AssignmentParts, ClusterSettings, Stamp};
 use crate::objects::selector::route_id;
 use crate::{State, Task};
 
@@ -30,6 +32,12 @@ pub struct AssignmentCache {
     /// Nodes without tasks have no entry.
     nodes: BTreeMap<NodeId, NodeTasks>,
     networks: BTreeMap<NetworkId, NetworkTables>,
+    /// The copy of each network's tables that its nodes share. It is replaced only when they change.
+    shared_networks: BTreeMap<NetworkId, Arc<NetworkTables>>,
+    /// The networks that each node is on.
+    joined: BTreeMap<NodeId, Vec<NetworkId>>,
+    settings: ClusterSettings,
+    lists: NodeLists,
     published: PublishedTable,
     routing: RoutingTables,
     selectors: SelectorCache,
@@ -52,7 +60,8 @@ impl AssignmentCache {
     }
 
     /// Updates the tables to `state`. `drained` is as for [`State::assignment`]. The cost is
-    /// proportional to the tasks of the services and nodes that changed.
+    /// proportional to the nodes on all networks, plus the tasks of the services and nodes that
+    /// changed.
     pub fn update(&mut self, state: &State, drained: &BTreeSet<TaskId>) {
         let old = replace(&mut self.inputs, state.cached_inputs());
         let mut changes = Changes::between(&old, state);
@@ -100,6 +109,10 @@ impl AssignmentCache {
                 self.networks.remove(&network);
             }
         }
+        self.share_networks(state);
+        self.settings = state.cluster_settings();
+        let revoked = take(&mut self.settings.trust.revoked);
+        self.lists.update(state, revoked);
     }
 
     /// Returns the assignment of `node`, or `None` if it is not in the cluster. `state` must be that
@@ -107,12 +120,12 @@ impl AssignmentCache {
     pub fn assignment(&self, state: &State, node: NodeId, stamp: Stamp) -> Option<AssignmentParts> {
         let none = NodeTasks::default();
         let own = self.nodes.get(&node).unwrap_or(&none);
-        let mut settings = state.assignment_without_tables(node, &own.counts)?;
-        let networks = settings.networks.iter().map(|network| {
-            let tables = self.networks.get(&network.id);
-            (network.id, tables.cloned().unwrap_or_default())
-        });
-        let networks = networks.collect();
+        let joined = self.joined.get(&node).into_iter().flatten();
+        let networks = joined.filter_map(|id| Some((*id, self.shared_networks.get(id)?.clone())));
+        let networks: BTreeMap<NetworkId, Arc<NetworkTables>> = networks.collect();
+        let has_tunnel = networks.values().any(|it| it.is_encrypted());
+        let mut settings =
+            state.assignment_without_tables(node, &own.counts, &self.settings, has_tunnel)?;
         let routing = match settings.routing.settings {
             Some(_) => self.routing.clone(),
             None => RoutingTables::default(),
@@ -123,11 +136,30 @@ impl AssignmentCache {
             files: take(&mut settings.files),
             settings,
             own: own.tables.clone(),
+            nodes: match has_tunnel {
+                true => self.lists.clone(),
+                false => self.lists.without_tunnels(),
+            },
             published: self.published.clone(),
             routing,
             policies: self.policies.of(node),
             networks,
         })
+    }
+
+    fn share_networks(&mut self, state: &State) {
+        let mut previous = take(&mut self.shared_networks);
+        self.joined.clear();
+        for network in state.networks() {
+            let tables = self.networks.entry(network.id).or_default();
+            tables.update(state, network);
+            for node in tables.nodes() {
+                self.joined.entry(node).or_default().push(network.id);
+            }
+            let unchanged = previous.remove(&network.id).filter(|it| **it == *tables);
+            let shared = unchanged.unwrap_or_else(|| Arc::new(tables.clone()));
+            self.shared_networks.insert(network.id, shared);
+        }
     }
 
     fn update_tasks(&mut self, old: &State, state: &State, changed: &BTreeSet<TaskId>) {

@@ -1,21 +1,21 @@
 //! The difference between two assignments of one node, which the leader sends instead of the whole.
 
-use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use swarmr_spec::nullable::is_default;
 use swarmr_spec::{NetworkId, ServiceId, TaskId};
 
 use super::map_delta::MapDelta;
-use super::parts::{NetworkTables, TaskTables};
+use super::network_tables::NetworkDelta;
+use super::node_lists::NodeListsDelta;
+use super::parts::TaskTables;
 use super::policy_tables::PolicyDelta;
 use super::routing_tables::RoutingDelta;
-use super::selector_tables::SelectorDelta;
 use super::splice::{Splice, diff, patch};
 use super::tasks::SpecKey;
 use super::{
-    AssignedFile, AssignedSpec, AssignedTask, Assignment, AssignmentParts, NetworkEndpoint,
-    NetworkService, PublishedPort, Stamp,
+    AssignedFile, AssignedSpec, AssignedTask, Assignment, AssignmentParts, PublishedPort, Stamp,
 };
 
 /// The changes that turn one assignment into the next.
@@ -38,22 +38,11 @@ pub struct AssignmentDelta {
     routing: Option<Box<RoutingDelta>>,
     #[serde(default, skip_serializing_if = "MapDelta::is_empty")]
     policies: MapDelta<String, PolicyDelta>,
-}
-
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-struct NetworkDelta {
-    network: NetworkId,
-    services: MapDelta<ServiceId, ServiceDelta>,
-    held: MapDelta<Ipv4Addr, Ipv4Addr>,
-    #[serde(default, skip_serializing_if = "MapDelta::is_empty")]
-    selectors: MapDelta<String, SelectorDelta>,
-}
-
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-struct ServiceDelta {
-    /// The service without its endpoints.
-    service: NetworkService,
-    endpoints: Vec<Splice<NetworkEndpoint>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    nodes: NodeListsDelta,
+    /// The networks that the node has left.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    left_networks: Vec<NetworkId>,
 }
 
 /// A delta was applied to another assignment than the one it was computed from.
@@ -70,8 +59,12 @@ impl AssignmentDelta {
         let policies = old.map(|it| it.policies.clone()).unwrap_or_default();
         let changed = new.networks.iter().filter_map(|(id, tables)| {
             let before = old.and_then(|it| it.networks.get(id));
-            (before != Some(tables)).then(|| NetworkDelta::between(*id, before, tables))
+            (before != Some(tables))
+                .then(|| NetworkDelta::between(*id, &before.cloned().unwrap_or_default(), tables))
         });
+        let joined = old.into_iter().flat_map(|it| it.networks.keys());
+        let left = joined.filter(|id| !new.networks.contains_key(id));
+        let nodes = old.map(|it| it.nodes.clone()).unwrap_or_default();
         let has_same_settings = old.is_some_and(|it| it.settings == new.settings);
         Self {
             base: old.map(AssignmentParts::stamp),
@@ -87,6 +80,8 @@ impl AssignmentDelta {
             policies: MapDelta::between(&policies, &new.policies, |name, it| {
                 PolicyDelta::between(&policies, name, it)
             }),
+            nodes: NodeListsDelta::between(&nodes, &new.nodes),
+            left_networks: left.copied().collect(),
         }
     }
 
@@ -107,20 +102,23 @@ impl AssignmentDelta {
             Some(settings) => *settings,
             None => old?.settings.clone(),
         };
-        let mut tables = old.map(|it| it.networks.clone()).unwrap_or_default();
-        for delta in self.networks {
-            let before = tables.remove(&delta.network).unwrap_or_default();
-            tables.insert(delta.network, delta.patch(&before)?);
+        let nodes = old.map(|it| it.nodes.clone()).unwrap_or_default();
+        let mut networks = old.map(|it| it.networks.clone()).unwrap_or_default();
+        for network in &self.left_networks {
+            networks.remove(network)?;
         }
-        let networks = settings.networks.iter();
-        let networks = networks.filter_map(|it| tables.remove_entry(&it.id));
+        for delta in self.networks {
+            let tables = networks.entry(delta.network).or_default();
+            *tables = Arc::new(delta.patch(tables)?);
+        }
         let spec = |it: AssignedSpec| Some(((it.service, it.spec_version), it));
         let task = |it: AssignedTask| Some((it.id, Arc::new(it)));
         let ports = |it: Vec<PublishedPort>| Some((it.first()?.service, Arc::new(it)));
         Some(AssignmentParts {
             stamp: self.stamp,
             index: self.index,
-            networks: networks.collect(),
+            networks,
+            nodes: self.nodes.patch(&nodes)?,
             settings,
             files: patch(files_of(old), self.files, Some)?,
             own: TaskTables {
@@ -137,60 +135,6 @@ impl AssignmentDelta {
     }
 }
 
-impl NetworkDelta {
-    fn between(network: NetworkId, old: Option<&NetworkTables>, new: &NetworkTables) -> Self {
-        let old = old.cloned().unwrap_or_default();
-        let encode = |id: ServiceId, new: &Arc<NetworkService>| ServiceDelta {
-            endpoints: diff(
-                endpoints_of(&old, id),
-                &new.endpoints,
-                |it| it.address,
-                Clone::clone,
-            ),
-            service: NetworkService {
-                name: new.name.clone(),
-                aliases: new.aliases.clone(),
-                ports: new.ports.clone(),
-                stack: new.stack.clone(),
-                namespace: new.namespace.clone(),
-                endpoints: Vec::new(),
-                ..**new
-            },
-        };
-        Self {
-            network,
-            services: MapDelta::between(&old.services, &new.services, encode),
-            held: MapDelta::between(&old.held, &new.held, |address, _| address),
-            selectors: MapDelta::between(&old.selectors, &new.selectors, |_, it| {
-                SelectorDelta::between(&old.selectors, it)
-            }),
-        }
-    }
-
-    fn patch(self, old: &NetworkTables) -> Option<NetworkTables> {
-        let decode = |ServiceDelta { service, endpoints }| {
-            let endpoints = patch(endpoints_of(old, service.service), endpoints, Some)?;
-            let service = NetworkService {
-                endpoints,
-                ..service
-            };
-            Some((service.service, Arc::new(service)))
-        };
-        Some(NetworkTables {
-            services: self.services.patch(&old.services, decode)?,
-            held: self.held.patch(&old.held, |address| Some((address, ())))?,
-            selectors: self
-                .selectors
-                .patch(&old.selectors, |it| it.patch(&old.selectors))?,
-        })
-    }
-}
-
 fn files_of(base: Option<&AssignmentParts>) -> &[AssignedFile] {
     base.map_or(&[], |it| &it.files)
-}
-
-fn endpoints_of(tables: &NetworkTables, service: ServiceId) -> &[NetworkEndpoint] {
-    let found = tables.services.get(&service);
-    found.map_or(&[], |it| &it.endpoints)
 }

@@ -11,7 +11,9 @@ mod files;
 mod label_groups;
 mod logins;
 mod map_delta;
+mod network_tables;
 mod networks;
+mod node_lists;
 mod parts;
 mod pods;
 mod policies;
@@ -28,7 +30,7 @@ mod splice;
 mod tasks;
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -43,8 +45,9 @@ use crate::objects::members::ClusterMembers;
 use crate::objects::node::Node;
 use crate::objects::standalone::NodeAttachments;
 use crate::objects::task::Task;
-use crate::objects::tunnel::{AssignedTunnel, TunnelPeer};
+use crate::objects::tunnel::AssignedTunnel;
 use crate::objects::volume::AssignedTransfer;
+use network_tables::NetworkTables;
 use spec_counts::SpecCounts;
 use tasks::is_over;
 
@@ -154,6 +157,15 @@ pub struct ManagerAddr {
     pub addr: String,
 }
 
+/// The small parts of an assignment that are the same for all nodes, and take a scan of the nodes
+/// to compute.
+#[derive(Debug, Default)]
+struct ClusterSettings {
+    managers: Vec<ManagerAddr>,
+    trust: AssignedTrust,
+    kubernetes_api: Vec<SocketAddr>,
+}
+
 impl Assignment {
     /// Returns the tasks of strict services (`--strict-single`).
     pub fn strict_tasks(&self) -> impl Iterator<Item = TaskId> + '_ {
@@ -189,7 +201,11 @@ impl State {
         let tasks: Vec<&Arc<Task>> = self.tasks_on(node).filter(|task| !is_over(task)).collect();
         let mut specs = SpecCounts::default();
         tasks.iter().for_each(|task| specs.add(task));
-        let rest = self.assignment_without_tables(node, &specs)?;
+        let joined = self.networks().filter(|it| it.gateway(node).is_some());
+        let joined: Vec<_> = joined.collect();
+        let has_tunnel = joined.iter().any(|it| it.spec.is_encrypted());
+        let shared = self.cluster_settings();
+        let rest = self.assignment_without_tables(node, &specs, &shared, has_tunnel)?;
         let pods = self.pod_context();
         let mut assignment = Assignment {
             stamp,
@@ -204,12 +220,22 @@ impl State {
             published: self.published_ports(),
             routing: self.assigned_routing(this),
             policies: self.assigned_policies(node),
+            members: self.cluster_members(),
+            node_addresses: self.node_addresses(),
+            node_addresses6: self.node_addresses6(),
             ..rest
         };
-        for assigned in &mut assignment.networks {
-            let network = self.network(assigned.id)?;
-            assigned.services = self.services_on(network);
-            assigned.held = self.held_on(network);
+        if let Some(tunnel) = &mut assignment.tunnel {
+            tunnel.peers = self.tunnel_peers(node);
+        }
+        for network in joined {
+            let mut tables = NetworkTables::default();
+            tables.update(self, network);
+            assignment.networks.push(AssignedNetwork {
+                services: self.services_on(network),
+                held: self.held_on(network),
+                ..tables.assemble(node)?
+            });
             let selectors = self
                 .selector_services()
                 .filter(|it| it.network == network.id);
@@ -219,21 +245,33 @@ impl State {
         Some(assignment)
     }
 
+    fn cluster_settings(&self) -> ClusterSettings {
+        let listeners = self.kubernetes_listeners().into_iter();
+        ClusterSettings {
+            managers: self.manager_addrs(),
+            trust: self.cluster().map(|it| it.trust(self)).unwrap_or_default(),
+            kubernetes_api: listeners.map(|it| it.1).collect(),
+        }
+    }
+
     /// Computes an assignment without its stamp, and without the tables that [`AssignmentCache`]
-    /// keeps. `specs` counts the node's tasks.
-    fn assignment_without_tables(&self, node: NodeId, specs: &SpecCounts) -> Option<Assignment> {
+    /// keeps. `specs` counts the node's tasks. Its cost must not depend on the number of nodes,
+    /// because every pass calls it for each of them.
+    fn assignment_without_tables(
+        &self,
+        node: NodeId,
+        specs: &SpecCounts,
+        shared: &ClusterSettings,
+        has_tunnel: bool,
+    ) -> Option<Assignment> {
         let cluster = self.cluster()?;
         let this = self.node(node)?;
         let is_recent = cluster.level >= ClusterVersion::THIRD;
-        let has_policies = !self.network_policies.is_empty();
         Some(Assignment {
             // Host access stays disabled below the third level, where managers can still be
             // downgraded, because the cluster setting that disables it also requires that level.
             host_access: is_recent && !cluster.spec.denies_task_host_access(),
-            node_addresses: match is_recent {
-                true => self.node_addresses(),
-                false => Vec::new(),
-            },
+            node_addresses: Vec::new(),
             local_networks: self.assigned_local_networks(node, specs),
             attachments: self.attachments.get(&node).cloned(),
             volume_transfers: self.assigned_transfers(node),
@@ -245,31 +283,28 @@ impl State {
             cluster: cluster.id,
             node,
             role: this.spec.role,
-            managers: self.manager_addrs(),
+            managers: shared.managers.clone(),
             specs: Vec::new(),
             files: self.assigned_files(specs),
             named_files: self.assigned_named_files(specs),
             selectors: Vec::new(),
             policies: Vec::new(),
-            has_policies,
-            node_addresses6: match has_policies {
-                true => self.node_addresses6(),
+            has_policies: !self.network_policies.is_empty(),
+            node_addresses6: Vec::new(),
+            logins: self.assigned_logins(specs),
+            kubernetes_api: match self.is_on_pod_network(node) {
+                true => shared.kubernetes_api.clone(),
                 false => Vec::new(),
             },
-            logins: self.assigned_logins(specs),
-            kubernetes_api: self.assigned_kubernetes_api(node),
             tasks: Vec::new(),
-            networks: self
-                .networks()
-                .filter_map(|network| self.assigned_network(network, node))
-                .collect(),
+            networks: Vec::new(),
             published: Vec::new(),
             data_path_port: cluster.data_path_port,
             data_path_addr: this.data_path_addr,
             hostname: this.description.hostname.clone(),
-            tunnel: self.assigned_tunnel(this),
-            members: ClusterMembers::of(self.nodes().map(Arc::as_ref)),
-            trust: cluster.trust(self),
+            tunnel: has_tunnel.then(|| own_tunnel(this)),
+            members: ClusterMembers::default(),
+            trust: shared.trust.clone(),
             level: cluster.level,
         })
     }
@@ -297,27 +332,6 @@ impl State {
         node.is_some_and(|node| !node.is_down())
     }
 
-    fn node_addresses(&self) -> Vec<Ipv4Addr> {
-        let addresses = self.nodes().flat_map(|node| {
-            let reported = node.description.host_network.external_addresses();
-            reported.chain([node.data_path_addr])
-        });
-        let addresses: BTreeSet<Ipv4Addr> = addresses.collect();
-        addresses.into_iter().collect()
-    }
-
-    fn node_addresses6(&self) -> Vec<Ipv6Addr> {
-        let reported = self
-            .nodes()
-            .flat_map(|it| &it.description.host_network.addresses);
-        let addresses = reported.filter_map(|it| match it.address {
-            IpAddr::V6(address) => Some(address),
-            IpAddr::V4(_) => None,
-        });
-        let addresses: BTreeSet<Ipv6Addr> = addresses.collect();
-        addresses.into_iter().collect()
-    }
-
     fn assigned_local_networks(&self, node: NodeId, specs: &SpecCounts) -> Vec<Arc<LocalNetwork>> {
         if self.local_networks.is_empty() {
             return Vec::new();
@@ -329,38 +343,15 @@ impl State {
             |it: &&Arc<LocalNetwork>| used.contains(&it.id) || self.is_attached(node, it.id);
         self.local_networks().filter(is_used).cloned().collect()
     }
+}
 
-    fn assigned_tunnel(&self, this: &Node) -> Option<AssignedTunnel> {
-        let encrypted = self.networks().filter(|it| it.spec.is_encrypted());
-        let shared: Vec<_> = encrypted
-            .filter(|network| network.gateway(this.id).is_some())
-            .collect();
-        if shared.is_empty() {
-            return None;
-        }
-        let peers: BTreeSet<NodeId> = shared
-            .iter()
-            .flat_map(|network| network.gateways())
-            .map(|(node, _)| node)
-            .filter(|node| *node != this.id)
-            .collect();
-        let end = this.description.tunnel.as_ref();
-        Some(AssignedTunnel {
-            addr: this.tunnel_addr,
-            keys: end.map_or_else(Vec::new, |end| end.keys.clone()),
-            peers: peers
-                .into_iter()
-                .filter_map(|peer| {
-                    let node = self.node(peer)?;
-                    Some(TunnelPeer {
-                        node: peer,
-                        addr: node.tunnel_addr,
-                        data_path_addr: node.data_path_addr,
-                        end: node.description.tunnel.clone(),
-                    })
-                })
-                .collect(),
-        })
+/// Returns a node's end of the encrypted tunnels, without its peers.
+fn own_tunnel(node: &Node) -> AssignedTunnel {
+    let end = node.description.tunnel.as_ref();
+    AssignedTunnel {
+        addr: node.tunnel_addr,
+        keys: end.map_or_else(Vec::new, |end| end.keys.clone()),
+        peers: Vec::new(),
     }
 }
 

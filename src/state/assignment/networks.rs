@@ -12,6 +12,7 @@ use swarmr_spec::subnet6::Subnet6;
 use swarmr_spec::template::{TemplateFields, expand};
 use swarmr_spec::{NetworkId, NetworkSpec, NodeId, ServiceId, TaskId};
 
+use super::network_tables::NetworkMember;
 use crate::State;
 use crate::objects::level::ClusterVersion;
 use crate::objects::meta::Meta;
@@ -174,38 +175,39 @@ pub struct NetworkEndpoint {
 }
 
 impl State {
-    /// Returns a network as `node` sees it, without the tables that are the same for all nodes.
-    pub(super) fn assigned_network(
-        &self,
-        network: &Network,
-        node: NodeId,
-    ) -> Option<AssignedNetwork> {
-        let gateway = network.gateway(node)?;
+    /// Returns the nodes that have an address on a network.
+    pub(super) fn network_members(&self, network: &Network) -> Vec<NetworkMember> {
         let encrypted = network.spec.is_encrypted();
-        let peers: Vec<Peer> = network
-            .gateways()
-            .filter(|(peer, _)| *peer != node)
-            .filter_map(|(peer, gateway)| {
-                let at = self.node(peer).filter(|at| self.installs(at, network.id))?;
-                let vtep = match encrypted {
-                    true => at.tunnel_addr,
-                    false => at.data_path_addr,
-                };
-                Some(Peer {
-                    node: peer,
-                    vtep,
-                    gateway,
-                })
+        let members = network.gateways().filter_map(|(id, gateway)| {
+            let node = self.node(id)?;
+            let host = &node.description.host_network;
+            Some(NetworkMember {
+                node: id,
+                vtep: match encrypted {
+                    true => node.tunnel_addr,
+                    false => node.data_path_addr,
+                },
+                gateway,
+                is_blocked: !self.installs(node, network.id),
+                sources: match !encrypted && host.lacks(node.data_path_addr) {
+                    true => host.external_addresses().collect(),
+                    false => Vec::new(),
+                },
             })
-            .collect();
-        Some(AssignedNetwork {
+        });
+        members.collect()
+    }
+
+    /// Returns a network without a gateway and with empty lists.
+    pub(super) fn network_settings(&self, network: &Network) -> AssignedNetwork {
+        AssignedNetwork {
             id: network.id,
             name: network.name().to_owned(),
             namespace: self.assigned_namespace(network.name()),
             vni: network.vni,
             subnet: network.subnet,
             subnet6: network.subnet6,
-            gateway,
+            gateway: Ipv4Addr::UNSPECIFIED,
             internal: network.spec.internal,
             attachable: network.spec.attachable,
             ingress: network.spec.ingress,
@@ -215,18 +217,15 @@ impl State {
                 .get("com.docker.network.driver.mtu")
                 .and_then(|mtu| mtu.parse::<u16>().ok())
                 .filter(|mtu| *mtu > 0),
-            encrypted,
-            peer_sources: match encrypted {
-                true => Vec::new(),
-                false => self.private_addresses(&peers),
-            },
-            containers: self.running_containers(network.id),
+            encrypted: network.spec.is_encrypted(),
+            peer_sources: Vec::new(),
+            containers: Vec::new(),
             definition: (self.level() >= ClusterVersion::THIRD)
                 .then(|| (network.meta, network.spec.clone())),
-            peers,
+            peers: Vec::new(),
             services: Vec::new(),
             held: Vec::new(),
-        })
+        }
     }
 
     /// Returns whether a node has a network installed. If the network conflicts with the host's
@@ -237,15 +236,10 @@ impl State {
             || self.tasks.uses_network(node.id, network)
     }
 
-    fn private_addresses(&self, peers: &[Peer]) -> Vec<Ipv4Addr> {
-        let nodes = peers.iter().filter_map(|peer| self.node(peer.node));
-        nodes
-            .filter(|node| node.description.host_network.lacks(node.data_path_addr))
-            .flat_map(|node| node.description.host_network.external_addresses())
-            .collect()
-    }
-
-    fn running_containers(&self, network: NetworkId) -> Vec<(NodeId, AttachedContainer)> {
+    pub(super) fn running_containers(
+        &self,
+        network: NetworkId,
+    ) -> Vec<(NodeId, AttachedContainer)> {
         let is_up = |node| self.node(node).is_some_and(|node| !node.is_down());
         self.attached_to(network)
             .filter(|(node, container)| container.running && is_up(*node))

@@ -1,31 +1,23 @@
 //! An assignment whose large tables are persistent maps.
 //!
-//! Versions of a table share what has not changed, so they are cheap to keep and to compare. The
-//! backends of services are the same for every node on a network, and the nodes share one copy.
+//! Versions of a table share what has not changed, so they are cheap to keep and to compare. A
+//! network is the same for every node on it, and the nodes share one copy.
 
-use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::OrdMap;
 use swarmr_spec::{NetworkId, ServiceId, TaskId};
 
+use super::network_tables::NetworkTables;
+use super::node_lists::NodeLists;
 use super::policy_tables::PolicyTable;
 use super::routing_tables::RoutingTables;
-use super::selector_tables::SelectorTable;
 use super::tasks::SpecKey;
 use super::{
-    AssignedFile, AssignedSpec, AssignedTask, Assignment, NetworkService, PublishedPort, Stamp,
+    AssignedFile, AssignedSpec, AssignedTask, Assignment, ManagerAddr, PublishedPort, Stamp,
 };
 use crate::Table;
-
-/// The parts of a network that grow with the number of tasks.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(super) struct NetworkTables {
-    pub(super) services: Table<ServiceId, NetworkService>,
-    pub(super) held: OrdMap<Ipv4Addr, ()>,
-    pub(super) selectors: SelectorTable,
-}
 
 /// The tasks of one node, and the specs that they refer to.
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -47,11 +39,12 @@ pub struct AssignmentParts {
     pub(super) settings: Assignment,
     pub(super) files: Vec<AssignedFile>,
     pub(super) own: TaskTables,
+    pub(super) nodes: NodeLists,
     pub(super) published: PublishedTable,
     pub(super) routing: RoutingTables,
     pub(super) policies: PolicyTable,
     /// Holds exactly the networks that this node is on.
-    pub(super) networks: BTreeMap<NetworkId, NetworkTables>,
+    pub(super) networks: BTreeMap<NetworkId, Arc<NetworkTables>>,
 }
 
 impl AssignmentParts {
@@ -59,9 +52,18 @@ impl AssignmentParts {
         self.stamp
     }
 
+    pub fn managers(&self) -> &[ManagerAddr] {
+        &self.settings.managers
+    }
+
+    pub fn tasks(&self) -> impl Iterator<Item = &AssignedTask> {
+        self.own.tasks.values().map(Arc::as_ref)
+    }
+
     /// Returns whether the two differ only in when they were computed.
     pub fn has_same_content(&self, other: &Self) -> bool {
         self.networks == other.networks
+            && self.nodes == other.nodes
             && self.published == other.published
             && self.routing == other.routing
             && self.own == other.own
@@ -84,15 +86,16 @@ impl AssignmentParts {
             ..self.settings
         };
         assignment.trust.as_of = self.index;
-        for network in &mut assignment.networks {
-            if let Some(tables) = self.networks.get(&network.id) {
-                network.services = copies(tables.services.values());
-                network.held = tables.held.keys().copied().collect();
-                assignment
-                    .selectors
-                    .extend(tables.selectors.values().cloned());
+        let (node, mut tunnel_peers) = (assignment.node, BTreeSet::new());
+        for tables in self.networks.values() {
+            assignment.networks.extend(tables.assemble(node));
+            let selectors = tables.selectors.values();
+            assignment.selectors.extend(selectors.cloned());
+            if tables.is_encrypted() {
+                tunnel_peers.extend(tables.nodes().filter(|peer| *peer != node));
             }
         }
+        self.nodes.fill(&mut assignment, &tunnel_peers);
         for (name, entries) in &self.policies {
             assignment
                 .policies
@@ -102,7 +105,7 @@ impl AssignmentParts {
     }
 }
 
-fn copies<'a, T: Clone + 'a>(values: impl Iterator<Item = &'a Arc<T>>) -> Vec<T> {
+pub(super) fn copies<'a, T: Clone + 'a>(values: impl Iterator<Item = &'a Arc<T>>) -> Vec<T> {
     values.map(|value| T::clone(value)).collect()
 }
 

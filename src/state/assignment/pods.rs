@@ -127,24 +127,17 @@ impl State {
         })
     }
 
-    /// Returns the managers' listeners, if `node` is on the pods' network.
-    pub(super) fn assigned_kubernetes_api(&self, node: NodeId) -> Vec<SocketAddr> {
+    /// Returns whether `node` is on the pods' network.
+    pub(super) fn is_on_pod_network(&self, node: NodeId) -> bool {
         let network = self
             .network_names
             .get(NETWORK)
             .and_then(|id| self.network(*id));
-        match network.and_then(|it| it.gateway(node)) {
-            Some(_) => self
-                .kubernetes_listeners()
-                .into_iter()
-                .map(|it| it.1)
-                .collect(),
-            None => Vec::new(),
-        }
+        network.is_some_and(|it| it.gateway(node).is_some())
     }
 
     /// Returns the address of the API on each manager. Those that are down come last.
-    fn kubernetes_listeners(&self) -> Vec<(NodeId, SocketAddr)> {
+    pub(super) fn kubernetes_listeners(&self) -> Vec<(NodeId, SocketAddr)> {
         let Some(api) = self.cluster().and_then(|it| it.spec.kubernetes_api()) else {
             return Vec::new();
         };

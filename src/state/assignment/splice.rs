@@ -1,6 +1,11 @@
 //! The difference between two lists, as a sequence of splices.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
+
+/// A list that the assignments of many nodes share. Comparing it with itself takes constant time.
+pub(super) type SharedList<T> = Arc<Vec<T>>;
 
 /// Keeps the next `keep` entries of the old list, drops the following `remove`, and adds `insert`.
 /// The entries after the last splice are kept.
@@ -74,6 +79,38 @@ pub(super) fn patch<E: Clone, T>(
     }
     new.extend_from_slice(old);
     Some(new)
+}
+
+/// Replaces a list, unless the new one is equal, so that an unchanged list stays shared.
+pub(super) fn replace_shared<T: PartialEq>(list: &mut SharedList<T>, new: Vec<T>) {
+    if **list != new {
+        *list = Arc::new(new);
+    }
+}
+
+/// Like [`diff`], in constant time for a list that was not replaced.
+pub(super) fn diff_shared<E: PartialEq, K: Ord, T>(
+    old: &SharedList<E>,
+    new: &SharedList<E>,
+    key: impl Fn(&E) -> K,
+    encode: impl Fn(&E) -> T,
+) -> Vec<Splice<T>> {
+    match Arc::ptr_eq(old, new) {
+        true => Vec::new(),
+        false => diff(old, new, key, encode),
+    }
+}
+
+/// Like [`patch`], without copying a list that has not changed.
+pub(super) fn patch_shared<E: Clone, T>(
+    old: &SharedList<E>,
+    splices: Vec<Splice<T>>,
+    decode: impl Fn(T) -> Option<E>,
+) -> Option<SharedList<E>> {
+    match splices.is_empty() {
+        true => Some(old.clone()),
+        false => patch(old, splices, decode).map(Arc::new),
+    }
 }
 
 #[cfg(test)]

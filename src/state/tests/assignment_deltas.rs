@@ -71,6 +71,39 @@ fn one_changed_task_costs_the_same_in_a_small_and_a_large_service() {
 }
 
 #[test]
+fn a_new_node_costs_each_other_node_the_same_in_a_small_and_a_large_cluster() {
+    let cost = |nodes: u128| {
+        let mut log = Log::started();
+        create_network(&mut log, 2, "back", "10.9.0.0/16");
+        // A published port puts every node on the network.
+        let spec = on_network(named("web"), 2);
+        log.create(1, publishing(spec, 80, PublishMode::Ingress));
+        (2..=nodes).for_each(|id| log.worker(id));
+        let mut cache = AssignmentCache::default();
+        let mut parts = |state: &State| {
+            cache.update(state, &BTreeSet::new());
+            cache.assignment(state, node(1), stamp(state)).unwrap()
+        };
+        let before = parts(&log.state);
+        log.worker(nodes + 1);
+        let delta = AssignmentDelta::between(Some(&before), &parts(&log.state));
+        let bytes = codec::encode(&delta).unwrap().len();
+        let after = delta.apply(Some(&before)).unwrap().into_assignment();
+        let counts = [
+            after.members.0.len() - 1,
+            after.networks[0].peers.len(),
+            after.tunnel.unwrap().peers.len(),
+        ];
+        assert_eq!(counts, [nodes as usize; 3]);
+        bytes
+    };
+    let (small, large) = (cost(3), cost(200));
+    assert!(small < 1_000, "{small} bytes");
+    // Only the numbers in the message are longer.
+    assert!(large < small + 30, "{small} and {large} bytes");
+}
+
+#[test]
 fn only_what_changed_is_computed_again() {
     let mut log = Log::started();
     create_network(&mut log, 2, "back", "10.9.0.0/16");
