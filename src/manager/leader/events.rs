@@ -26,6 +26,12 @@ impl Leader {
         }
     }
 
+    pub(super) fn take_heartbeats(&mut self) {
+        for (node, at) in self.heartbeats.take(&self.sessions) {
+            self.liveness.heard_at(node, at);
+        }
+    }
+
     fn take(&mut self, event: Event) {
         match event {
             Event::Opened {
@@ -38,6 +44,7 @@ impl Leader {
                 self.assigner.request();
             }
             Event::Closed { node, session } => {
+                self.take_heartbeats();
                 self.sessions.close(node, session);
                 self.failures.clear(&description_activity(node));
             }

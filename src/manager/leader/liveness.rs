@@ -97,8 +97,12 @@ impl Liveness {
     }
 
     pub(super) fn heard(&mut self, node: NodeId) {
+        self.heard_at(node, Instant::now());
+    }
+
+    pub(super) fn heard_at(&mut self, node: NodeId, at: Instant) {
         let known = self.known(node);
-        known.heard = Instant::now();
+        known.heard = known.heard.max(at);
         known.met = true;
     }
 

@@ -14,6 +14,7 @@ mod draining;
 mod error_rates;
 mod events;
 mod failures;
+mod heartbeats;
 mod level;
 mod liveness;
 mod members;
@@ -45,6 +46,7 @@ use tokio_util::task::TaskTracker;
 use self::assigner::Assigner;
 use self::clock_jumps::ClockJumps;
 use self::clones::CloneTracker;
+use self::heartbeats::Heartbeats;
 use self::planner::Planner;
 use self::reporter::Reporter;
 use self::scaling::WakeRequests;
@@ -98,6 +100,7 @@ pub(crate) enum Event {
 #[derive(Debug, Clone)]
 pub(crate) struct LeaderHandle {
     pub(crate) inbox: mpsc::Sender<Event>,
+    pub(crate) heartbeats: Heartbeats,
     pub(crate) failures: Failures,
     pub(crate) limits: Arc<SessionLimits>,
 }
@@ -113,6 +116,7 @@ pub(crate) struct Leader {
     assigner: Assigner,
     failures: Failures,
     sessions: Sessions,
+    heartbeats: Heartbeats,
     clones: CloneTracker,
     liveness: Liveness,
     reporter: Reporter,
@@ -157,6 +161,7 @@ pub(crate) fn lead(
     spawn(error_rates::ACTIVITY, work.boxed());
     let work = scaling::run(store.clone(), loads, called, failures.clone(), over.clone());
     spawn(scaling::ACTIVITY, work.boxed());
+    let heartbeats = Heartbeats::default();
     let leader = Leader {
         store,
         clock_jumps: ClockJumps::default(),
@@ -166,6 +171,7 @@ pub(crate) fn lead(
         assigner: Assigner::new(term),
         failures: failures.clone(),
         sessions: Sessions::default(),
+        heartbeats: heartbeats.clone(),
         clones: CloneTracker::default(),
         liveness,
         reporter,
@@ -182,6 +188,7 @@ pub(crate) fn lead(
     spawn(SCHEDULING, work.boxed());
     LeaderHandle {
         inbox,
+        heartbeats,
         failures,
         limits: Arc::default(),
     }
@@ -303,6 +310,7 @@ impl Leader {
                 tracing::debug!(?error, "cannot record that a node is fenced");
             }
         }
+        self.take_heartbeats();
         let now = Instant::now();
         let status_message = |node| {
             self.clones

@@ -180,6 +180,10 @@ async fn receive_loop(
         if let ToManager::AskTime(at) = message {
             asked.send_replace(Some(at));
         }
+        if matches!(message, ToManager::Heartbeat | ToManager::AskTime(_)) {
+            handle.heartbeats.record(node, session, Instant::now());
+            continue;
+        }
         let event = Event::Message {
             node,
             session,
