@@ -32,16 +32,16 @@ pub(super) async fn stream(
 ) {
     let mut sent: Option<Arc<AssignmentParts>> = None;
     while assignments.changed().await.is_ok() {
+        // With many sessions the wait is long, and the assignment may be replaced meanwhile.
+        let thread = leader.limits.thread().await;
         let Some(newest) = assignments.borrow_and_update().clone() else {
             continue;
         };
         let (old, new) = (sent.clone(), newest.clone());
-        let encoded = leader
-            .limits
-            .offload(move || match level >= ClusterVersion::THIRD {
-                true => chunks(old.as_deref(), &new),
-                false => whole(&new).map(|frame| vec![frame]),
-            });
+        let encoded = thread.run(move || match level >= ClusterVersion::THIRD {
+            true => chunks(old.as_deref(), &new),
+            false => whole(&new).map(|frame| vec![frame]),
+        });
         let encoded = encoded.await;
         match encoded.unwrap_or_else(|| Err("internal error".to_owned())) {
             Ok(encoded) => {

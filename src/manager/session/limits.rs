@@ -7,7 +7,7 @@ use swarmr_io::rate_limit::NodeRateLimits;
 use swarmr_protocol::session::ToManager;
 use swarmr_spec::NodeId;
 use swarmr_state::encoding::codec;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// An agent may send 200 messages and 4 MiB per second, and five seconds' worth at once. Agents
 /// batch their messages, and one that sent more would delay the others.
@@ -43,16 +43,34 @@ impl SessionLimits {
         self.rates.throttle(node, MESSAGE_COST.max(transfer)).await;
         match frame.len() <= INLINE_BYTES_MAX {
             true => codec::decode(&frame).ok(),
-            false => self.offload(move || codec::decode(&frame).ok()).await?,
+            false => {
+                self.thread()
+                    .await
+                    .run(move || codec::decode(&frame).ok())
+                    .await?
+            }
         }
     }
 
+    /// Waits until a thread is free.
+    pub(super) async fn thread(&self) -> ThreadPermit<'_> {
+        // The semaphore is never closed.
+        let _permit = self.threads.acquire().await.ok();
+        ThreadPermit { _permit }
+    }
+}
+
+/// The right to use one of the sessions' threads.
+pub(super) struct ThreadPermit<'a> {
+    _permit: Option<SemaphorePermit<'a>>,
+}
+
+impl ThreadPermit<'_> {
     /// Runs `work` on a blocking thread. Returns `None` if it panics.
-    pub(super) async fn offload<T: Send + 'static>(
-        &self,
+    pub(super) async fn run<T: Send + 'static>(
+        self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
-        let _permit = self.threads.acquire().await.ok()?;
         tokio::task::spawn_blocking(work).await.ok()
     }
 }
