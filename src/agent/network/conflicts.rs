@@ -50,10 +50,9 @@ pub(crate) fn refused_networks(
 
 /// The assignment without the `refused` overlays.
 pub(crate) fn without<'a>(
-    assignment: &'a Assignment,
+    mut assignment: Cow<'a, Assignment>,
     refused: &BTreeSet<NetworkId>,
 ) -> Cow<'a, Assignment> {
-    let mut assignment = Cow::Borrowed(assignment);
     if !refused.is_empty() {
         let networks = &mut assignment.to_mut().networks;
         networks.retain(|network| !refused.contains(&network.id));
@@ -84,7 +83,7 @@ mod tests {
         let refused = refused_networks(&assignment, &node, |_| false);
         let reason = "subnet 10.0.1.0/24 of network app contains the node's gateway 10.0.1.254";
         assert_eq!(refused.values().collect::<Vec<_>>(), [reason]);
-        let rest = without(&assignment, &refused.into_keys().collect());
+        let rest = without(Cow::Borrowed(&assignment), &refused.into_keys().collect());
         assert_eq!(rest.networks, assignment.networks[1..]);
         assert!(refused_networks(&assignment, &node, |_| true).is_empty());
     }

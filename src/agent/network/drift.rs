@@ -1,6 +1,7 @@
 //! Detects and repairs drift in this node's networking: the engine's networks, the containers'
 //! attachments, and the data path.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
@@ -129,7 +130,9 @@ impl DriftChecker {
         }
         let assignment = self.assignment.borrow().clone();
         let refused = self.prober.progress.borrow().refused.clone();
-        if let Some(assignment) = assignment.as_deref().map(|it| without(it, &refused))
+        if let Some(assignment) = assignment
+            .as_deref()
+            .map(|it| without(Cow::Borrowed(it), &refused))
             && let Err(error) = self.check_engine(&assignment, &mut check.drift).await
         {
             check.problems.push(error.to_string());
@@ -142,7 +145,9 @@ impl DriftChecker {
         assignment: &Assignment,
         found: &mut Vec<Drift>,
     ) -> Result<(), RuntimeError> {
-        let networks = self.runtime.list_networks(self.cluster).await?;
+        let mut networks = self.runtime.list_networks(self.cluster).await?;
+        let idle = self.prober.progress.borrow().idle.clone();
+        networks.retain(|it| it.network.is_none_or(|id| !idle.contains(&id)));
         found.extend(of_networks(assignment, &networks));
         let mut views = Vec::new();
         for container in self.runtime.list(self.cluster).await? {

@@ -7,6 +7,7 @@ pub(crate) mod drift;
 mod engine_networks;
 pub(crate) mod gossip_health;
 pub(crate) mod health;
+mod idle;
 pub mod kernel_driver;
 mod names;
 pub(crate) mod progress;

@@ -5,6 +5,7 @@
 //! engine never delays the removal of a dead backend from load balancing. Task workers wait on the
 //! [`Progress`] that the reconciler publishes.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +23,7 @@ use super::conflicts::{refused_networks, without};
 use super::desired::{Paths, Underlay, desired_state, policies};
 use super::engine_networks::EngineNetworks;
 use super::gossip_health::{Exclusions, GossipHealth};
+use super::idle::IdleNetworks;
 use super::progress::{Progress, Signals};
 use super::proxy::Submitter;
 use super::resolver::{self, LocalContainers};
@@ -72,6 +74,7 @@ struct Tables {
     again_at: Option<Instant>,
     /// Assigned networks that conflict with the host, with the reasons.
     refused: BTreeMap<NetworkId, String>,
+    idle: IdleNetworks,
     /// The number of the scan of standalone containers that the desired state is based on.
     scan: u64,
     /// Whether to reconcile with the kernel once the engine's networks are verified, as after an
@@ -92,6 +95,7 @@ impl NetworkReconciler {
             backoff: Backoff::new(RETRY.0, RETRY.1),
             again_at: None,
             refused: BTreeMap::new(),
+            idle: IdleNetworks::default(),
             scan: 0,
             reconcile: false,
         };
@@ -105,13 +109,8 @@ impl NetworkReconciler {
             engine_networks.set_paths(self.underlay.paths.clone());
             let machine = self.machine.borrow_and_update().clone();
             let scan = self.standalone.borrow_and_update().clone();
-            let assignment = assignment.as_deref().map(|assignment| {
-                tables.refused = refused_networks(assignment, &machine, |task| {
-                    let record = self.statuses.record_of(task);
-                    record.is_some_and(|it| it.was_started() && !it.has_ended())
-                });
-                without(assignment, &tables.refused.keys().copied().collect())
-            });
+            let assignment = assignment.as_ref();
+            let assignment = assignment.map(|it| self.select_networks(it, &machine, &mut tables));
             if let Some(assignment) = &assignment {
                 self.follow_engine(&mut epoch, &mut engine_networks, &mut tables);
                 engine_networks.follow(assignment);
@@ -139,6 +138,7 @@ impl NetworkReconciler {
                 .next_try()
                 .into_iter()
                 .chain(tables.again_at)
+                .chain(tables.idle.next_expiry())
                 .min();
             let next_try = next_try.filter(|_| assignment.is_some());
             tokio::select! {
@@ -162,6 +162,26 @@ impl NetworkReconciler {
                 () = at(next_try) => {}
             }
         }
+    }
+
+    /// Returns the assignment with the networks to install: the assigned and the idle ones, except
+    /// those that conflict with the host.
+    fn select_networks<'a>(
+        &self,
+        assignment: &'a Arc<Assignment>,
+        machine: &NodeDescription,
+        tables: &mut Tables,
+    ) -> Cow<'a, Assignment> {
+        let idle = &mut tables.idle;
+        idle.update(assignment, &tables.in_force, Instant::now());
+        let extended = idle.add_to(assignment);
+        tables.refused = refused_networks(&extended, machine, |task| {
+            let record = self.statuses.record_of(task);
+            record.is_some_and(|it| it.was_started() && !it.has_ended())
+        });
+        let refused = tables.refused.keys().copied().collect();
+        tables.refused.retain(|network, _| !idle.remove(*network));
+        without(extended, &refused)
     }
 
     /// Verifies all networks again after the engine has been unavailable.
@@ -316,6 +336,7 @@ impl NetworkReconciler {
                 in_force,
                 problems,
                 refused: tables.refused.keys().copied().collect(),
+                idle: tables.idle.ids(),
                 unprotected,
                 scan: tables.scan,
             };

@@ -335,6 +335,7 @@ impl Fixture {
             attachments: None,
             routing: AssignedRouting::default(),
             kubernetes_api: Vec::new(),
+            former_networks: Vec::new(),
         }
     }
 

@@ -24,8 +24,15 @@ use crate::objects::service::Endpoint;
 use crate::objects::task::Task;
 
 impl Network {
-    /// Allocates the next free address to `holder`. Returns `None` if the pool is exhausted.
+    /// Allocates the next free address to `holder`, or to a returning node its previous gateway
+    /// address. Returns `None` if the pool is exhausted.
     pub fn hold(&mut self, holder: Holder) -> Option<Ipv4Addr> {
+        if let Holder::Gateway(node) = holder
+            && let Some(offset) = self.former_gateway(node)
+        {
+            self.hold_at(offset, holder);
+            return self.subnet.host(offset);
+        }
         let pool = self.pool();
         // Continue after the last allocated address, and wrap around at the end of the pool.
         let start = self.next_offset.max(pool.start).min(pool.end);
@@ -34,11 +41,35 @@ impl Network {
                 continue;
             }
             let address = self.subnet.host(offset)?;
-            self.held.insert(offset, holder);
+            self.hold_at(offset, holder);
             self.next_offset = offset + 1;
             return Some(address);
         }
         None
+    }
+
+    /// Allocates the free address at `offset`.
+    pub(crate) fn hold_at(&mut self, offset: u32, holder: Holder) {
+        self.held.insert(offset, holder);
+        if self.former_gateways.contains_key(&offset) {
+            self.former_gateways.remove(&offset);
+        }
+    }
+
+    fn former_gateway(&self, node: NodeId) -> Option<u32> {
+        let found = self.former_gateways.iter().find(|it| *it.1 == node);
+        found.map(|it| *it.0)
+    }
+
+    /// Returns a node's gateway address to the pool.
+    fn release_gateway(&mut self, node: NodeId, level: ClusterVersion) {
+        let Some(offset) = self.gateway(node).and_then(|it| self.subnet.offset(it)) else {
+            return;
+        };
+        self.held.remove(offset);
+        if level >= ClusterVersion::THIRD {
+            self.former_gateways.insert(offset, node);
+        }
     }
 
     /// Returns an address to the pool.
@@ -182,13 +213,8 @@ impl State {
                 || self.is_attached(node, id)
                 || self.is_meshed(id);
             if !is_needed {
-                let gateway = self
-                    .networks
-                    .get(&id)
-                    .and_then(|network| network.gateway(node));
-                if let Some(address) = gateway {
-                    self.change_network(id, |network| network.release(address));
-                }
+                let level = self.level();
+                self.change_network(id, |network| network.release_gateway(node, level));
             }
         }
     }
@@ -206,20 +232,24 @@ impl State {
             if have == wanted {
                 continue;
             }
+            let level = self.level();
             self.change_network(*id, |network| {
-                let gone: Vec<u32> = network
-                    .held
-                    .iter()
-                    .filter(|(_, holder)| matches!(holder, Holder::Gateway(node) if !wanted.contains(node)))
-                    .map(|(offset, _)| *offset)
-                    .collect();
-                for offset in gone {
-                    network.held.remove(offset);
+                for node in have.difference(&wanted) {
+                    network.release_gateway(*node, level);
                 }
                 for node in wanted.difference(&have) {
                     network.hold(Holder::Gateway(*node));
                 }
             });
+        }
+    }
+
+    /// Forgets the previous gateway addresses of a removed node.
+    pub(crate) fn forget_gateways(&mut self, node: NodeId) {
+        let former = |it: &Arc<Network>| Some((it.id, it.former_gateway(node)?));
+        let former: Vec<_> = self.networks.values().filter_map(former).collect();
+        for (id, offset) in former {
+            self.change_network(id, |network| network.former_gateways.remove(&offset));
         }
     }
 
@@ -302,6 +332,7 @@ impl State {
             held: std::iter::once((gateway, Holder::Reserved)).collect(),
             next_offset: Layout::GATEWAY + 1,
             layout,
+            former_gateways: imbl::OrdMap::new(),
         })
     }
 }

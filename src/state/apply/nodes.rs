@@ -161,6 +161,7 @@ impl State {
             self.revoke(at, node);
         }
         self.nodes_changed(index, &[(id, before)]);
+        self.forget_gateways(id);
         self.host_networks_changed(index);
         Ok(Reply::Done)
     }

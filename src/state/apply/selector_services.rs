@@ -132,7 +132,7 @@ impl State {
             return Ok(None);
         }
         if let Some(offset) = requested {
-            self.change_network(network.id, |it| it.held.insert(offset, Holder::Selector));
+            self.change_network(network.id, |it| it.hold_at(offset, Holder::Selector));
             return Ok(spec.address);
         }
         let held = self.change_network(network.id, |it| it.hold(Holder::Selector));

@@ -186,7 +186,7 @@ impl State {
         let network = Arc::make_mut(network);
         let address = match offset {
             Some(offset) => {
-                network.held.insert(offset, holder);
+                network.hold_at(offset, holder);
                 fixed
             }
             None => network.hold(holder),

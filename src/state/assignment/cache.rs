@@ -36,6 +36,8 @@ pub struct AssignmentCache {
     shared_networks: BTreeMap<NetworkId, Arc<NetworkTables>>,
     /// The networks that each node is on.
     joined: BTreeMap<NodeId, Vec<NetworkId>>,
+    /// Each node's [`former_networks`](super::Assignment::former_networks).
+    former: BTreeMap<NodeId, Vec<NetworkId>>,
     settings: ClusterSettings,
     lists: NodeLists,
     published: PublishedTable,
@@ -126,6 +128,7 @@ impl AssignmentCache {
         let has_tunnel = networks.values().any(|it| it.is_encrypted());
         let mut settings =
             state.assignment_without_tables(node, &own.counts, &self.settings, has_tunnel)?;
+        settings.former_networks = self.former.get(&node).cloned().unwrap_or_default();
         let routing = match settings.routing.settings {
             Some(_) => self.routing.clone(),
             None => RoutingTables::default(),
@@ -150,7 +153,11 @@ impl AssignmentCache {
     fn share_networks(&mut self, state: &State) {
         let mut previous = take(&mut self.shared_networks);
         self.joined.clear();
+        self.former.clear();
         for network in state.networks() {
+            for node in network.former_nodes() {
+                self.former.entry(node).or_default().push(network.id);
+            }
             let tables = self.networks.entry(network.id).or_default();
             tables.update(state, network);
             for node in tables.nodes() {

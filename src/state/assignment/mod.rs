@@ -35,7 +35,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use swarmr_spec::nullable::is_default;
-use swarmr_spec::{ClusterId, NodeId, Role, ServiceId, TaskId};
+use swarmr_spec::{ClusterId, NetworkId, NodeId, Role, ServiceId, TaskId};
 
 use crate::State;
 use crate::objects::certificate::AssignedTrust;
@@ -149,6 +149,10 @@ pub struct Assignment {
     /// The managers' listeners for the Kubernetes API, if this node is on the pods' network.
     #[serde(default, skip_serializing_if = "is_default")]
     pub kubernetes_api: Vec<SocketAddr>,
+    /// The overlays that this node has left, and on which it would get its previous gateway address
+    /// again. It may keep their devices for its next task.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub former_networks: Vec<NetworkId>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -223,6 +227,10 @@ impl State {
             members: self.cluster_members(),
             node_addresses: self.node_addresses(),
             node_addresses6: self.node_addresses6(),
+            former_networks: (self.networks())
+                .filter(|network| network.former_nodes().any(|it| it == node))
+                .map(|network| network.id)
+                .collect(),
             ..rest
         };
         if let Some(tunnel) = &mut assignment.tunnel {
@@ -292,6 +300,7 @@ impl State {
             has_policies: !self.network_policies.is_empty(),
             node_addresses6: Vec::new(),
             logins: self.assigned_logins(specs),
+            former_networks: Vec::new(),
             kubernetes_api: match self.is_on_pod_network(node) {
                 true => shared.kubernetes_api.clone(),
                 false => Vec::new(),

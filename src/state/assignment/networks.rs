@@ -90,6 +90,7 @@ impl AssignedNetwork {
             held: Held::default(),
             next_offset: 0,
             layout: None,
+            former_gateways: imbl::OrdMap::new(),
         }
     }
 

@@ -33,6 +33,10 @@ pub struct Network {
     /// options.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub layout: Option<Layout>,
+    /// The released gateway addresses by offset, each with its node, until they are allocated again.
+    /// A returning node gets the same one, because the gateway of an engine network cannot change.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub former_gateways: OrdMap<u32, NodeId>,
 }
 
 /// The allocation range and the gateway of a subnet, as set by `--ip-range` and `--gateway`.
@@ -179,6 +183,12 @@ impl Network {
     pub fn gateways(&self) -> impl Iterator<Item = (NodeId, Ipv4Addr)> {
         let gateways = self.held.gateways.iter();
         gateways.filter_map(|(node, offset)| Some((*node, self.subnet.host(*offset)?)))
+    }
+
+    /// Returns the nodes that have left this network and would get their previous gateway address
+    /// again.
+    pub fn former_nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.former_gateways.values().copied()
     }
 
     /// Returns how many addresses one more task on `node` needs: one for the task, and one for the

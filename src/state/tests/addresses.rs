@@ -1,6 +1,7 @@
 //! Addresses of networks: who gets which, and when there are none.
 
 use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 
 use swarmr_spec::NetworkSpec;
 use swarmr_spec::network::IpamConfig;
@@ -9,6 +10,7 @@ use swarmr_spec::subnet6::Subnet6;
 
 use super::rules::{create_network, create_spec, rejected};
 use super::*;
+use crate::assignment::Stamp;
 use crate::command::{Change, TaskReport};
 use crate::objects::network::{Holder, Layout};
 use crate::objects::rejected::Rejected;
@@ -31,6 +33,54 @@ fn a_task_has_its_addresses_from_its_placement_to_its_end() {
         first, second,
         "a released address is not reused immediately"
     );
+}
+
+/// Returns a cluster whose node has run one task on network 2, and the gateway that it had then.
+fn after_one_task(mut log: Log, subnet: &str) -> (Log, Option<Ipv4Addr>) {
+    create_network(&mut log, 2, "app", subnet);
+    log.create(1, on_network(named("web"), 2));
+    log.running(1, 1, 1);
+    let first = gateway(&log);
+    assert!(first.is_some());
+    log.report(task(1), TaskState::Failed);
+    (log, first)
+}
+
+fn gateway(log: &Log) -> Option<Ipv4Addr> {
+    log.state.network(network(2)).unwrap().gateway(node(1))
+}
+
+fn former_networks(log: &Log) -> Vec<NetworkId> {
+    let assignment = (log.state).assignment(node(1), Stamp::default(), &BTreeSet::new());
+    assignment.unwrap().former_networks
+}
+
+#[test]
+fn a_returning_node_gets_its_previous_gateway() {
+    let (mut log, first) = after_one_task(Log::started(), "");
+    assert_eq!(former_networks(&log), [network(2)]);
+    log.running(2, 1, 1);
+    assert_eq!(gateway(&log), first);
+    assert_eq!(former_networks(&log), []);
+}
+
+#[test]
+fn a_previous_gateway_is_not_remembered_below_the_third_level() {
+    let (mut log, first) = after_one_task(level::older_managers(1), "");
+    assert_eq!(former_networks(&log), []);
+    log.running(2, 1, 1);
+    assert_ne!(gateway(&log), first);
+}
+
+#[test]
+fn a_previous_gateway_is_free_for_others() {
+    let (mut log, first) = after_one_task(Log::started(), "10.9.0.0/29");
+    for id in 2..=5 {
+        log.create(id, on_network(named(&format!("web{id}")), 2));
+    }
+    let mut endpoints = log.state.services().map(|it| &it.endpoint);
+    assert!(endpoints.any(|it| it.virtual_addresses.get(&network(2)).copied() == first));
+    assert_eq!(former_networks(&log), []);
 }
 
 #[test]
@@ -145,7 +195,7 @@ fn connections_over_ipv6_go_to_tasks_that_take_them() {
             container: Some(container),
         }]));
     }
-    let stamp = crate::assignment::Stamp::default();
+    let stamp = Stamp::default();
     let assignment = log.state.assignment(node(1), stamp, &BTreeSet::new());
     let port = &assignment.unwrap().published[0];
     assert_eq!(port.backends.len(), 2);

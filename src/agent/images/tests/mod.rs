@@ -141,6 +141,7 @@ fn node(cluster: ClusterId, id: NodeId, door: Endpoint, members: &[ClusterMember
         attachments: None,
         routing: AssignedRouting::default(),
         kubernetes_api: Vec::new(),
+        former_networks: Vec::new(),
     };
     let engine = Arc::new(Engine::default());
     let sharing = ImageSharing {

@@ -2,6 +2,7 @@
 
 mod adoption;
 mod engine_faults;
+mod idle_networks;
 mod init_containers;
 mod pods;
 mod readiness;

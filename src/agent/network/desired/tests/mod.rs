@@ -172,6 +172,7 @@ pub(crate) fn assignment() -> Assignment {
         has_policies: false,
         node_addresses6: Vec::new(),
         kubernetes_api: Vec::new(),
+        former_networks: Vec::new(),
     }
 }
 
