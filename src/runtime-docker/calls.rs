@@ -47,10 +47,13 @@ const SCRAPE_BYTES_MAX: usize = 4 << 20;
 impl Runtime for Docker {
     async fn describe(&self) -> Result<NodeDescription, RuntimeError> {
         let client = self.client().await?;
+        if client.is_fresh() {
+            return Ok(client.description.clone());
+        }
         let info = client.bollard.info().await;
         let info = info.map_err(|error| runtime_error(Call::Other, error))?;
         Ok(NodeDescription {
-            engine_dns: client.dns.clone(),
+            engine_dns: client.description.engine_dns.clone(),
             ..observe::description(info)
         })
     }
@@ -235,7 +238,10 @@ impl Runtime for Docker {
         let since = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default();
-        let client = self.negotiate().await?;
+        let client = match self.client.load_full().filter(|it| it.is_fresh()) {
+            Some(client) => client,
+            None => self.negotiate().await?,
+        };
         let mut filters = of_cluster(cluster);
         filters.insert("type", vec!["container".to_owned()]);
         filters.insert(

@@ -19,13 +19,14 @@ mod sandbox;
 mod standalone;
 mod volumes;
 
-use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwapOption;
 use bollard::API_DEFAULT_VERSION;
 use swarmr_runtime::RuntimeError;
 use swarmr_runtime::confinement::Confinement;
+use swarmr_state::objects::node::NodeDescription;
 
 use error::Call;
 
@@ -33,6 +34,9 @@ use error::Call;
 const NEVER_S: u64 = 7 * 24 * 3600;
 /// The oldest supported minor version of API 1.
 const OLDEST_MINOR: usize = 41;
+/// How long the results of a negotiation count as current. No engine restarts this quickly, and
+/// each of its `/version` and `/info` responses costs several processes.
+const FRESH_FOR: Duration = Duration::from_millis(500);
 
 /// A Docker engine on this host. Clones share the connection.
 #[derive(Debug, Clone)]
@@ -52,9 +56,16 @@ struct Client {
     minor: usize,
     /// Whether the engine uses its own nftables tables, which drop traffic that it did not publish.
     is_fenced: bool,
-    /// The engine's `dns` setting.
-    dns: Vec<IpAddr>,
     confinement: Result<Confinement, String>,
+    /// The engine's description at `negotiated_at`.
+    description: NodeDescription,
+    negotiated_at: Instant,
+}
+
+impl Client {
+    fn is_fresh(&self) -> bool {
+        self.negotiated_at.elapsed() < FRESH_FOR
+    }
 }
 
 impl Docker {
@@ -92,18 +103,22 @@ impl Docker {
             )));
         }
         let bollard = with_version_prefix(bollard);
-        let info = bollard.info().await.map_err(failed)?;
-        let driver = info.firewall_backend.and_then(|backend| backend.driver);
-        let dns = tokio::task::spawn_blocking(dns_setting::find).await;
+        let dns = tokio::task::spawn_blocking(dns_setting::find);
+        let mut info = bollard.info().await.map_err(failed)?;
+        let driver = info.firewall_backend.take().and_then(|it| it.driver);
         let client = Arc::new(Client {
             bollard,
             minor: version.minor_version,
             is_fenced: driver.is_some_and(|driver| driver.starts_with("nftables")),
-            dns: dns.unwrap_or_default(),
             confinement: Confinement::of_engine(
-                &info.security_options.unwrap_or_default(),
-                &info.docker_root_dir.unwrap_or_default(),
+                &info.security_options.take().unwrap_or_default(),
+                &info.docker_root_dir.take().unwrap_or_default(),
             ),
+            description: NodeDescription {
+                engine_dns: dns.await.unwrap_or_default(),
+                ..observe::description(info)
+            },
+            negotiated_at: Instant::now(),
         });
         self.client.store(Some(client.clone()));
         Ok(client)

@@ -128,7 +128,7 @@ pub(crate) async fn run(context: &Context, global: &Global, args: InitArgs) -> R
 
 async fn print_welcome(context: &Context, node: &str) -> Result<(), Failure> {
     let swarm = get_swarm(context).await?;
-    let joining = token::joining(context, &swarm, Role::Worker).await?;
+    let joining = token::joining_through(context, &swarm, Role::Worker, node).await?;
     context.print(&welcome(node, &joining, &swarm))?;
     if swarm.spec.locks_managers() {
         let key = lock::current(context).await?;

@@ -90,11 +90,22 @@ pub(super) async fn joining(
     role: Role,
 ) -> Result<JoinInfo, Failure> {
     let info = context.swarm_info().await?;
-    let node: Node = context.get(&["nodes", &info.node_id], &[]).await?;
-    let addr = node
-        .manager_status
-        .map(|status| status.addr)
-        .unwrap_or(info.node_addr);
+    joining_through(context, swarm, role, &info.node_id).await
+}
+
+/// Like [`joining`], for this manager's known node ID. It saves `GET /info`, which is slow because
+/// it queries the engine.
+pub(super) async fn joining_through(
+    context: &Context,
+    swarm: &Swarm,
+    role: Role,
+    manager: &str,
+) -> Result<JoinInfo, Failure> {
+    let node: Node = context.get(&["nodes", manager], &[]).await?;
+    let addr = match node.manager_status {
+        Some(status) => status.addr,
+        None => context.swarm_info().await?.node_addr,
+    };
     Ok(JoinInfo {
         role,
         token: token(swarm, role)?,
