@@ -228,6 +228,13 @@ impl Manager {
         transport::serve(connection, self.raft.subscribe()).await;
     }
 
+    /// Returns once this manager leads an initialized cluster, or has stopped.
+    pub async fn until_leading(&self) {
+        let (mut leading, mut states) = (self.leading.clone(), self.store.watch());
+        drop(leading.wait_for(Option::is_some).await);
+        drop(states.wait_for(|state| state.cluster().is_some()).await);
+    }
+
     pub async fn serve_session(&self, connection: Connection) {
         session::serve(connection, self.store.clone(), self.leading.clone()).await;
     }

@@ -46,6 +46,9 @@ use crate::storage::{audit_log, keyring};
 /// next daemon resets that peer's connection.
 const EXIT_FLUSH_TIMEOUT: Duration = Duration::from_millis(200);
 
+/// How long the agent of the only manager delays its first session at most.
+const FIRST_SESSION_WITHIN: Duration = Duration::from_millis(200);
+
 /// The inputs for starting a node.
 pub(crate) struct NodeParts<'a> {
     pub(crate) endpoint: Endpoint,
@@ -197,8 +200,15 @@ impl Node {
             clock,
             original,
         };
-        node.tracker
-            .spawn(session::run(config, node.stopping.clone()));
+        let is_alone = settings.managers.iter().all(|it| it.node == id);
+        let (own, stopping) = (node.manager().filter(|_| is_alone), node.stopping.clone());
+        node.tracker.spawn(async move {
+            if let Some(own) = own {
+                let ready = until_session_can_open(own, &config.agent);
+                stopping.run_until_cancelled(ready).await;
+            }
+            session::run(config, stopping).await;
+        });
         node.tracker.spawn(identity_check::follow(
             Arc::downgrade(&node),
             node.manager.subscribe(),
@@ -325,6 +335,17 @@ impl Node {
             tracing::warn!("timed out waiting for the node's background tasks to stop");
         }
     }
+}
+
+/// Waits until the only manager leads, because an earlier session would be refused and retried
+/// after a backoff. Waits for the engine too, so that the node is described when it becomes ready.
+async fn until_session_can_open(manager: Arc<Manager>, agent: &Agent) {
+    let mut engine = agent.engine();
+    let ready = async {
+        manager.until_leading().await;
+        drop(engine.wait_for(|it| it.up || !it.reason.is_empty()).await);
+    };
+    drop(tokio::time::timeout(FIRST_SESSION_WITHIN, ready).await);
 }
 
 /// Returns 128 random bits.
