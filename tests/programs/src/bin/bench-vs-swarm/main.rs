@@ -1,18 +1,20 @@
-//! Compares swarmr with Docker Swarm, in turn on the same kind of hosts.
+//! Compares swarmr with Docker Swarm and Nomad, in turn on the same kind of hosts.
 //!
-//! Each round creates four fresh hosts (three managers, one worker) for swarmr, measures every row,
-//! and does the same for Docker Swarm with the same code. Both are driven through Docker's API and
-//! command syntax. A row's value is the median of all its samples. Progress goes to standard error.
+//! Each round creates four fresh hosts (three managers, one worker) for swarmr, measures the
+//! selected rows, and does the same for each peer with the same code. A row's value is the median of
+//! all its samples. Progress goes to standard error.
 
 mod cluster;
 mod measure;
+mod nomad;
 mod report;
 mod rows;
+mod swarm;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use testhosts::{Words, bench};
 
 use cluster::Side;
@@ -25,6 +27,7 @@ struct Options {
     rounds: usize,
     rows: Vec<Row>,
     swarmr: Option<PathBuf>,
+    nomad: Option<PathBuf>,
     sides: Vec<Side>,
 }
 
@@ -35,9 +38,12 @@ fn main() -> ExitCode {
 fn run(options: &Options) -> Result<()> {
     let mut report = Report::new(&options.rows);
     for round in 1..=options.rounds {
-        for side in &options.sides {
+        for &side in &options.sides {
+            if !options.rows.iter().any(|row| row.applies_to(side)) {
+                continue;
+            }
             eprintln!("round {round} of {}, {}", options.rounds, side.name());
-            measure::round(*side, options.swarmr.as_deref(), &options.rows, &mut report)
+            measure::round(side, options, &mut report)
                 .with_context(|| format!("round {round}, {}", side.name()))?;
         }
     }
@@ -56,7 +62,8 @@ fn options() -> Result<Option<Options>> {
         rounds: 3,
         rows: Row::ALL.to_vec(),
         swarmr: None,
-        sides: vec![Side::Swarmr, Side::Swarm],
+        nomad: None,
+        sides: Vec::new(),
     };
     let mut words = Words::given();
     while let Some(word) = words.next() {
@@ -69,18 +76,26 @@ fn options() -> Result<Option<Options>> {
             "--rounds" => options.rounds = words.number(&word)?,
             "--rows" => options.rows = Row::select(&words.value(&word)?)?,
             "--swarmr" => options.swarmr = Some(words.file(&word)?),
-            "--only" => {
-                options.sides = match words.value(&word)?.as_str() {
-                    "swarmr" => vec![Side::Swarmr],
-                    "swarm" => vec![Side::Swarm],
-                    other => bail!("--only takes swarmr or swarm, not {other}"),
-                }
-            }
+            "--nomad" => options.nomad = Some(words.file(&word)?),
+            "--only" => options.sides = Side::select(&words.value(&word)?)?,
             other => bail!("unknown option {other}; --help lists the options"),
         }
     }
-    if options.sides.contains(&Side::Swarmr) && options.swarmr.is_none() {
-        bail!("--swarmr PATH is needed: the program to measure");
+    if options.sides.is_empty() {
+        options.sides = vec![Side::Swarmr, Side::Swarm];
+        if options.nomad.is_some() {
+            options.sides.push(Side::Nomad);
+        }
+    }
+    for (side, program) in [
+        (Side::Swarmr, &options.swarmr),
+        (Side::Nomad, &options.nomad),
+    ] {
+        ensure!(
+            !options.sides.contains(&side) || program.as_ref().is_some_and(|it| it.is_file()),
+            "--{} PATH is needed: the program to measure",
+            side.name()
+        );
     }
     Ok(Some(options))
 }
@@ -88,8 +103,8 @@ fn options() -> Result<Option<Options>> {
 fn usage() -> String {
     let rows = Row::ALL.map(|row| format!("  {:<16} {}\n", row.name(), row.what()));
     format!(
-        "bench-vs-swarm [--json] [--rounds N] [--rows ROW,...] [--only swarmr|swarm] \
-         [--swarmr PATH]\n\nRows:\n{}",
+        "bench-vs-swarm [--json] [--rounds N] [--rows ROW,...] [--only swarmr,swarm,nomad] \
+         [--swarmr PATH] [--nomad PATH]\n\nRows:\n{}",
         rows.concat()
     )
 }

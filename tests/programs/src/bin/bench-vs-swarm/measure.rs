@@ -2,7 +2,6 @@
 
 use std::fs::File;
 use std::io::Write as _;
-use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::channel;
 use std::thread::{self, ScopedJoinHandle};
@@ -11,11 +10,14 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, ensure};
 use serde_json::json;
 use testhosts::http::Api;
-use testhosts::{Apps, Host, IMAGE_WEB_1, config_body};
+use testhosts::{Apps, Host, Hosts, IMAGE_WEB_1, config_body};
 
+use crate::Options;
 use crate::cluster::{Cluster, MANAGERS, Side, WORKER};
+use crate::nomad::Nomad;
 use crate::report::Report;
 use crate::rows::Row;
+use crate::swarm::Swarm;
 
 /// Port of the web server in its container.
 const PORT: u16 = 80;
@@ -30,29 +32,53 @@ const WRITING: Duration = Duration::from_secs(5);
 const STARTS: usize = 5;
 /// Samples of the engine's own start time on each manager.
 const ENGINE_STARTS: usize = 2;
+/// Number of clients that write during a leader failover, and the timeout of each attempt.
+const FAILOVER_CLIENTS: u32 = 8;
+const ATTEMPT: Duration = Duration::from_secs(1);
 
-/// Measures the `selected` rows on fresh hosts.
-pub(crate) fn round(
-    side: Side,
-    swarmr: Option<&Path>,
-    selected: &[Row],
-    report: &mut Report,
-) -> Result<()> {
-    let cluster = Cluster::hosts(side, swarmr)?;
-    disk_floor(&cluster, report)?;
+/// Measures the selected rows on fresh hosts.
+pub(crate) fn round(side: Side, options: &Options, report: &mut Report) -> Result<()> {
+    let hosts = side.hosts(options.swarmr.as_deref())?;
+    disk_floor(&hosts[0], report)?;
     let mut add = |row, value| report.add(row, side, value);
-    let done = rows(&cluster, selected, &mut add);
-    cluster.hosts.explain(done)
+    hosts.explain(rows(side, &hosts, options, &mut add))
 }
 
-fn rows(cluster: &Cluster, selected: &[Row], add: &mut impl FnMut(Row, f64)) -> Result<()> {
-    let any = |rows: &[Row]| rows.iter().any(|row| selected.contains(row));
+fn rows(
+    side: Side,
+    hosts: &Hosts,
+    options: &Options,
+    add: &mut impl FnMut(Row, f64),
+) -> Result<()> {
     // Runs with any selection, because an engine that has run containers uses more memory.
-    engine_start(cluster, add)?;
+    engine_start(hosts, add)?;
+    if side == Side::Nomad {
+        let program = options.nomad.as_deref().context("no Nomad to measure")?;
+        return common_rows(&Nomad::start(hosts, program)?, options, add);
+    }
+    let cluster = Swarm { side, hosts };
     add(Row::Init, ms(cluster.init()?));
     for time in cluster.join()? {
         add(Row::Join, ms(time));
     }
+    common_rows(&cluster, options, add)?;
+    for (row, clients) in [(Row::Writes1, 1), (Row::Writes64, 64)] {
+        if options.rows.contains(&row) {
+            cluster.restore_managers()?;
+            add(row, writes(&cluster.api(cluster.leader()?)?, clients)?);
+        }
+    }
+    Ok(())
+}
+
+/// Measures the selected rows among those of all systems. The failovers leave their hosts powered
+/// off: no later row involves the worker, and only the writes need the old leader.
+fn common_rows(
+    cluster: &impl Cluster,
+    options: &Options,
+    add: &mut impl FnMut(Row, f64),
+) -> Result<()> {
+    let any = |rows: &[Row]| rows.iter().any(|row| options.rows.contains(row));
     if any(&[Row::ManagerCpu, Row::ManagerRss]) {
         idle(cluster, add)?;
     }
@@ -71,17 +97,13 @@ fn rows(cluster: &Cluster, selected: &[Row], add: &mut impl FnMut(Row, f64)) -> 
     if any(&[Row::LeaderFailover]) {
         leader_failover(cluster, add)?;
     }
-    for (row, clients) in [(Row::Writes1, 1), (Row::Writes64, 64)] {
-        if any(&[row]) {
-            add(row, writes(cluster, clients)?);
-        }
-    }
     Ok(())
 }
 
 /// Measures the CPU and memory of the leader's host when idle.
-fn idle(cluster: &Cluster, add: &mut impl FnMut(Row, f64)) -> Result<()> {
-    let host = &cluster.hosts[cluster.leader(0)?];
+fn idle(cluster: &impl Cluster, add: &mut impl FnMut(Row, f64)) -> Result<()> {
+    let host = &cluster.hosts()[cluster.leader()?];
+    eprintln!("  idle leader: {}", host.name());
     thread::sleep(SETTLE);
     let (before, begin) = (host.cpu(), Instant::now());
     thread::sleep(IDLE);
@@ -100,16 +122,16 @@ fn idle(cluster: &Cluster, add: &mut impl FnMut(Row, f64)) -> Result<()> {
 
 /// Creates the network and runs tasks on every host, because a network's first task on a host also
 /// creates the network there.
-fn warm_up(cluster: &Cluster) -> Result<()> {
-    let mut apps = Apps::new(cluster.hosts.iter(), PORT);
-    cluster.network()?;
+fn warm_up(cluster: &impl Cluster) -> Result<()> {
+    let mut apps = Apps::new(cluster.hosts().iter(), PORT);
+    cluster.create_network()?;
     cluster.create_service("warm", (MANAGERS + 1) * 2)?;
     apps.wait((MANAGERS + 1) * 2, PATIENCE)?;
     remove(cluster, &mut apps, "warm")
 }
 
-fn task_start(cluster: &Cluster, add: &mut impl FnMut(Row, f64)) -> Result<()> {
-    let mut apps = Apps::new(cluster.hosts.iter(), PORT);
+fn task_start(cluster: &impl Cluster, add: &mut impl FnMut(Row, f64)) -> Result<()> {
+    let mut apps = Apps::new(cluster.hosts().iter(), PORT);
     for number in 0..STARTS {
         let name = format!("one{number}");
         let begin = Instant::now();
@@ -120,43 +142,37 @@ fn task_start(cluster: &Cluster, add: &mut impl FnMut(Row, f64)) -> Result<()> {
     Ok(())
 }
 
-fn converge(cluster: &Cluster, add: &mut impl FnMut(Row, f64)) -> Result<()> {
-    let mut apps = Apps::new(cluster.hosts.iter(), PORT);
+fn converge(cluster: &impl Cluster, add: &mut impl FnMut(Row, f64)) -> Result<()> {
+    let mut apps = Apps::new(cluster.hosts().iter(), PORT);
     let begin = Instant::now();
     cluster.create_service("sixty", 60)?;
     add(Row::Converge60, ms(apps.wait(60, PATIENCE)? - begin));
     remove(cluster, &mut apps, "sixty")
 }
 
-fn node_failover(cluster: &Cluster, add: &mut impl FnMut(Row, f64)) -> Result<()> {
+fn node_failover(cluster: &impl Cluster, add: &mut impl FnMut(Row, f64)) -> Result<()> {
     let replicas = 6;
     cluster.create_service("web", replicas)?;
-    let mut all = Apps::new(cluster.hosts.iter(), PORT);
-    all.wait(replicas, PATIENCE)?;
-    let worker = &cluster.hosts[WORKER];
+    Apps::new(cluster.hosts().iter(), PORT).wait(replicas, PATIENCE)?;
+    let worker = &cluster.hosts()[WORKER];
     ensure!(
         Apps::new([worker], PORT).accepting() > 0,
         "the worker has no task to lose"
     );
-    let mut survivors = Apps::new(cluster.hosts.iter().take(WORKER), PORT);
+    let mut survivors = Apps::new(cluster.hosts().iter().take(WORKER), PORT);
     let begin = Instant::now();
     worker.power_off()?;
     add(
         Row::NodeFailover,
         ms(survivors.wait(replicas, PATIENCE)? - begin),
     );
-    cluster.power_on(worker)?;
-    cluster.rest(MANAGERS + 1)?;
-    remove(cluster, &mut all, "web")
+    remove(cluster, &mut survivors, "web")
 }
 
-fn leader_failover(cluster: &Cluster, add: &mut impl FnMut(Row, f64)) -> Result<()> {
-    let number = cluster.leader(0)?;
-    let leader = &cluster.hosts[number];
-    let survivors: Vec<Api> = (0..MANAGERS)
-        .filter(|other| *other != number)
-        .map(|other| Ok(cluster.api(other)?.within(Duration::from_secs(1))))
-        .collect::<Result<_>>()?;
+fn leader_failover(cluster: &impl Cluster, add: &mut impl FnMut(Row, f64)) -> Result<()> {
+    let number = cluster.leader()?;
+    let leader = &cluster.hosts()[number];
+    let survivors = (0..MANAGERS).filter(|other| *other != number);
     let stop = &AtomicBool::new(false);
     let accepted = thread::scope(|scope| {
         let begin = Instant::now();
@@ -164,18 +180,22 @@ fn leader_failover(cluster: &Cluster, add: &mut impl FnMut(Row, f64)) -> Result<
         leader.link_down()?;
         let off = scope.spawn(|| leader.power_off());
         let (tell, told) = channel();
-        for (number, api) in survivors.iter().cycle().take(8).enumerate() {
+        for (client, manager) in (1..=FAILOVER_CLIENTS).zip(survivors.cycle()) {
             let tell = tell.clone();
             scope.spawn(move || {
+                // A write that was forwarded to the dead leader may hang until its timeout. If all
+                // clients retried at once, the result would be rounded up to a multiple of it.
+                let mut timeout = ATTEMPT * client / FAILOVER_CLIENTS;
                 for attempt in 0_usize.. {
-                    let name = format!("failover-{number}-{attempt}");
+                    let name = format!("failover-{client}-{attempt}");
                     if stop.load(Ordering::Relaxed) {
                         return;
                     }
-                    if api.create_config(&name).is_ok() {
+                    if cluster.write(manager, &name, timeout).is_ok() {
                         let _ = tell.send(begin.elapsed());
                         return;
                     }
+                    timeout = ATTEMPT;
                     thread::sleep(Duration::from_millis(5));
                 }
             });
@@ -186,19 +206,17 @@ fn leader_failover(cluster: &Cluster, add: &mut impl FnMut(Row, f64)) -> Result<
         first.context("no write was accepted after the leader was killed")
     })?;
     add(Row::LeaderFailover, ms(accepted));
-    cluster.power_on(leader)?;
-    cluster.rest(MANAGERS + 1)
+    Ok(())
 }
 
-/// Returns the accepted writes per second of `clients` clients through the leader's socket.
-fn writes(cluster: &Cluster, clients: usize) -> Result<f64> {
-    let api = cluster.api(cluster.leader(0)?)?;
+/// Returns the accepted writes per second of `clients` clients.
+fn writes(api: &Api, clients: usize) -> Result<f64> {
     let accepted = AtomicUsize::new(0);
     let begin = Instant::now();
     thread::scope(|scope| {
         let running: Vec<_> = (0..clients)
             .map(|client| {
-                let (api, accepted) = (&api, &accepted);
+                let accepted = &accepted;
                 scope.spawn(move || -> Result<()> {
                     let mut connection = api.connect()?;
                     for number in 0_usize.. {
@@ -234,9 +252,9 @@ fn writes(cluster: &Cluster, clients: usize) -> Result<f64> {
 
 /// Measures container starts by the engine alone, after one unmeasured start. It uses every manager,
 /// so that their engines are in the same state whichever becomes the leader.
-fn engine_start(cluster: &Cluster, add: &mut impl FnMut(Row, f64)) -> Result<()> {
-    cluster.hosts.each(run_container)?;
-    for host in cluster.hosts.iter().take(MANAGERS) {
+fn engine_start(hosts: &Hosts, add: &mut impl FnMut(Row, f64)) -> Result<()> {
+    hosts.each(run_container)?;
+    for host in hosts.iter().take(MANAGERS) {
         for _ in 0..ENGINE_STARTS {
             add(Row::EngineStart, ms(run_container(host)?));
         }
@@ -245,8 +263,7 @@ fn engine_start(cluster: &Cluster, add: &mut impl FnMut(Row, f64)) -> Result<()>
 }
 
 /// Measures a synced disk write, the lower bound of any durable write on this machine.
-fn disk_floor(cluster: &Cluster, report: &mut Report) -> Result<()> {
-    let host = &cluster.hosts[0];
+fn disk_floor(host: &Host, report: &mut Report) -> Result<()> {
     let mut file = File::create(host.folder().join("floor"))?;
     for _ in 0..20 {
         let begin = Instant::now();
@@ -275,7 +292,7 @@ fn run_container(host: &Host) -> Result<Duration> {
     Ok(took)
 }
 
-fn remove(cluster: &Cluster, apps: &mut Apps<'_>, service: &str) -> Result<()> {
+fn remove(cluster: &impl Cluster, apps: &mut Apps<'_>, service: &str) -> Result<()> {
     cluster.remove_service(service)?;
     apps.wait(0, PATIENCE)
         .map(drop)

@@ -40,42 +40,47 @@ impl Report {
         self.floors.entry(name).or_default().push(value_ms);
     }
 
-    /// Formats one JSON object per line, with `name`, `value`, `unit`, `peer` and `peer_value`. The
-    /// value of a system that was not measured is null.
+    /// Formats one JSON object per line, with `name`, `value`, `range`, `unit`, `peer`, `peer_value`
+    /// and `peer_range`. The values of a system that was not measured are null. The comparisons with
+    /// Nomad come last, and their names end in `_nomad`.
     pub(crate) fn json(&self) -> String {
         let mut text = String::new();
-        for &row in &self.rows {
-            let line = json!({
-                "name": row.name(),
-                "value": self.median(row, Side::Swarmr),
-                "unit": row.unit(),
-                "peer": Side::Swarm.name(),
-                "peer_value": self.median(row, Side::Swarm),
-            });
-            let _ = writeln!(text, "{line}");
+        for peer in self.peers() {
+            let suffix = if peer == Side::Nomad { "_nomad" } else { "" };
+            for &row in self.rows.iter().filter(|row| row.applies_to(peer)) {
+                let line = json!({
+                    "name": format!("{}{suffix}", row.name()),
+                    "value": self.median(row, Side::Swarmr),
+                    "range": self.range(row, Side::Swarmr),
+                    "unit": row.unit(),
+                    "peer": peer.name(),
+                    "peer_value": self.median(row, peer),
+                    "peer_range": self.range(row, peer),
+                });
+                let _ = writeln!(text, "{line}");
+            }
         }
         text
     }
 
-    /// Formats a table with the median and range of both systems, and the factor by which swarmr is
-    /// better.
+    /// Formats a table with the median and range of each system, and the factor by which swarmr is
+    /// better than each peer.
     pub(crate) fn table(&self) -> String {
-        let mut text = format!(
-            "{:<16} {:>4} {:>26} {:>26} {:>9}  {}\n",
-            "row", "unit", "swarmr (least-most)", "docker swarm (least-most)", "better", "what"
-        );
+        let mut text = format!("{:<16} {:>4} {:>26}", "row", "unit", "swarmr (least-most)");
+        for peer in self.peers() {
+            let heading = format!("{} (least-most)", peer.name());
+            let _ = write!(text, " {heading:>26} {:>9}", "better");
+        }
+        text.push_str("  what\n");
         for &row in &self.rows {
-            let _ = writeln!(
-                text,
-                "{:<16} {:>4} {:>26} {:>26} {:>9}  {}",
-                row.name(),
-                row.unit(),
-                self.range(row, Side::Swarmr),
-                self.range(row, Side::Swarm),
-                self.ratio(row)
-                    .map_or("-".to_owned(), |ratio| format!("{} x", number(ratio))),
-                row.what()
-            );
+            let own = self.cell(row, Side::Swarmr);
+            let _ = write!(text, "{:<16} {:>4} {own:>26}", row.name(), row.unit());
+            for peer in self.peers() {
+                let ratio = self.ratio(row, peer);
+                let ratio = ratio.map_or("-".to_owned(), |ratio| format!("{} x", number(ratio)));
+                let _ = write!(text, " {:>26} {ratio:>9}", self.cell(row, peer));
+            }
+            let _ = writeln!(text, "  {}", row.what());
         }
         for (name, values) in &self.floors {
             let _ = writeln!(
@@ -87,10 +92,19 @@ impl Report {
         text
     }
 
+    /// Returns Docker Swarm, and Nomad if it was measured.
+    fn peers(&self) -> Vec<Side> {
+        let mut peers = vec![Side::Swarm];
+        if self.samples.keys().any(|(_, side)| *side == Side::Nomad) {
+            peers.push(Side::Nomad);
+        }
+        peers
+    }
+
     /// Returns the factor by which swarmr is better. It is below 1 if swarmr is worse.
-    fn ratio(&self, row: Row) -> Option<f64> {
+    fn ratio(&self, row: Row, peer: Side) -> Option<f64> {
         let own = self.median(row, Side::Swarmr)?;
-        let peer = self.median(row, Side::Swarm)?;
+        let peer = self.median(row, peer)?;
         let (better, worse) = if row.more_is_better() {
             (peer, own)
         } else {
@@ -103,13 +117,17 @@ impl Report {
         median(self.samples.get(&(row, side))?)
     }
 
-    fn range(&self, row: Row, side: Side) -> String {
-        let Some(values) = self.samples.get(&(row, side)) else {
+    /// Returns the smallest and the largest sample.
+    fn range(&self, row: Row, side: Side) -> Option<[f64; 2]> {
+        let values = self.samples.get(&(row, side))?.iter().copied();
+        Some([values.clone().reduce(f64::min)?, values.reduce(f64::max)?])
+    }
+
+    fn cell(&self, row: Row, side: Side) -> String {
+        let Some((middle, [least, most])) = self.median(row, side).zip(self.range(row, side))
+        else {
             return "-".to_owned();
         };
-        let least = values.iter().copied().fold(f64::INFINITY, f64::min);
-        let most = values.iter().copied().fold(0.0, f64::max);
-        let middle = median(values).unwrap_or(0.0);
         format!("{} ({}-{})", number(middle), number(least), number(most))
     }
 }
@@ -147,9 +165,9 @@ mod tests {
         report.add(Row::Init, Side::Swarm, 650.0);
         report.add(Row::Writes64, Side::Swarmr, 20_000.0);
         report.add(Row::Writes64, Side::Swarm, 200.0);
-        assert_eq!(report.ratio(Row::Init), Some(6.5));
-        assert_eq!(report.ratio(Row::Writes64), Some(100.0));
-        assert_eq!(report.ratio(Row::Join), None);
+        assert_eq!(report.ratio(Row::Init, Side::Swarm), Some(6.5));
+        assert_eq!(report.ratio(Row::Writes64, Side::Swarm), Some(100.0));
+        assert_eq!(report.ratio(Row::Join, Side::Swarm), None);
     }
 
     #[test]
@@ -162,6 +180,28 @@ mod tests {
         assert_eq!(first["name"], "init");
         assert_eq!(first["peer_value"], 650.0);
         assert!(first["value"].is_null());
+    }
+
+    #[test]
+    fn nomad_adds_lines_for_the_selected_rows_that_apply_to_it() {
+        let mut report = Report::new(&[Row::Init, Row::TaskStart]);
+        report.add(Row::TaskStart, Side::Swarmr, 300.0);
+        report.add(Row::TaskStart, Side::Nomad, 700.0);
+        report.add(Row::TaskStart, Side::Nomad, 500.0);
+        report.add(Row::EngineStart, Side::Nomad, 250.0);
+        let parse = |line: &str| serde_json::from_str(line).unwrap();
+        let lines: Vec<serde_json::Value> = report.json().lines().map(parse).collect();
+        let names: Vec<_> = lines.iter().map(|line| &line["name"]).collect();
+        assert_eq!(names, ["init", "task_start", "task_start_nomad"]);
+        assert_eq!(lines[1]["peer"], "docker swarm");
+        assert_eq!(
+            lines[2],
+            json!({
+                "name": "task_start_nomad", "value": 300.0, "range": [300.0, 300.0], "unit": "ms",
+                "peer": "nomad", "peer_value": 600.0, "peer_range": [500.0, 700.0],
+            })
+        );
+        assert!(report.table().contains("600 (500-700)    2.00 x"));
     }
 
     #[test]

@@ -2,6 +2,8 @@
 
 use anyhow::{Context, Result};
 
+use crate::cluster::Side;
+
 /// A measured quantity. Scripts depend on the names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Row {
@@ -9,8 +11,7 @@ pub(crate) enum Row {
     Init,
     /// Duration of the command that joins a manager.
     Join,
-    /// Time from creating a one-task service on an overlay network until its application accepts a
-    /// connection.
+    /// Time from creating a one-task service until its application accepts a connection.
     TaskStart,
     /// The reference of [`Self::TaskStart`]: the same container on the default bridge, started through
     /// the engine's API before the hosts form a cluster.
@@ -76,6 +77,15 @@ impl Row {
             Self::ManagerRss => "manager_rss",
             Self::ManagerCpu => "manager_cpu",
         }
+    }
+
+    /// Returns whether the row is measured for `side`.
+    pub(crate) fn applies_to(self, side: Side) -> bool {
+        side != Side::Nomad
+            || !matches!(
+                self,
+                Self::Init | Self::Join | Self::Writes1 | Self::Writes64
+            )
     }
 
     pub(crate) fn unit(self) -> &'static str {
