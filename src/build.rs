@@ -1,43 +1,106 @@
-//! Has the linker fold identical functions in release builds. Generic code leaves thousands of them.
+//! Linker options for release builds, which make the program smaller on disk and in memory.
 //!
 //! This is a build script because `cargo install --git` ignores `.cargo/config.toml`, and because
-//! the option depends on the linker: GNU ld rejects it.
+//! the options depend on the linker: GNU ld rejects them.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 
+/// Folds identical functions. Generic code leaves thousands of them.
 const FOLD: &str = "-Wl,--icf=all";
+/// Shrinks the relocations, which every process reads at startup, from megabytes to kilobytes.
+/// Needs glibc 2.36.
+const PACK_RELOCATIONS: &str = "-Wl,-z,pack-relative-relocs";
 /// lld writes this into the `.comment` section of its output.
 const LLD_SIGNATURE: &[u8] = b"Linker: LLD";
+/// The functions that a daemon calls. `[NAME]` starts those of a crate, or with `*` of any crate.
+/// Other lines have a prefix of mangled names. If that matches much code that does not run, it is
+/// followed by the first digits of the hashes of the instances that do.
+const HOT_FUNCTIONS: &str = include_str!("hot-functions.txt");
 
 fn main() {
     println!("cargo::rerun-if-changed=src/build.rs");
-    let is_release = env::var("PROFILE").is_ok_and(|profile| profile == "release");
-    let is_lld = |program: Vec<u8>| {
-        let mut windows = program.windows(LLD_SIGNATURE.len());
-        windows.any(|window| window == LLD_SIGNATURE)
-    };
-    if is_release && link_empty_program().is_some_and(is_lld) {
-        println!("cargo::rustc-link-arg-bins={FOLD}");
+    println!("cargo::rerun-if-changed=src/hot-functions.txt");
+    if !env::var("PROFILE").is_ok_and(|profile| profile == "release") {
+        return;
+    }
+    let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets OUT_DIR"));
+    let program = out.join("empty");
+    if link_empty_program(&program, FOLD).is_none() || !is_linked_by_lld(&program) {
+        return;
+    }
+    println!("cargo::rustc-link-arg-bins={FOLD}");
+
+    let script = out.join("layout.ld");
+    fs::write(&script, linker_script()).expect("OUT_DIR is writable");
+    let layout = format!("-T{}", script.display());
+    if link_empty_program(&program, &layout).is_some() {
+        println!("cargo::rustc-link-arg-bins={layout}");
+    }
+
+    let runs = || Command::new(&program).output();
+    if link_empty_program(&program, PACK_RELOCATIONS).is_some()
+        && runs().is_ok_and(|output| output.status.success())
+    {
+        println!("cargo::rustc-link-arg-bins={PACK_RELOCATIONS}");
     }
 }
 
-/// Links an empty program with [`FOLD`] and this build's target, linker and flags. Returns its
-/// content, or `None` if that fails.
-fn link_empty_program() -> Option<Vec<u8>> {
-    let program = PathBuf::from(env::var_os("OUT_DIR")?).join("empty");
+/// Returns a linker script that puts the hot functions next to each other. The kernel maps code in
+/// blocks of 64 KiB or more, so scattered they would keep most of the program resident.
+///
+/// Hashes change with the compiler and with a crate's dependencies. All other instances of the hot
+/// generic functions therefore come next, which keeps an outdated list useful.
+fn linker_script() -> String {
+    let (mut exact, mut instances) = (String::new(), String::new());
+    for group in HOT_FUNCTIONS.split('[').skip(1) {
+        let (name, lines) = group.split_once(']').expect("a crate's name ends with ]");
+        let files = match name {
+            "*" => "*".to_owned(),
+            "swarmr" => "*swarmr-*".to_owned(),
+            library => format!("*/lib{library}-*"),
+        };
+        let (mut hot, mut generic) = (Vec::new(), Vec::new());
+        for line in lines.lines().filter(|line| !line.is_empty()) {
+            match line.split_once(' ') {
+                Some((prefix, hashes)) => {
+                    hot.extend(hashes.split(' ').map(|it| format!(".text.{prefix}{it}*")));
+                    generic.push(format!(".text.{prefix}*"));
+                }
+                None => hot.push(format!(".text.{line}*")),
+            }
+        }
+        for (script, patterns) in [(&mut exact, hot), (&mut instances, generic)] {
+            if !patterns.is_empty() {
+                script.push_str(&format!("{files}({})\n", patterns.join("\n")));
+            }
+        }
+    }
+    // The compiler marks lazy initialization and the growth of collections as unlikely too.
+    let (unlikely, rest) = ("*(.text.unlikely.*)", "*(.text .text.*)");
+    format!("OVERWRITE_SECTIONS {{ .text : {{\n{exact}{unlikely}\n{instances}{rest}\n}} }}\n")
+}
+
+fn is_linked_by_lld(program: &Path) -> bool {
+    let content = fs::read(program).unwrap_or_default();
+    let mut windows = content.windows(LLD_SIGNATURE.len());
+    windows.any(|window| window == LLD_SIGNATURE)
+}
+
+/// Links an empty program with `option` and this build's target, linker and flags. Returns `None`
+/// if that fails.
+fn link_empty_program(program: &Path, option: &str) -> Option<()> {
     let source = program.with_extension("rs");
     fs::write(&source, "fn main() {}").ok()?;
     let mut rustc = Command::new(env::var_os("RUSTC")?);
-    rustc.arg(&source).arg("-o").arg(&program);
+    rustc.arg(&source).arg("-o").arg(program);
     rustc.arg("--target").arg(env::var_os("TARGET")?);
     if let Ok(linker) = env::var("RUSTC_LINKER") {
         rustc.arg(format!("-Clinker={linker}"));
     }
     let flags = env::var("CARGO_ENCODED_RUSTFLAGS").unwrap_or_default();
     rustc.args(flags.split('\x1f').filter(|flag| !flag.is_empty()));
-    rustc.arg(format!("-Clink-arg={FOLD}"));
-    let linked = rustc.output().ok()?.status.success();
-    linked.then(|| fs::read(&program).ok())?
+    rustc.arg(format!("-Clink-arg={option}"));
+    rustc.output().ok()?.status.success().then_some(())
 }
