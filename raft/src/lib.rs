@@ -31,6 +31,7 @@
 //! If only the leader can detect the loss, the leader replicates the lost entries again.
 
 mod appends;
+mod burst_queue;
 mod clock;
 mod codec;
 mod compaction;

@@ -13,9 +13,10 @@ use futures::stream::BoxStream;
 use openraft::errors::{ClientWriteError, Fatal, ForwardReason};
 use openraft::raft::WriteResult;
 use openraft::type_config::TypeConfigExt as _;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 use tokio::time::Instant;
 
+use crate::burst_queue::{self, SendError};
 use crate::config::Timing;
 use crate::error::ProposeError;
 use crate::quorum_contact;
@@ -42,7 +43,7 @@ const UNIT_BYTES: usize = 1024;
 /// because a follower receives only one request with entries at a time anyway. It avoids small
 /// batches, each of which costs a flush and several thread wake-ups. If disks or links are slower
 /// than this, batches overlap.
-const GATHER: Duration = Duration::from_millis(5);
+const GATHER: Duration = Duration::from_millis(20);
 
 /// Delay before resubmitting a batch to a leader that temporarily lacks a quorum.
 const RETRY_PAUSE: Duration = Duration::from_millis(5);
@@ -62,10 +63,11 @@ type Results = BoxStream<'static, Result<WriteResult<TypeConfig>, Fatal<TypeConf
 /// The callers' end of the proposal queue.
 #[derive(Clone, Debug)]
 pub(crate) struct Proposer {
-    queue: mpsc::Sender<Proposal>,
+    queue: burst_queue::Sender<Proposal>,
     timing: AdaptiveTiming,
 }
 
+#[derive(Debug)]
 struct Proposal {
     data: Bytes,
     reply: oneshot::Sender<Outcome>,
@@ -73,7 +75,7 @@ struct Proposal {
 
 /// The task that drains the queue.
 pub(crate) struct ProposeTask {
-    queue: mpsc::Receiver<Proposal>,
+    queue: burst_queue::Receiver<Proposal>,
     lane: Lane,
     /// While true, no batch is submitted, because leadership is being transferred.
     paused: watch::Receiver<bool>,
@@ -95,7 +97,7 @@ impl Proposer {
         status: watch::Receiver<Status>,
         paused: watch::Receiver<bool>,
     ) -> (Self, ProposeTask) {
-        let (queue, receiver) = mpsc::channel(QUEUE);
+        let (queue, receiver) = burst_queue::channel(QUEUE);
         let proposer = Self {
             queue,
             timing: timing.clone(),
@@ -123,17 +125,11 @@ impl Proposer {
         }
         let (reply, outcome) = oneshot::channel();
         let proposal = Proposal { data, reply };
-        match self.queue.try_send(proposal) {
+        let patience = || self.timing.current().patience();
+        match self.queue.send(proposal, patience).await {
             Ok(()) => {}
-            Err(mpsc::error::TrySendError::Closed(_)) => return Err(ProposeError::Stopped),
-            Err(mpsc::error::TrySendError::Full(proposal)) => {
-                let send = self.queue.send(proposal);
-                match tokio::time::timeout(self.timing.current().patience(), send).await {
-                    Ok(Ok(())) => {}
-                    Ok(Err(_)) => return Err(ProposeError::Stopped),
-                    Err(_) => return Err(ProposeError::Busy),
-                }
-            }
+            Err(SendError::Closed) => return Err(ProposeError::Stopped),
+            Err(SendError::Full) => return Err(ProposeError::Busy),
         }
         // The sender is dropped only when the member stops, and the proposal's outcome is then
         // unknown.
@@ -145,8 +141,11 @@ impl ProposeTask {
     pub(crate) async fn run(mut self) {
         let mut waiting = Vec::new();
         loop {
-            if waiting.is_empty() && self.queue.recv_many(&mut waiting, BATCH).await == 0 {
-                return;
+            if waiting.is_empty() {
+                let Some(burst) = self.queue.receive(BATCH).await else {
+                    return;
+                };
+                waiting = burst;
             }
             let batch = take_batch(&mut waiting);
             if self.paused.wait_for(|paused| !paused).await.is_err() {
