@@ -8,6 +8,7 @@
 pub(crate) mod fuzzing;
 mod index;
 pub(crate) mod payload;
+mod preallocation;
 mod record;
 mod recover;
 mod segment;
