@@ -1,10 +1,13 @@
 //! The manager's handlers for control requests from other nodes.
 
+use bytes::Bytes;
+use futures::future::join_all;
 use swarmr_net::identity::requested_key;
-use swarmr_protocol::control::{ControlRequest, ControlResponse};
+use swarmr_protocol::control::{ControlRequest, ControlResponse, PROPOSALS_MAX};
 use swarmr_spec::{Nanos, NodeId, Role};
 use swarmr_state::Reply;
 use swarmr_state::command::{NodeObservation, Op};
+use swarmr_state::encoding::codec;
 use swarmr_state::objects::node::{NodeState, NodeStatus};
 use swarmr_state::objects::standalone::NAME_BYTES_MAX;
 
@@ -23,14 +26,10 @@ pub(crate) async fn answer(
     request: ControlRequest,
 ) -> ControlResponse {
     match request {
-        ControlRequest::Propose(op) => {
-            let (op, origin) = (*op, None);
-            propose(store, Proposal { op, origin }).await
+        ControlRequest::Propose(_) | ControlRequest::ProposeFor { .. } => {
+            propose(store, request).await
         }
-        ControlRequest::ProposeFor { op, origin } => {
-            let (op, origin) = (*op, Some(origin));
-            propose(store, Proposal { op, origin }).await
-        }
+        ControlRequest::ProposeBatch(requests) => propose_batch(store, &requests).await,
         ControlRequest::Renew { csr_pem } => renew(store, from, &csr_pem).await,
         ControlRequest::Leave { force } => leave(store, from, force).await,
         ControlRequest::ShutDown => shut_down(store, from).await,
@@ -74,8 +73,26 @@ pub(crate) async fn answer(
     }
 }
 
-async fn propose(store: &Store, proposal: Proposal) -> ControlResponse {
-    match store.propose_for(proposal).await {
+async fn propose_batch(store: &Store, requests: &[Bytes]) -> ControlResponse {
+    if requests.len() > PROPOSALS_MAX {
+        return ControlResponse::Refused(format!("a batch has at most {PROPOSALS_MAX} proposals"));
+    }
+    let responses = requests.iter().map(|request| async move {
+        match codec::decode(request) {
+            Ok(request) => propose(store, request).await,
+            Err(error) => ControlResponse::Refused(format!("cannot decode the request: {error}")),
+        }
+    });
+    ControlResponse::Batch(join_all(responses).await)
+}
+
+async fn propose(store: &Store, request: ControlRequest) -> ControlResponse {
+    let (op, origin) = match request {
+        ControlRequest::Propose(op) => (*op, None),
+        ControlRequest::ProposeFor { op, origin } => (*op, Some(origin)),
+        _ => return ControlResponse::Refused("the request is not a proposal".to_owned()),
+    };
+    match store.propose_for(Proposal { op, origin }).await {
         Ok((reply, index)) => {
             // Announce the commit immediately, because the forwarding manager responds to its
             // client only after it has applied the entry itself.

@@ -12,7 +12,7 @@ use swarmr_state::encoding::codec;
 use tokio::time::timeout;
 
 /// A call that got no response.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug, Clone, thiserror::Error)]
 pub enum PeerCallError {
     /// The request was never sent, so it had no effect.
     #[error("cannot reach node {node} at {addr}: {why}")]
@@ -80,6 +80,31 @@ pub async fn ask(
     question: &ControlRequest,
     deadline: Duration,
 ) -> Result<ControlResponse, PeerCallError> {
+    let request = encode_request(node, addr, question)?;
+    ask_encoded(pool, node, addr, request, deadline).await
+}
+
+pub(crate) fn encode_request(
+    node: NodeId,
+    addr: &str,
+    question: &ControlRequest,
+) -> Result<Bytes, PeerCallError> {
+    let encoded = codec::encode(question).map(Bytes::from);
+    encoded.map_err(|error| PeerCallError::Unreachable {
+        node,
+        addr: addr.to_owned(),
+        why: error.to_string(),
+    })
+}
+
+/// Like [`ask`], for a request that is already encoded.
+pub(crate) async fn ask_encoded(
+    pool: &Pool,
+    node: NodeId,
+    addr: &str,
+    request: Bytes,
+    deadline: Duration,
+) -> Result<ControlResponse, PeerCallError> {
     let unreachable = |why: String| PeerCallError::Unreachable {
         node,
         addr: addr.to_owned(),
@@ -90,17 +115,10 @@ pub async fn ask(
         addr: addr.to_owned(),
         why,
     };
-    let request = codec::encode(question).map_err(|error| unreachable(error.to_string()))?;
     let id = node.to_string();
     pool.set_address(&id, addr);
     let answer = pool
-        .call(
-            &id,
-            CONTROL,
-            Bytes::from(request),
-            deadline,
-            ANSWER_BYTES_MAX,
-        )
+        .call(&id, CONTROL, request, deadline, ANSWER_BYTES_MAX)
         .await
         .map_err(|error| {
             let why = in_words(&error);

@@ -1,5 +1,6 @@
 //! Request-response calls between nodes.
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::{NodeId, Timestamp};
 use swarmr_state::assignment::ManagerAddr;
@@ -74,7 +75,13 @@ pub enum ControlRequest {
     RemoveVolume { name: String },
     /// From a follower to the leader: return the cluster's steady time.
     SteadyTime,
+    /// From a follower to the leader: handle these encoded `Propose` and `ProposeFor` requests
+    /// concurrently. At most [`PROPOSALS_MAX`].
+    ProposeBatch(Vec<Bytes>),
 }
+
+/// Maximum number of requests in a [`ControlRequest::ProposeBatch`].
+pub const PROPOSALS_MAX: usize = 128;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum ControlResponse {
@@ -112,6 +119,8 @@ pub enum ControlResponse {
     TasksLeft(u64),
     Volumes(Vec<HeldVolume>),
     SteadyTime(Timestamp),
+    /// The response to each request of a batch, in order.
+    Batch(Vec<Self>),
 }
 
 /// The result of probing a node at its recorded address.

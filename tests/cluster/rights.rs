@@ -119,6 +119,10 @@ impl Thief {
                     manager: self.node,
                 }),
             },
+            Request::ProposeBatch => {
+                let request = codec::encode(&ControlRequest::Propose(op()))?;
+                ControlRequest::ProposeBatch(vec![request.into()])
+            }
             Request::HandOver => ControlRequest::HandOver { to: self.node },
             Request::PrepareMember => ControlRequest::PrepareMember { raft_id: 99, level },
             Request::PrepareLevel => ControlRequest::PrepareLevel { level },

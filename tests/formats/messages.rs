@@ -115,6 +115,7 @@ fn calls_are_written_as_their_releases_understand_them() {
         ControlRequest::Volumes,
         ControlRequest::RemoveVolume { name: text("data") },
         ControlRequest::SteadyTime,
+        ControlRequest::ProposeBatch(vec![b"ab".to_vec().into()]),
     ];
     let drift = Drift {
         part: text("overlay"),
@@ -177,6 +178,7 @@ fn calls_are_written_as_their_releases_understand_them() {
             }],
         }]),
         ControlResponse::SteadyTime(Timestamp(5_000)),
+        ControlResponse::Batch(vec![ControlResponse::Done]),
     ];
     hold_all(&mut group, ("protocol/control.rs", "Ask"), &asks);
     hold_all(&mut group, ("protocol/control.rs", "Answer"), &answers);

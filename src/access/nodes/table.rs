@@ -91,6 +91,7 @@ table! {
         Missing          Manager   Any
         HasTwin          Manager   Any
         SteadyTime       Manager   Any
+        ProposeBatch     Manager   Any
     }
     SESSION {
         Hello            Member    Own
@@ -179,6 +180,7 @@ impl From<&ControlRequest> for Request {
             ControlRequest::Ping => Self::Ping,
             ControlRequest::Propose(_) => Self::Propose,
             ControlRequest::ProposeFor { .. } => Self::ProposeFor,
+            ControlRequest::ProposeBatch(_) => Self::ProposeBatch,
             ControlRequest::Renew { .. } => Self::Renew,
             ControlRequest::PrepareMember { .. } => Self::PrepareMember,
             ControlRequest::PrepareLevel { .. } => Self::PrepareLevel,
@@ -303,6 +305,7 @@ mod tests {
                 Missing,
                 HasTwin,
                 SteadyTime,
+                ProposeBatch,
                 ListContainers,
                 FollowEvents,
                 UseContainer,

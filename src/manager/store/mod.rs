@@ -4,6 +4,7 @@
 //! responds, the follower waits until it has applied the entry, so that its clients read their own
 //! writes.
 
+mod forwarder;
 mod propose;
 mod timeouts;
 
@@ -20,6 +21,7 @@ use swarmr_state::State;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
+use self::forwarder::Forwarder;
 use self::timeouts::Timeouts;
 use crate::clock::ClusterClock;
 use crate::metrics::Counters;
@@ -42,6 +44,7 @@ pub struct Store {
     raft: Raft,
     state: watch::Receiver<Arc<State>>,
     pool: Pool,
+    forwarder: Arc<Forwarder>,
     clock: Arc<ClusterClock>,
     missing: watch::Receiver<Missing>,
     counters: Arc<Counters>,
@@ -67,6 +70,7 @@ impl Store {
             raft,
             state,
             pool,
+            forwarder: Arc::default(),
             clock: Arc::new(ClusterClock::new(clock)),
             missing,
             counters: Arc::default(),
@@ -357,6 +361,7 @@ impl Store {
     }
 }
 
+#[derive(Debug, Clone, PartialEq, Eq)]
 struct Leader {
     node: NodeId,
     addr: String,

@@ -6,7 +6,7 @@ use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_protocol::status::{ProposeError, Unavailable};
 use swarmr_raft::ReadError;
 use swarmr_state::encoding::codec;
-use swarmr_state::{Command, Op, Origin, Rejected, Reply};
+use swarmr_state::{ClusterVersion, Command, Op, Origin, Rejected, Reply};
 use tokio::time::{Instant, sleep_until};
 
 use super::{Leader, Store};
@@ -105,9 +105,6 @@ impl Store {
     }
 
     async fn forward(&self, proposal: &Proposal, requested_at: Instant) -> Attempt {
-        // Another thread drives the connection. Let this one decode its other requests first, so
-        // that they share a wake-up and a packet.
-        tokio::task::yield_now().await;
         let deadline = requested_at + self.timeouts().request;
         // Nothing is sent until there is a connection, so a failure here is safe to retry.
         let found = tokio::select! {
@@ -193,7 +190,14 @@ impl Store {
             _ => ControlRequest::Propose(op),
         };
         let deadline = requested_at + self.timeouts().request;
-        let left = deadline.saturating_duration_since(Instant::now());
+        let asked = async {
+            if self.state().level() >= ClusterVersion::THIRD {
+                let forwarder = &self.forwarder;
+                return forwarder.ask(&self.pool, leader, &question, deadline).await;
+            }
+            let left = deadline.saturating_duration_since(Instant::now());
+            ask(&self.pool, leader.node, &leader.addr, &question, left).await
+        };
         let lost = || {
             let node = leader.node;
             Attempt::Lost(format!(
@@ -202,7 +206,7 @@ impl Store {
         };
         let answer = tokio::select! {
             biased;
-            answer = ask(&self.pool, leader.node, &leader.addr, &question, left) => answer,
+            answer = asked => answer,
             () = self.leader_changed(leader.node) => return lost(),
             () = self.majority_lost(requested_at) => return lost(),
         };

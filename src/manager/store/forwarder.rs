@@ -1,0 +1,195 @@
+//! Combines a follower's concurrent proposals into one call to the leader.
+//!
+//! No proposal waits for an earlier call. A batch holds those that became ready at the same time.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use swarmr_net::quic::Pool;
+use swarmr_protocol::control::{ControlRequest, ControlResponse, PROPOSALS_MAX};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout_at};
+
+use super::Leader;
+use crate::peers::{PeerCallError, ask, ask_encoded, encode_request};
+
+/// Maximum size of a batch. A larger proposal is sent alone.
+const BATCH_BYTES: usize = 1 << 20;
+
+type Outcome = Result<ControlResponse, PeerCallError>;
+
+#[derive(Debug, Default)]
+pub(super) struct Forwarder {
+    /// At most one for each caller of [`Self::ask`], plus those cancelled since the last call.
+    queued: Mutex<Vec<Queued>>,
+}
+
+#[derive(Debug)]
+struct Queued {
+    leader: Leader,
+    request: Bytes,
+    deadline: Instant,
+    outcome: oneshot::Sender<Outcome>,
+}
+
+impl Forwarder {
+    /// Sends a `Propose` or `ProposeFor` request to `leader` and returns its response.
+    pub(super) async fn ask(
+        &self,
+        pool: &Pool,
+        leader: &Leader,
+        question: &ControlRequest,
+        deadline: Instant,
+    ) -> Outcome {
+        let request = encode_request(leader.node, &leader.addr, question)?;
+        let (outcome, answered) = oneshot::channel();
+        self.queued().push(Queued {
+            leader: leader.clone(),
+            request,
+            deadline,
+            outcome,
+        });
+        // Let this thread's other requests queue their proposals. The first to resume sends all.
+        tokio::task::yield_now().await;
+        let queued = std::mem::take(&mut *self.queued());
+        for batch in batches(queued) {
+            tokio::spawn(send(pool.clone(), batch));
+        }
+        let why = match timeout_at(deadline, answered).await {
+            Ok(Ok(outcome)) => return outcome,
+            Ok(Err(_)) => "this node is shutting down",
+            Err(_) => "the request timed out",
+        };
+        Err(PeerCallError::Silent {
+            node: leader.node,
+            addr: leader.addr.clone(),
+            why: why.to_owned(),
+        })
+    }
+
+    fn queued(&self) -> MutexGuard<'_, Vec<Queued>> {
+        self.queued.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Splits proposals into batches for one leader each, without those whose caller was cancelled.
+fn batches(queued: Vec<Queued>) -> Vec<Vec<Queued>> {
+    let (mut batches, mut bytes) = (Vec::<Vec<Queued>>::new(), 0);
+    for next in queued.into_iter().filter(|it| !it.outcome.is_closed()) {
+        bytes += next.request.len();
+        match batches.last_mut() {
+            Some(batch)
+                if batch.len() < PROPOSALS_MAX
+                    && bytes <= BATCH_BYTES
+                    && batch[0].leader == next.leader =>
+            {
+                batch.push(next);
+            }
+            _ => {
+                bytes = next.request.len();
+                batches.push(vec![next]);
+            }
+        }
+    }
+    batches
+}
+
+/// Makes the call for a batch, which is not empty, and delivers the outcomes.
+async fn send(pool: Pool, mut batch: Vec<Queued>) {
+    let Leader { node, addr } = batch[0].leader.clone();
+    let deadline = batch.iter().map(|it| it.deadline);
+    let left = deadline.fold(Instant::now(), Instant::max) - Instant::now();
+    let requests: Vec<Bytes> = batch.iter().map(|it| it.request.clone()).collect();
+    let call = async {
+        match <[Bytes; 1]>::try_from(requests) {
+            Ok([request]) => ask_encoded(&pool, node, &addr, request, left).await,
+            Err(requests) => {
+                let question = ControlRequest::ProposeBatch(requests);
+                ask(&pool, node, &addr, &question, left).await
+            }
+        }
+    };
+    let abandoned = async {
+        for queued in &mut batch {
+            queued.outcome.closed().await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = abandoned => {}
+        outcome = call => deliver(batch, outcome),
+    }
+}
+
+fn deliver(batch: Vec<Queued>, outcome: Outcome) {
+    let outcomes = match outcome {
+        Ok(ControlResponse::Batch(each)) if each.len() == batch.len() => {
+            each.into_iter().map(Ok).collect()
+        }
+        common => vec![common; batch.len()],
+    };
+    for (queued, outcome) in batch.into_iter().zip(outcomes) {
+        // The caller may have stopped waiting.
+        let _ = queued.outcome.send(outcome);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmr_spec::NodeId;
+
+    use super::*;
+
+    /// Queues a proposal for each pair of a leader and a size.
+    fn queue(proposals: &[(u128, usize)]) -> (Vec<Queued>, Vec<oneshot::Receiver<Outcome>>) {
+        let queued = proposals.iter().map(|(leader, bytes)| {
+            let (outcome, answered) = oneshot::channel();
+            let queued = Queued {
+                leader: Leader {
+                    node: NodeId::from_bits(*leader),
+                    addr: String::new(),
+                },
+                request: vec![0; *bytes].into(),
+                deadline: Instant::now(),
+                outcome,
+            };
+            (queued, answered)
+        });
+        queued.unzip()
+    }
+
+    fn lengths(proposals: &[(u128, usize)]) -> Vec<usize> {
+        let (queued, _callers) = queue(proposals);
+        batches(queued).iter().map(Vec::len).collect()
+    }
+
+    #[test]
+    fn a_batch_has_one_leader_and_is_limited_in_count_and_size() {
+        assert_eq!(lengths(&[(1, 9), (1, 9), (2, 9)]), [2, 1]);
+        assert_eq!(lengths(&[(1, 9); PROPOSALS_MAX + 1]), [PROPOSALS_MAX, 1]);
+        let around_large = [(1, 9), (1, BATCH_BYTES + 1), (1, 9), (1, 9)];
+        assert_eq!(lengths(&around_large), [1, 1, 2]);
+    }
+
+    #[test]
+    fn the_proposal_of_a_cancelled_caller_is_not_sent() {
+        let (queued, mut callers) = queue(&[(1, 7), (1, 8)]);
+        callers.remove(0);
+        let sent = batches(queued).into_iter().flatten();
+        assert_eq!(sent.map(|it| it.request.len()).collect::<Vec<_>>(), [8]);
+    }
+
+    #[test]
+    fn each_caller_gets_its_own_response_or_the_refusal_of_the_batch() {
+        let refused = |why: &str| ControlResponse::Refused(why.to_owned());
+        let each = ControlResponse::Batch(vec![refused("a"), refused("b")]);
+        for (response, expected) in [(each, ["a", "b"]), (refused("all"), ["all", "all"])] {
+            let (batch, callers) = queue(&[(1, 9), (1, 9)]);
+            deliver(batch, Ok(response));
+            for (mut caller, expected) in callers.into_iter().zip(expected) {
+                let got = caller.try_recv().unwrap().unwrap();
+                assert!(matches!(got, ControlResponse::Refused(why) if why == expected));
+            }
+        }
+    }
+}
