@@ -24,6 +24,9 @@ const TASKS_KEPT: usize = 2048;
 const SHARE: u32 = 20;
 const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
 
+/// Maximum number of log entries between two states that are compared on the runtime's own thread.
+const SMALL_CHANGE_ENTRIES: u64 = 1024;
+
 /// A buffer of the latest events.
 #[derive(Debug, Default)]
 pub struct EventHub {
@@ -229,6 +232,15 @@ fn steady_time(event: &Event, former: &State, state: &State) -> Timestamp {
     before_jump.unwrap_or_else(|| state.to_steady_time(at))
 }
 
+/// Returns whether comparing two states costs less than handing the runtime to another thread. Only
+/// entries that concern services, tasks or nodes change many objects each.
+fn is_small_change(former: &State, state: &State) -> bool {
+    let (touched, index) = (state.touched(), former.index());
+    (index..index + SMALL_CHANGE_ENTRIES).contains(&state.index())
+        && touched.assignments() <= index
+        && (touched.nodes_since(index)).is_some_and(|mut nodes| nodes.next().is_none())
+}
+
 /// Converts every state that is published after this call into events, until `shutdown`.
 pub fn follow(
     hub: Arc<EventHub>,
@@ -242,7 +254,8 @@ pub fn follow(
     let followed = async move {
         while states.changed().await.is_ok() {
             let state = states.borrow_and_update().clone();
-            let took = compute::in_place(|| {
+            let is_small = is_small_change(&former, &state);
+            let compare = || {
                 let began = Instant::now();
                 let mut batch = differences(&former, &state, TASKS_KEPT);
                 // The clock may have been set back since the start.
@@ -257,7 +270,11 @@ pub fn follow(
                 // This may free a whole state.
                 former = state;
                 took
-            });
+            };
+            let took = match is_small {
+                true => compare(),
+                false => compute::in_place(compare),
+            };
             let pause = (took * SHARE).max(SHORTEST_PAUSE);
             tokio::time::sleep(pause).await;
         }
