@@ -22,6 +22,17 @@ pub(super) struct TaskRequirements {
     pub(super) has_volumes: bool,
 }
 
+impl TaskRequirements {
+    pub(super) fn are_of(&self, service: ServiceId, spec_version: u64) -> bool {
+        (self.service.id, self.spec_version) == (service, spec_version)
+    }
+
+    /// Returns whether placing a task reads the task table, so that earlier ones must be in it.
+    pub(super) const fn read_tasks(&self) -> bool {
+        self.has_claims || self.has_volumes
+    }
+}
+
 /// The allocation that a task received on its node.
 #[derive(Debug)]
 pub(super) struct Allocation {
@@ -48,10 +59,7 @@ impl State {
         service: ServiceId,
         spec_version: u64,
     ) {
-        let known = requirements.as_ref().is_some_and(|requirements| {
-            (requirements.service.id, requirements.spec_version) == (service, spec_version)
-        });
-        if known {
+        if (requirements.as_ref()).is_some_and(|it| it.are_of(service, spec_version)) {
             return;
         }
         *requirements = self.services.get(&service).and_then(|service| {

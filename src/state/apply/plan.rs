@@ -2,8 +2,11 @@
 //! it is stale. The write that made it stale has already marked the service for reconciliation, so
 //! the planner will plan that service again.
 
+use std::iter::Peekable;
 use std::sync::Arc;
+use std::vec;
 
+use swarmr_spec::by_id::ById;
 use swarmr_spec::{NodeId, ServiceId, TaskId, Timestamp};
 
 use super::placement::{PlacementError, TaskRequirements, assign_to_node};
@@ -16,16 +19,47 @@ use crate::objects::volume::BindCause;
 
 impl State {
     pub(super) fn apply_plan(&mut self, index: u64, at: Timestamp, changes: Vec<Change>) -> Reply {
-        let (mut taken, mut skipped) = (0, 0);
-        let mut requirements = None;
-        for change in changes {
-            if self.apply_change(index, at, change, &mut requirements) {
-                taken += 1;
-            } else {
-                skipped += 1;
+        let (mut taken, mut requirements) = (0, None);
+        let total = changes.len() as u64;
+        let mut changes = changes.into_iter().peekable();
+        while let Some(change) = changes.peek() {
+            if let Change::CreateTask(new) = change {
+                self.load_requirements(&mut requirements, new.service, new.spec_version);
+                if let Some(requirements) = requirements.as_ref().filter(|it| !it.read_tasks()) {
+                    taken += self.create_tasks(index, at, &mut changes, requirements);
+                    continue;
+                }
+            }
+            if let Some(change) = changes.next() {
+                taken += u64::from(self.apply_change(index, at, change, &mut requirements));
             }
         }
+        let skipped = total - taken;
         Reply::Planned { taken, skipped }
+    }
+
+    /// Applies the leading changes that create tasks with these requirements, and returns how many
+    /// were not skipped. The tasks are inserted together, which is much cheaper than one by one.
+    fn create_tasks(
+        &mut self,
+        index: u64,
+        at: Timestamp,
+        changes: &mut Peekable<vec::IntoIter<Change>>,
+        requirements: &TaskRequirements,
+    ) -> u64 {
+        let belongs = |change: &Change| match change {
+            Change::CreateTask(new) => requirements.are_of(new.service, new.spec_version),
+            _ => false,
+        };
+        let (mut tasks, mut ids) = (Vec::new(), ById::default());
+        while let Some(Change::CreateTask(new)) = changes.next_if(belongs) {
+            if self.may_create(&new, requirements) && ids.insert(new.id, ()).is_none() {
+                tasks.push(self.build_task(index, at, new, requirements));
+            }
+        }
+        let created = tasks.len() as u64;
+        self.tasks.insert_all(tasks);
+        created
     }
 
     /// Applies one change. Returns `false` if it was skipped.
@@ -172,17 +206,35 @@ impl State {
         new: NewTask,
         requirements: Option<&TaskRequirements>,
     ) -> bool {
-        let Some(requirements) = requirements else {
+        let Some(requirements) = requirements.filter(|it| self.may_create(&new, it)) else {
             return false;
         };
+        let id = new.id;
+        let task = self.build_task(index, at, new, requirements);
+        self.tasks.insert_all(vec![task]);
+        if requirements.has_volumes {
+            self.bind_task_volumes(index, at, id, BindCause::Task);
+        }
+        true
+    }
+
+    fn may_create(&self, new: &NewTask, requirements: &TaskRequirements) -> bool {
         let run_is_over = new.slot.run().is_some_and(|run| {
             let job = requirements.service.job.as_ref();
             job.is_none_or(|job| !job.is_live(run))
         });
         let wanted = new.desired <= DesiredState::Running;
-        if run_is_over || !wanted || !self.tasks.may_be_called(new.id, new.service) {
-            return false;
-        }
+        !run_is_over && wanted && self.tasks.may_be_called(new.id, new.service)
+    }
+
+    /// Builds a task and allocates its resources. The caller must insert it into the task table.
+    fn build_task(
+        &mut self,
+        index: u64,
+        at: Timestamp,
+        new: NewTask,
+        requirements: &TaskRequirements,
+    ) -> Arc<Task> {
         let node = new.node;
         let mut task = Task::new(new, Meta::new(index, at));
         if let Some(node) = node
@@ -195,12 +247,7 @@ impl State {
             self.touched.load(node, index);
             self.index_task_usage(&task, true);
         }
-        let id = task.id;
-        self.tasks.insert(Arc::new(task));
-        if requirements.has_volumes {
-            self.bind_task_volumes(index, at, id, BindCause::Task);
-        }
-        true
+        Arc::new(task)
     }
 
     fn assign(

@@ -3,18 +3,20 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
-use imbl::{OrdMap, OrdSet};
 use swarmr_spec::id::Family;
 use swarmr_spec::{NetworkId, NodeId, ServiceId, TaskId};
 
-use super::difference::{Difference, between};
+use super::difference::Difference;
+use super::id_map::IdMap;
+use super::task_set::TaskSet;
 use crate::objects::task::Task;
 use crate::objects::usage::{self, Share, Usage};
 
 /// The tasks of one service. A separate small map has good locality, and avoids searching a table
 /// of a million tasks when a service is reconciled.
-type OfService = OrdMap<TaskId, Arc<Task>>;
+type OfService = IdMap<TaskId, Arc<Task>>;
 
 /// The task table and its indexes, which are always updated together.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -24,7 +26,7 @@ pub(crate) struct Tasks {
     by_service: OrdMap<Family, OfService>,
     count: usize,
     /// The tasks assigned to each node.
-    by_node: OrdMap<NodeId, Arc<OnNode>>,
+    by_node: IdMap<NodeId, Arc<OnNode>>,
     /// Number of tasks of each service that wait for a node. Services with none have no entry.
     unplaced: OrdMap<ServiceId, u64>,
 }
@@ -33,7 +35,7 @@ pub(crate) struct Tasks {
 #[derive(Debug, Clone, Default, PartialEq)]
 struct OnNode {
     /// Includes finished tasks. Persistent, because every command that changes them clones this.
-    tasks: OrdSet<TaskId>,
+    tasks: TaskSet,
     /// The resources that these tasks occupy.
     usage: Usage,
     /// The number of unfinished tasks on each overlay. Overlays with none have no entry.
@@ -92,19 +94,19 @@ impl Tasks {
                 DiffItem::Update {
                     old: (_, old),
                     new: (_, new),
-                } => changes.extend(between(old, new)),
+                } => new.changes(old, &mut changes),
             }
         }
         changes
     }
 
     pub(crate) fn get(&self, id: TaskId) -> Option<&Arc<Task>> {
-        self.by_service.get(&id.family())?.get(&id)
+        self.by_service.get(&id.family())?.get(id)
     }
 
     /// Returns all tasks, grouped by service and ordered by ID within each service.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<Task>> {
-        self.by_service.values().flat_map(OrdMap::values)
+        self.by_service.values().flat_map(IdMap::values)
     }
 
     /// The tasks of one service, by id.
@@ -112,32 +114,32 @@ impl Tasks {
         self.by_service
             .get(&service.family())
             .into_iter()
-            .flat_map(OrdMap::values)
+            .flat_map(IdMap::values)
     }
 
     /// Returns the tasks assigned to a node, ordered by ID.
     pub(crate) fn on(&self, node: NodeId) -> impl Iterator<Item = &Arc<Task>> {
         self.by_node
-            .get(&node)
+            .get(node)
             .into_iter()
             .flat_map(|on| on.tasks.iter())
-            .filter_map(|task| self.get(*task))
+            .filter_map(|task| self.get(task))
     }
 
     /// Returns the resources that tasks occupy on a node.
     pub(crate) fn usage(&self, node: NodeId) -> &Usage {
-        self.by_node.get(&node).map_or(&usage::NONE, |on| &on.usage)
+        self.by_node.get(node).map_or(&usage::NONE, |on| &on.usage)
     }
 
     /// Services that have tasks.
     pub(crate) fn services(&self) -> impl Iterator<Item = ServiceId> {
-        let first = |tasks: &OfService| tasks.get_min().map(|(_, task)| task.service);
+        let first = |tasks: &OfService| tasks.first().map(|task| task.service);
         self.by_service.values().filter_map(first)
     }
 
     /// Returns whether an unfinished task on `node` has an address on `network`.
     pub(crate) fn uses_network(&self, node: NodeId, network: NetworkId) -> bool {
-        let on = self.by_node.get(&node);
+        let on = self.by_node.get(node);
         on.is_some_and(|on| on.networks.contains_key(&network))
     }
 
@@ -151,28 +153,29 @@ impl Tasks {
         // A collision with another service's ID suffix is practically impossible, but is still
         // rejected.
         let fits = |siblings: &OfService| {
-            let other = siblings.get_min();
-            other.is_none_or(|(_, other)| other.service == service) && !siblings.contains_key(&id)
+            let other = siblings.first();
+            other.is_none_or(|other| other.service == service) && siblings.get(id).is_none()
         };
         id.family() == service.family() && self.by_service.get(&id.family()).is_none_or(fits)
     }
 
-    /// Inserts a new task, whose ID must have passed `may_be_called`.
-    pub(crate) fn insert(&mut self, task: Arc<Task>) {
-        if let Some(node) = task.node {
-            self.put_on(node, &task);
-        }
-        self.count_unplaced(task.service, 0, u64::from(task.is_unplaced()));
-        let family = task.id.family();
-        let before = match self.by_service.get_mut(&family) {
-            Some(siblings) => siblings.insert(task.id, task),
-            None => {
-                let siblings = OfService::unit(task.id, task);
-                self.by_service.insert(family, siblings);
-                None
-            }
+    /// Inserts new tasks of one service, whose IDs must be distinct and have passed `may_be_called`.
+    pub(crate) fn insert_all(&mut self, tasks: Vec<Arc<Task>>) {
+        let Some(family) = tasks.first().map(|task| task.id.family()) else {
+            return;
         };
-        self.count += usize::from(before.is_none());
+        for task in &tasks {
+            if let Some(node) = task.node {
+                self.put_on(node, task);
+            }
+            self.count_unplaced(task.service, 0, u64::from(task.is_unplaced()));
+        }
+        self.count += tasks.len();
+        let entries = tasks.into_iter().map(|task| (task.id, task)).collect();
+        self.by_service
+            .entry(family)
+            .or_default()
+            .insert_all(entries);
     }
 
     /// Changes a task. Its service must not change, and neither must its node once it has one.
@@ -181,7 +184,7 @@ impl Tasks {
         id: TaskId,
         change: impl FnOnce(&mut Task) -> R,
     ) -> Option<Changed<'_, R>> {
-        let task = self.by_service.get_mut(&id.family())?.get_mut(&id)?;
+        let task = self.by_service.get_mut(&id.family())?.get_mut(id)?;
         let service = task.service;
         let (was_unplaced, had_node) = (task.is_unplaced(), task.node.is_some());
         let had = Share::of(task);
@@ -213,7 +216,7 @@ impl Tasks {
 
     pub(crate) fn remove(&mut self, id: TaskId) -> Option<Arc<Task>> {
         let siblings = self.by_service.get_mut(&id.family())?;
-        let task = siblings.remove(&id)?;
+        let task = siblings.remove(id)?;
         if siblings.is_empty() {
             self.by_service.remove(&id.family());
         }
@@ -226,32 +229,35 @@ impl Tasks {
     }
 
     fn put_on(&mut self, node: NodeId, task: &Task) {
-        let on = match self.by_node.get_mut(&node) {
-            Some(on) => on,
-            None => self.by_node.entry(node).or_default(),
+        let put = |on: &mut OnNode| {
+            on.tasks.insert(task.id);
+            if let Some(share) = Share::of(task) {
+                on.add(task, share);
+            }
         };
-        let on = Arc::make_mut(on);
-        on.tasks.insert(task.id);
-        if let Some(share) = Share::of(task) {
-            on.add(task, share);
+        if let Some(on) = self.by_node.get_mut(node) {
+            return put(Arc::make_mut(on));
         }
+        let mut on = OnNode::default();
+        put(&mut on);
+        self.by_node.insert_all(vec![(node, Arc::new(on))]);
     }
 
     fn take_from(&mut self, node: NodeId, task: &Task) {
-        let Some(on) = self.by_node.get_mut(&node).map(Arc::make_mut) else {
+        let Some(on) = self.by_node.get_mut(node).map(Arc::make_mut) else {
             return;
         };
-        on.tasks.remove(&task.id);
+        on.tasks.remove(task.id);
         if let Some(share) = Share::of(task) {
             on.subtract(task, share);
         }
         if on.tasks.is_empty() {
-            self.by_node.remove(&node);
+            self.by_node.remove(node);
         }
     }
 
     fn change_node(&mut self, node: NodeId, change: impl FnOnce(&mut OnNode)) {
-        if let Some(on) = self.by_node.get_mut(&node) {
+        if let Some(on) = self.by_node.get_mut(node) {
             change(Arc::make_mut(on));
         }
     }
@@ -271,8 +277,10 @@ impl Tasks {
 impl FromIterator<Arc<Task>> for Tasks {
     fn from_iter<I: IntoIterator<Item = Arc<Task>>>(tasks: I) -> Self {
         let mut all = Self::default();
-        for task in tasks {
-            all.insert(task);
+        let mut tasks = tasks.into_iter().peekable();
+        while let Some(family) = tasks.peek().map(|task| task.id.family()) {
+            let siblings = std::iter::from_fn(|| tasks.next_if(|task| task.id.family() == family));
+            all.insert_all(siblings.collect());
         }
         all
     }

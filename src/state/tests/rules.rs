@@ -139,7 +139,7 @@ fn check_finds_what_is_wrong() {
     assert!(broken(&|state| {
         let at = crate::objects::meta::Meta::new(1, Timestamp(1));
         let stray = crate::objects::task::Task::new(new_task(state, 9, 9, 1), at);
-        state.tasks.insert(std::sync::Arc::new(stray));
+        state.tasks.insert_all(vec![std::sync::Arc::new(stray)]);
     }));
     assert!(broken(&|state| {
         state.service_names.clear();

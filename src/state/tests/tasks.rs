@@ -161,3 +161,36 @@ fn usage_follows_the_tasks() {
 fn a_task_with_its_reference_counts_fits_into_320_bytes() {
     assert!(size_of::<crate::Task>() + 2 * size_of::<usize>() <= 320);
 }
+
+#[test]
+fn a_plan_has_the_same_effect_however_it_is_split() {
+    let mut log = Log::started();
+    log.worker(2);
+    log.create(1, named("web"));
+    log.create(2, publishing(named("routed"), 8080, PublishMode::Ingress));
+    let create = |id, of, on| {
+        Change::CreateTask(NewTask {
+            node: Some(node(on)),
+            ..new_task(&log.state, id, of, u64::try_from(id).unwrap())
+        })
+    };
+    // Node 3 does not exist, the second service runs out of addresses, and IDs are repeated within
+    // a batch and across batches.
+    let mut changes: Vec<Change> = (0..150).map(|n| create(n % 140, 1, n % 3 + 1)).collect();
+    changes.push(Change::DeleteTask { task: task(7) });
+    changes.extend((0..40).map(|n| create(n, 2, n % 2 + 1)));
+    changes.extend([create(7, 1, 1), create(8, 1, 1)]);
+
+    let mut split = log.clone();
+    let singly = changes.iter().map(|it| split.plan(vec![it.clone()]));
+    assert_eq!(singly.sum::<u64>(), 182);
+    assert_eq!(log.plan(changes), 182);
+    let placements = |log: &Log| -> Vec<_> {
+        let tasks = log.state.tasks();
+        (tasks.map(|it| (it.id, it.node, it.attachments.clone()))).collect()
+    };
+    assert_eq!(placements(&log), placements(&split));
+    assert_eq!(log.state.task_count(), 180);
+    assert_eq!(log.state.usage(node(2)), split.state.usage(node(2)));
+    assert_eq!(crate::store::check::check(&log.state), []);
+}
