@@ -111,10 +111,10 @@ pub(crate) struct Ranking {
     /// pass's `CapacityTracker` journal that the ranking reflects.
     pass: u64,
     journal_seen: usize,
-    /// Nodes whose rank reflects uncommitted placements of this pass.
-    provisional: Vec<NodeId>,
-    /// Nodes that must be ranked again.
-    stale: Vec<NodeId>,
+    /// Candidates whose rank reflects uncommitted placements of this pass.
+    provisional: Vec<Candidate>,
+    /// Candidates that must be ranked again.
+    stale: Vec<Candidate>,
     /// Number of times that the ranking has been refreshed.
     round: u64,
 }
@@ -144,65 +144,62 @@ impl Ranking {
         spec: &ServiceSpec,
         needs: &Requirements<'_>,
     ) {
-        let changed = self.seen.and_then(|seen| state.touched().loads_since(seen));
+        let touched = state.touched();
+        let changed =
+            (self.seen).and_then(|seen| touched.nodes_since(seen).zip(touched.loads_since(seen)));
         let crowded = self.entries.len() > 2 * state.nodes().len() + 16;
         match changed.filter(|_| !crowded) {
-            Some(nodes) => self.stale.extend(nodes),
+            Some((nodes, loads)) => {
+                for id in nodes {
+                    match state.node(id) {
+                        Some(node) => self.admit(node, spec, needs),
+                        None => self.drop_node(id),
+                    }
+                }
+                // These include the nodes above.
+                let candidates = loads.filter_map(|node| self.candidates.get(&node));
+                self.stale.extend(candidates);
+            }
             None => {
                 *self = Self {
                     kind: std::mem::take(&mut self.kind),
                     pass: self.pass,
                     ..Self::default()
                 };
-                self.stale.extend(state.nodes().map(|node| node.id));
+                for node in state.nodes() {
+                    self.admit(node, spec, needs);
+                }
+                self.stale.extend(0..self.entries.len());
             }
         }
         self.seen = Some(state.index());
-        let changed = capacity
-            .journal()
-            .get(self.journal_seen..)
-            .unwrap_or_default();
-        self.provisional.extend(changed);
-        self.stale.extend(changed);
+        for node in capacity.journal().iter().skip(self.journal_seen) {
+            self.provisional.extend(self.candidates.get(node));
+            self.stale.extend(self.candidates.get(node));
+        }
         self.journal_seen = capacity.journal().len();
+        let mut stale = std::mem::take(&mut self.stale);
+        self.reset_ranks(&mut stale, capacity);
+    }
+
+    /// Resets the ranks of `candidates` in their order, and removes the duplicates among them.
+    fn reset_ranks(&mut self, candidates: &mut Vec<Candidate>, capacity: &CapacityTracker<'_>) {
         self.round += 1;
-        for node in std::mem::take(&mut self.stale) {
-            if self.is_seen(node) {
-                continue;
-            }
-            match state.node(node) {
-                Some(node) => {
-                    let candidate = self.admit(node, spec, needs);
-                    self.reset_rank(candidate, capacity);
-                }
-                None => self.drop_node(node),
-            }
+        candidates.retain(|candidate| {
+            std::mem::replace(&mut self.entries[*candidate].round, self.round) != self.round
+        });
+        for candidate in candidates {
+            self.reset_rank(*candidate, capacity);
         }
     }
 
-    /// Marks a node as ranked in the current refresh, and returns whether it already was.
-    fn is_seen(&mut self, node: NodeId) -> bool {
-        let Some(candidate) = self.candidates.get(&node) else {
-            return false;
-        };
-        let round = &mut self.entries[*candidate].round;
-        std::mem::replace(round, self.round) == self.round
-    }
-
-    /// Returns a node's candidate index, and creates or updates its entry as needed.
-    fn admit(
-        &mut self,
-        node: &Arc<Node>,
-        spec: &ServiceSpec,
-        needs: &Requirements<'_>,
-    ) -> Candidate {
+    /// Creates or updates a node's entry as needed.
+    fn admit(&mut self, node: &Arc<Node>, spec: &ServiceSpec, needs: &Requirements<'_>) {
         let known = self.candidates.get(&node.id).copied();
-        let same = |known: &Candidate| {
-            let before = self.entries[*known].node.as_ref();
-            before.is_some_and(|before| before.meta.version == node.meta.version)
-        };
-        if let Some(candidate) = known.filter(same) {
-            return candidate;
+        // Versions would not do, because some changes of a node keep its version.
+        let before = known.and_then(|known| self.node(known));
+        if before.is_some_and(|before| Arc::ptr_eq(before, node)) {
+            return;
         }
         // Nodes without the label are a branch of their own.
         let labels: Vec<String> = levels(spec)
@@ -217,7 +214,7 @@ impl Ranking {
             entry.node = Some(node.clone());
             entry.suits = suits;
             entry.penalty = penalty;
-            return candidate;
+            return;
         }
         self.drop_node(node.id);
         let candidate = self.tree.add(node.id, &labels);
@@ -230,7 +227,6 @@ impl Ranking {
             round: self.round,
         });
         self.candidates.insert(node.id, candidate);
-        candidate
     }
 
     fn drop_node(&mut self, node: NodeId) {
@@ -246,7 +242,7 @@ impl Ranking {
         let entry = &self.entries[candidate];
         let rank = entry.node.as_ref().filter(|_| entry.suits);
         let rank = rank.and_then(|node| {
-            let usage = capacity.usage(node.id);
+            let usage = capacity.usage(self.tree.node(candidate));
             has_capacity(&self.kind.reserved, node, usage).then(|| {
                 Tally::default()
                     .scores(node, usage, entry.penalty)
@@ -264,14 +260,8 @@ impl Ranking {
         candidates: &mut Vec<Candidate>,
         capacity: &CapacityTracker<'_>,
     ) {
-        candidates.sort_unstable();
-        candidates.dedup();
-        for candidate in candidates {
-            self.reset_rank(*candidate, capacity);
-            if let Some(node) = self.node(*candidate).map(|node| node.id) {
-                self.provisional.push(node);
-            }
-        }
+        self.reset_ranks(candidates, capacity);
+        self.provisional.append(candidates);
         self.journal_seen = capacity.journal().len();
     }
 
@@ -286,6 +276,10 @@ impl Ranking {
     /// Returns the node of a candidate, unless it has been removed.
     pub(crate) fn node(&self, candidate: Candidate) -> Option<&Arc<Node>> {
         self.entries[candidate].node.as_ref()
+    }
+
+    pub(crate) fn node_id(&self, candidate: Candidate) -> NodeId {
+        self.tree.node(candidate)
     }
 
     /// Returns whether a candidate admits the tasks and satisfies the constraints and platforms.
@@ -336,5 +330,36 @@ impl Ranking {
         let (candidate, rank) = self.tree.pop()?;
         self.entries[candidate].rank = None;
         Some((candidate, rank))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmr_spec::{Role, Timestamp};
+    use swarmr_state::command::RaiseLevel;
+    use swarmr_state::testing::{add_node, begun_by};
+    use swarmr_state::{Command, Op};
+
+    use super::*;
+
+    #[test]
+    fn a_change_that_keeps_the_version_of_a_node_is_seen() {
+        let (mut state, spec) = (State::default(), ServiceSpec::default());
+        let first = add_node(1, Role::Manager);
+        let (id, mut description) = (first.id, first.description.clone());
+        description.nano_cpus = 1;
+        let describe = Op::RaiseLevel(Box::new(RaiseLevel {
+            level: RaiseLevel::DESCRIPTIONS_ONLY,
+            seen: 1,
+            nodes: vec![(id, description)],
+        }));
+        let mut ranking = Ranking::default();
+        for op in [Op::InitCluster(Box::new(begun_by(first))), describe] {
+            state.apply(state.index() + 1, Command::new(Timestamp(0), op));
+            let needs = Requirements::of(&state, &spec);
+            ranking.catch_up(&state, &CapacityTracker::new(&state), &spec, &needs);
+        }
+        let node = ranking.node(ranking.candidate(id).unwrap()).unwrap();
+        assert_eq!((node.meta.version, node.description.nano_cpus), (1, 1));
     }
 }

@@ -15,7 +15,9 @@ use super::nominations::Nominations;
 pub(crate) struct CapacityTracker<'a> {
     pub(super) state: &'a State,
     /// Usage of the nodes on which the pass has placed or evicted tasks.
-    usage: ById<NodeId, Usage>,
+    usage: Vec<Usage>,
+    /// Each of those nodes' index in `usage`, which keeps the large values out of the hash table.
+    usage_index: ById<NodeId, usize>,
     /// The nodes on which the pass has placed each service's tasks.
     placed: BTreeMap<ServiceId, Vec<NodeId>>,
     /// Number of addresses that the pass has allocated in each network.
@@ -54,7 +56,8 @@ impl<'a> CapacityTracker<'a> {
             state,
             rankings,
             journal: Vec::new(),
-            usage: ById::default(),
+            usage: Vec::new(),
+            usage_index: ById::default(),
             placed: BTreeMap::new(),
             taken: BTreeMap::new(),
             joined: BTreeSet::new(),
@@ -112,9 +115,10 @@ impl<'a> CapacityTracker<'a> {
 
     /// Returns what the tasks on a node occupy.
     pub(crate) fn actual_usage(&self, node: NodeId) -> &Usage {
-        self.usage
-            .get(&node)
-            .unwrap_or_else(|| self.state.usage(node))
+        match self.usage_index.get(&node) {
+            Some(index) => &self.usage[*index],
+            None => self.state.usage(node),
+        }
     }
 
     /// Records that a task was placed on a node.
@@ -167,10 +171,11 @@ impl<'a> CapacityTracker<'a> {
 
     fn change_usage(&mut self, node: NodeId, change: impl FnOnce(&mut Usage)) {
         self.journal.push(node);
-        change(
-            self.usage
-                .get_or_insert_with(node, || self.state.usage(node).clone()),
-        );
+        let index = *self.usage_index.get_or_insert_with(node, || {
+            self.usage.push(self.state.usage(node).clone());
+            self.usage.len() - 1
+        });
+        change(&mut self.usage[index]);
         if self.nominations.usage.contains_key(&node) {
             self.refresh_kept(node);
         }

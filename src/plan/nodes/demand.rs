@@ -1,10 +1,13 @@
 //! The resources and networks that each task of a spec needs. They are computed once per
 //! reconciliation, which may place many tasks.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use swarmr_spec::{NetworkId, NodeId, ServiceSpec};
 use swarmr_state::objects::claims::{Claims, ResourceRequest};
 use swarmr_state::objects::usage::Reserved;
-use swarmr_state::{NamespaceUsage, State, Usage};
+use swarmr_state::{NamespaceUsage, Service, State, Usage};
 
 #[derive(Debug)]
 pub(crate) struct Demand<'a> {
@@ -48,5 +51,31 @@ impl<'a> Demand<'a> {
         let description = &state.node(node)?.description;
         let claims = self.request.claim(description, &usage.taken).ok()?;
         Some(Box::new(claims))
+    }
+}
+
+/// The demands of a service's spec versions, each computed on first use.
+#[derive(Debug)]
+pub(crate) struct Demands<'a> {
+    state: &'a State,
+    service: &'a Service,
+    by_version: BTreeMap<u64, Arc<Demand<'a>>>,
+}
+
+impl<'a> Demands<'a> {
+    pub(crate) const fn new(state: &'a State, service: &'a Service) -> Self {
+        Self {
+            state,
+            service,
+            by_version: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) fn of(&mut self, version: u64) -> &Arc<Demand<'a>> {
+        let (state, service) = (self.state, self.service);
+        self.by_version.entry(version).or_insert_with(|| {
+            let spec = service.spec_at(version).unwrap_or(&service.spec);
+            Arc::new(Demand::of(state, spec))
+        })
     }
 }

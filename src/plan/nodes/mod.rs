@@ -7,4 +7,5 @@ pub(crate) mod demand;
 pub(crate) mod filters;
 pub(crate) mod nominations;
 mod plugins;
+mod sorted_queue;
 pub(crate) mod spread;

@@ -14,6 +14,8 @@ use swarmr_spec::topology::Topology;
 use swarmr_spec::{NodeId, ServiceSpec};
 use swarmr_state::{Node, Usage};
 
+use super::sorted_queue::SortedQueue;
+
 /// The sort key of a node. The smallest is the best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Rank {
@@ -98,7 +100,7 @@ struct Branch {
     /// The service's tasks below this branch, including those on nodes that are not candidates.
     tasks: i64,
     /// The leaf's candidates in order. Empty in an inner branch.
-    ranked: BTreeSet<(Rank, NodeId, Candidate)>,
+    ranked: SortedQueue<(Rank, NodeId, Candidate)>,
     /// Further candidates of the leaf, inserted temporarily by `put_aside`. They are kept in a heap
     /// because insertion is cheaper, and they are only ever removed best first.
     aside: BinaryHeap<Reverse<(Rank, NodeId, Candidate)>>,
@@ -158,6 +160,10 @@ impl Tree {
         });
         self.places.push((node, leaf));
         self.places.len() - 1
+    }
+
+    pub(crate) fn node(&self, candidate: Candidate) -> NodeId {
+        self.places[candidate].0
     }
 
     /// The leaf that a candidate is in.
@@ -242,10 +248,14 @@ impl Tree {
     pub(crate) fn count(&mut self, leaf: Leaf, tasks: i64) {
         let mut branch = &mut self.root;
         for child in &self.leaves[leaf] {
-            let open = branch.open.remove(&branch.key(*child));
+            // A task has usually just gone to the first child, whose key needs no search.
+            let key = match branch.open.first() {
+                Some((.., first)) if first == child => branch.open.pop_first(),
+                _ => branch.open.take(&branch.key(*child)),
+            };
             branch.children[*child].tasks += tasks;
-            if open {
-                branch.open.insert(branch.key(*child));
+            if let Some((count, label, child)) = key {
+                branch.open.insert((count + tasks, label, child));
             }
             branch = &mut branch.children[*child];
         }

@@ -45,7 +45,7 @@ pub(crate) fn prune(reconciler: &mut ServiceReconciler<'_>) {
         .and_then(|cluster| cluster.spec.task_history_limit());
     let keeps_all = reconciler.is_workload_of(WorkloadKind::Pod)
         || (reconciler.workload().is_some() && reconciler.job.is_some());
-    for slot in reconciler.unsettled(&reconciler.slots()) {
+    for slot in reconciler.all_unsettled() {
         let removed: Vec<TaskId> = reconciler
             .in_slot(slot)
             .filter(|task| task.may_be_forgotten() && !is_counted(reconciler, task))

@@ -33,8 +33,10 @@ pub(crate) fn settle(reconciler: &mut ServiceReconciler<'_>) -> Vec<Slot> {
         );
     }
     held.sort();
+    let mut kept = held.iter().peekable();
     for slot in slots {
-        if held.binary_search(&slot).is_err() {
+        while kept.next_if(|it| **it < slot).is_some() {}
+        if kept.peek() != Some(&&slot) {
             remove(reconciler, slot);
         }
     }

@@ -3,6 +3,7 @@
 //! Unchanged tasks are borrowed from the state, and the derived data is kept in arrays, because a
 //! service with many thousands of tasks is reconciled again for each of its steps.
 
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use swarmr_spec::by_id::ById;
@@ -23,7 +24,7 @@ pub(crate) struct TaskIndex<'a> {
     by_slot: Vec<usize>,
     /// The newly created tasks of each slot, which are its newest: the index of the first, and
     /// those of the others.
-    created_in: ById<Slot, (usize, Vec<usize>)>,
+    created_in: ById<SlotKey, (usize, Vec<usize>)>,
     /// The keys of `created_in`.
     created_slots: Vec<Slot>,
 }
@@ -47,26 +48,46 @@ struct Group {
     end: usize,
 }
 
+/// A slot that hashes as whole words. The derived hash feeds the variant byte by byte.
+#[derive(Debug, PartialEq, Eq)]
+struct SlotKey(Slot);
+
+impl Hash for SlotKey {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        match self.0 {
+            Slot::Replica(number) => number.hash(hasher),
+            Slot::Node(node) => node.hash(hasher),
+            Slot::Completion { run, number } => (run, number).hash(hasher),
+            Slot::RunOnNode { run, node } => (run, node).hash(hasher),
+        }
+    }
+}
+
 impl<'a> TaskIndex<'a> {
     /// Builds the index from the state's tasks, which must be ordered by ID.
     pub(crate) fn of(tasks: impl Iterator<Item = &'a Arc<Task>>) -> Self {
-        let mut task_index = Self::default();
-        let mut ages: Vec<(Slot, Timestamp, usize)> = Vec::new();
-        for (position, task) in tasks.enumerate() {
-            task_index.ids.push(task.id);
-            ages.push((task.slot, task.meta.created_at, position));
-            task_index.entries.push(Entry {
-                known: Some(task),
-                ours: None,
-                gone: false,
-                created_by: None,
-            });
-        }
+        // Few of the tasks are in the CPU cache. Short loops let their loads overlap.
+        let tasks: Vec<&Arc<Task>> = tasks.collect();
+        let mut ages: Vec<(Slot, Timestamp, usize)> = (tasks.iter().enumerate())
+            .map(|(position, task)| (task.slot, task.meta.created_at, position))
+            .collect();
+        let entry = |task| Entry {
+            known: Some(task),
+            ours: None,
+            gone: false,
+            created_by: None,
+        };
+        let mut task_index = Self {
+            ids: tasks.iter().map(|task| task.id).collect(),
+            entries: tasks.into_iter().map(entry).collect(),
+            slots: Vec::with_capacity(ages.len()),
+            by_slot: Vec::with_capacity(ages.len()),
+            ..Self::default()
+        };
         // Tasks of the same age are ordered by ID.
         if !counting_sort(&mut ages) {
             ages.sort_unstable();
         }
-        task_index.by_slot.reserve(ages.len());
         for (slot, _, position) in ages {
             task_index.by_slot.push(position);
             let end = task_index.by_slot.len();
@@ -110,12 +131,7 @@ impl<'a> TaskIndex<'a> {
 
     /// Whether a slot has, or had, any task.
     pub(crate) fn has_slot(&self, slot: Slot) -> bool {
-        self.group(slot).is_some() || self.created_in.contains(&slot)
-    }
-
-    /// Returns the index of the change that creates a task, if it is new.
-    pub(crate) fn created_by(&self, id: TaskId) -> Option<usize> {
-        self.entries.get(self.position(id)?)?.created_by
+        self.group(slot).is_some() || self.created_in.contains(&SlotKey(slot))
     }
 
     pub(crate) fn tasks(&self) -> impl Iterator<Item = &Arc<Task>> {
@@ -138,7 +154,7 @@ impl<'a> TaskIndex<'a> {
         let known = self
             .group(slot)
             .map(|group| &self.by_slot[group.begin..group.end]);
-        let created = self.created_in.get(&slot).into_iter();
+        let created = self.created_in.get(&SlotKey(slot)).into_iter();
         known
             .into_iter()
             .flatten()
@@ -148,12 +164,17 @@ impl<'a> TaskIndex<'a> {
 
     /// Returns a mutable working copy of a task.
     pub(crate) fn change(&mut self, id: TaskId) -> Option<&mut Task> {
+        self.change_with_origin(id).map(|(task, _)| task)
+    }
+
+    /// Like [`Self::change`], and returns the index of the change that creates the task if it is new.
+    pub(crate) fn change_with_origin(&mut self, id: TaskId) -> Option<(&mut Task, Option<usize>)> {
         let position = self.position(id)?;
         let entry = self.entries.get_mut(position).filter(|entry| !entry.gone)?;
         if entry.ours.is_none() {
             entry.ours = entry.known.cloned();
         }
-        entry.ours.as_mut().map(Arc::make_mut)
+        Some((Arc::make_mut(entry.ours.as_mut()?), entry.created_by))
     }
 
     /// Reserves capacity for `more` new tasks.
@@ -169,7 +190,7 @@ impl<'a> TaskIndex<'a> {
         let position = self.entries.len();
         self.created.insert(task.id, position);
         let mut is_first = false;
-        let created = self.created_in.get_or_insert_with(task.slot, || {
+        let created = self.created_in.get_or_insert_with(SlotKey(task.slot), || {
             is_first = true;
             (position, Vec::new())
         });

@@ -98,27 +98,24 @@ impl ServiceReconciler<'_> {
     }
 
     pub(crate) fn assign(&mut self, id: TaskId, node: NodeId, capacity: &mut CapacityTracker<'_>) {
-        let Some(version) = self.task(id).map(|task| task.spec_version) else {
+        let Some((task, created_by)) = self.task_index.change_with_origin(id) else {
             return;
         };
-        let demand = self.demand(version);
-        let claims = demand.claims_on(self.state, node, capacity.usage(node));
-        let Some(task) = self.task_index.change(id) else {
-            return;
+        let demand = self.demands.of(task.spec_version);
+        let claims = match demand.request.is_empty() {
+            true => None,
+            false => demand.claims_on(self.state, node, capacity.usage(node)),
         };
         task.node = Some(node);
         task.reserved = demand.reserved.clone();
         task.status.state = TaskState::Assigned;
         task.waiting = None;
         task.claims = claims;
-        capacity.take(node, task, &demand);
+        capacity.take(node, task, demand);
         // A new task normally gets its node in the change that creates it. A task that claims
         // generic resources or devices gets a separate `Assign`, so that `apply` allocates them in
         // the order in which the planner did.
-        let created_by = self
-            .task_index
-            .created_by(id)
-            .filter(|_| demand.request.is_empty());
+        let created_by = created_by.filter(|_| demand.request.is_empty());
         match created_by.and_then(|created_by| self.changes.get_mut(created_by)) {
             Some(Change::CreateTask(new) | Change::ReplaceTask { new, .. }) => {
                 new.node = Some(node);

@@ -18,7 +18,7 @@ use super::task_index::TaskIndex;
 use super::wait::Wait;
 use super::{budget, node_loss, ordered, volumes};
 use crate::ReconcileResult;
-use crate::nodes::demand::Demand;
+use crate::nodes::demand::{Demand, Demands};
 use crate::nodes::filters::Requirements;
 use crate::reconcile::rollout::{flight, strategy, update};
 
@@ -43,8 +43,7 @@ pub(crate) struct ServiceReconciler<'a> {
     task_index: TaskIndex<'a>,
     /// Slots that may need a decision, that is, all except those whose single task runs as desired.
     unsettled: BTreeSet<Slot>,
-    /// The requirements of each spec version.
-    demands: BTreeMap<u64, Arc<Demand<'a>>>,
+    demands: Demands<'a>,
     /// How each spec version of the existing tasks relates to the current one.
     spec_changes: BTreeMap<u64, SpecChange>,
     /// The reasons for waiting that this reconciliation has found.
@@ -83,7 +82,7 @@ impl<'a> ServiceReconciler<'a> {
             ids: ids(state, id),
             task_index: TaskIndex::of(state.tasks_of(id)),
             unsettled: BTreeSet::new(),
-            demands: BTreeMap::new(),
+            demands: Demands::new(state, service),
             spec_changes,
             holds: BTreeMap::new(),
             changes: Vec::new(),
@@ -127,6 +126,11 @@ impl<'a> ServiceReconciler<'a> {
         }
         let unsettled = |slot: &&Slot| self.is_unsettled(**slot);
         slots.iter().filter(unsettled).copied().collect()
+    }
+
+    /// Returns all slots that may need a decision, in order.
+    pub(crate) fn all_unsettled(&self) -> Vec<Slot> {
+        self.unsettled.iter().copied().collect()
     }
 
     pub(crate) fn is_unsettled(&self, slot: Slot) -> bool {
@@ -342,12 +346,7 @@ impl<'a> ServiceReconciler<'a> {
 
     /// Returns the requirements of a spec version's tasks.
     pub(crate) fn demand(&mut self, version: u64) -> Arc<Demand<'a>> {
-        let (state, service) = (self.state, self.service);
-        let demand = self.demands.entry(version).or_insert_with(|| {
-            let spec = service.spec_at(version).unwrap_or(&service.spec);
-            Arc::new(Demand::of(state, spec))
-        });
-        demand.clone()
+        self.demands.of(version).clone()
     }
 
     /// Finishes the reconciliation and returns its result.

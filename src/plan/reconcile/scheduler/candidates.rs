@@ -109,6 +109,11 @@ impl<'a> CandidateSet<'a> {
         }
     }
 
+    /// Preallocates memory for the placement of `tasks` tasks.
+    pub(crate) fn reserve(&mut self, tasks: usize) {
+        self.tallies.reserve(tasks.min(self.ranking.len()));
+    }
+
     /// Restores the cached ranking and returns it to the cache.
     pub(crate) fn close(mut self, capacity: &mut CapacityTracker<'_>) {
         for (leaf, tasks) in &self.counted {
@@ -133,7 +138,8 @@ impl<'a> CandidateSet<'a> {
             let Some(node) = self.ranking.node(candidate) else {
                 continue;
             };
-            let found = if self.is_plain && !self.tallies.contains(&node.id) {
+            let id = self.ranking.node_id(candidate);
+            let found = if self.is_plain && !self.tallies.contains(&id) {
                 // The cached rank is exact.
                 Ok(rank)
             } else {
@@ -142,11 +148,11 @@ impl<'a> CandidateSet<'a> {
             match found {
                 Err(_) => {}
                 Ok(found) if found > rank => self.put_back(candidate, found),
-                Ok(_) => match capacity.exhausted_for(networks, node.id) {
+                Ok(_) => match capacity.exhausted_for(networks, id) {
                     // The network has too few addresses for this node. Free addresses only
                     // decrease, so the node is skipped for all remaining tasks of the group.
                     Some(network) => self.exhausted = Some(network),
-                    None => return Ok((candidate, node.id, rank)),
+                    None => return Ok((candidate, id, rank)),
                 },
             }
         }
@@ -164,9 +170,7 @@ impl<'a> CandidateSet<'a> {
         candidate: Candidate,
         rank: Rank,
     ) {
-        let Some(id) = self.ranking.node(candidate).map(|node| node.id) else {
-            return;
-        };
+        let id = self.ranking.node_id(candidate);
         self.rejected = None;
         let tally = self.tallies.get_or_insert_with(id, Tally::default);
         tally.own += 1;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use swarmr_spec::by_id::ById;
-use swarmr_spec::{Nanos, NodeId};
+use swarmr_spec::{Nanos, NodeId, TaskId};
 use swarmr_state::Task;
 use swarmr_state::objects::task::{NodeRejection, Slot, Waiting};
 
@@ -66,7 +66,7 @@ pub(super) fn place_tasks(
     for mut tasks in groups.into_values() {
         tasks.sort_by_key(|task| (task.slot, task.id));
         let tasks = volumes::place(reconciler, capacity, tasks, left);
-        place_group(reconciler, capacity, &tasks, left);
+        place_group(reconciler, capacity, tasks, left);
     }
 }
 
@@ -75,15 +75,17 @@ pub(super) fn place_tasks(
 pub(crate) fn assign_within_quota(
     reconciler: &mut ServiceReconciler<'_>,
     capacity: &mut CapacityTracker<'_>,
-    task: &Task,
+    (id, spec_version): (TaskId, u64),
     node: NodeId,
 ) -> bool {
-    let Some(waiting) = quota::exceeded(reconciler, capacity, task.spec_version) else {
-        reconciler.assign(task.id, node, capacity);
+    let Some(waiting) = quota::exceeded(reconciler, capacity, spec_version) else {
+        reconciler.assign(id, node, capacity);
         return true;
     };
-    let waiting = surge::fall_back_for_quota(reconciler, capacity, task, waiting);
-    reconciler.hold(task.id, waiting);
+    if let Some(task) = reconciler.task(id).cloned() {
+        let waiting = surge::fall_back_for_quota(reconciler, capacity, &task, waiting);
+        reconciler.hold(id, waiting);
+    }
     false
 }
 
@@ -134,7 +136,7 @@ fn place_on(
         reconciler.hold(task.id, Waiting::AddressesExhausted(network));
         false
     } else {
-        assign_within_quota(reconciler, capacity, task, node)
+        assign_within_quota(reconciler, capacity, (task.id, task.spec_version), node)
     }
 }
 
@@ -142,18 +144,22 @@ fn place_on(
 fn place_group(
     reconciler: &mut ServiceReconciler<'_>,
     capacity: &mut CapacityTracker<'_>,
-    tasks: &[Arc<Task>],
+    tasks: Vec<Arc<Task>>,
     left: &mut usize,
 ) {
     let Some(first) = tasks.first().filter(|_| *left > 0) else {
         return;
     };
     let spec = reconciler.placing_spec_of(first);
-    let demand = reconciler.demand(first.spec_version);
-    let mut candidates = CandidateSet::new(reconciler, capacity, spec, first.spec_version);
+    let version = first.spec_version;
+    let demand = reconciler.demand(version);
+    let mut candidates = CandidateSet::new(reconciler, capacity, spec, version);
+    candidates.reserve(tasks.len().min(*left));
+    // Assigning a task would copy it while another reference to it exists.
+    let ids: Vec<TaskId> = tasks.into_iter().map(|task| task.id).collect();
     // The node that was chosen for a task that the quota then refused.
     let mut unused = None;
-    for task in tasks {
+    for id in ids {
         if *left == 0 {
             break;
         }
@@ -162,7 +168,7 @@ fn place_group(
             .map_or_else(|| candidates.choose(capacity, &demand.networks), Ok)
         {
             Ok(chosen @ (candidate, node, rank)) => {
-                if assign_within_quota(reconciler, capacity, task, node) {
+                if assign_within_quota(reconciler, capacity, (id, version), node) {
                     candidates.placed(capacity, candidate, rank);
                     *left -= 1;
                 } else {
@@ -170,8 +176,10 @@ fn place_group(
                 }
             }
             Err(waiting) => {
-                let filters = (&candidates.needs, &candidates.affinity);
-                hold_unplaceable(reconciler, capacity, filters, task, waiting);
+                if let Some(task) = reconciler.task(id).cloned() {
+                    let filters = (&candidates.needs, &candidates.affinity);
+                    hold_unplaceable(reconciler, capacity, filters, &task, waiting);
+                }
             }
         }
     }

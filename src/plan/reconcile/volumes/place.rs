@@ -50,7 +50,8 @@ pub(crate) fn place(
             Ok(Some(node)) => match capacity.exhausted_for(&demand.networks, node) {
                 Some(network) => reconciler.hold(task.id, Waiting::AddressesExhausted(network)),
                 None => {
-                    if general::assign_within_quota(reconciler, capacity, &task, node) {
+                    let placed = (task.id, task.spec_version);
+                    if general::assign_within_quota(reconciler, capacity, placed, node) {
                         filters.placed(reconciler.state, node);
                         *left -= 1;
                     }
