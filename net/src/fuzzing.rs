@@ -10,7 +10,7 @@ use crate::identity::PeerIdentity;
 pub use crate::dataplane::fuzzing::{data_plane_answer, data_plane_ask};
 pub use crate::dns::fuzzing::question;
 pub use crate::quic::fuzzing::frames;
-pub use crate::tunnel::fuzzing::{packets, tunnel_message};
+pub use crate::tunnel::fuzzing::{device_packet, packets, tunnel_message};
 
 /// Parses a PEM certificate chain, as stored on disk or received in a grant. A handshake carries
 /// the same chain as DER.

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::IpAddr;
+use std::os::fd::AsFd;
 
 use futures::StreamExt;
 use nix::errno::Errno;
@@ -11,20 +12,35 @@ use tokio_util::task::AbortOnDropHandle;
 use tun_rs::{DeviceBuilder, SyncDevice};
 
 use super::DesiredTunnel;
+use super::ioctl::enable_tunnel_offload;
+use super::virtio::Offload;
 use crate::overlay::NetlinkError;
 
 /// The device's name on every host.
 pub const DEVICE: &str = "swr-tunnel";
 
-/// Creates the TUN device, which is removed when it is dropped.
-pub(super) fn create(mtu: u16) -> io::Result<SyncDevice> {
+/// Length of the TUN device's queue if it holds single packets. The kernel segments a burst of TCP
+/// all at once, and drops what does not fit.
+const QUEUE_PACKETS: u32 = 4096;
+
+/// Creates the TUN device, which is removed when it is dropped, with the best offload that the
+/// kernel has.
+pub(super) fn create(mtu: u16) -> io::Result<(SyncDevice, Offload)> {
     let device = DeviceBuilder::new()
         .name(DEVICE)
         .mtu(mtu)
         .offload(true)
         .build_sync()?;
     device.set_nonblocking(true)?;
-    Ok(device)
+    if enable_tunnel_offload(device.as_fd())? {
+        return Ok((device, Offload::Tunnel));
+    }
+    device.set_tx_queue_len(QUEUE_PACKETS)?;
+    let offload = match device.udp_gso() {
+        true => Offload::Udp,
+        false => Offload::Tcp,
+    };
+    Ok((device, offload))
 }
 
 /// Assigns the device's address and brings it up.

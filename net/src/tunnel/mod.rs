@@ -3,25 +3,34 @@
 //! Each host has an address inside the tunnel and uses it as its VXLAN endpoint (VTEP), so the
 //! overlays are unaware of the encryption. There are two implementations. [`KernelTunnel`]
 //! configures the kernel's WireGuard. [`Tunnel`] runs the protocol in user space for kernels
-//! without WireGuard, with a TUN device, a UDP socket and one thread per direction. The two
+//! without WireGuard, with a TUN device, a UDP socket and a thread. The two
 //! interoperate, because both select their keys by the rules in `desired`.
 //!
-//! `key`, `desired`, `gso` and `peers` are plain data, `pair` is one `boringtun` session, and
-//! `send_batch` and `pump` move packets.
+//! `key`, `desired` and `peers` are plain data, and `pair` is one `boringtun` session. `pump` moves
+//! packets through `inbound` and `outbound`. `segment` and `gso` split and coalesce them.
 
 mod desired;
 mod device;
 pub(crate) mod fuzzing;
 mod gso;
+mod headers;
+mod inbound;
+mod ioctl;
 mod kernel;
 mod key;
+mod outbound;
 mod pair;
 mod peers;
+mod polling;
 mod pump;
+mod segment;
 mod send_batch;
 mod traffic;
 mod userspace;
+mod virtio;
 
+#[cfg(test)]
+mod offload_tests;
 #[cfg(test)]
 mod tests;
 

@@ -52,8 +52,8 @@ struct LocalKey {
 }
 
 /// The session that an incoming message belongs to.
-pub(super) enum Demuxed {
-    For(Arc<Peer>, Arc<Pair>),
+pub(super) enum Demuxed<'a> {
+    For(&'a Peer, &'a Pair),
     /// The sender must validate its address first. The buffer holds a cookie reply of this length.
     Answer(usize),
     Nobody,
@@ -141,7 +141,7 @@ impl Peers {
     }
 
     /// Finds the session for `message`. `buffer` must be at least [`MAX_CONTROL_BYTES`] bytes long.
-    pub(super) fn sort(&self, message: &[u8], from: IpAddr, buffer: &mut [u8]) -> Demuxed {
+    pub(super) fn sort(&self, message: &[u8], from: IpAddr, buffer: &mut [u8]) -> Demuxed<'_> {
         let index = match Tunn::parse_incoming_packet(message) {
             Ok(Packet::HandshakeInit(_)) => return self.sort_first(message, from, buffer),
             Ok(Packet::HandshakeResponse(it)) => it.receiver_idx,
@@ -150,14 +150,14 @@ impl Peers {
             Err(_) => return Demuxed::Nobody,
         };
         match self.by_index.get(&(index >> INDEX_SHIFT)) {
-            Some((peer, pair)) => Demuxed::For(Arc::clone(peer), Arc::clone(pair)),
+            Some((peer, pair)) => Demuxed::For(peer, pair),
             None => Demuxed::Nobody,
         }
     }
 
     /// Finds the session for a handshake initiation. That message has no receiver index, but
     /// contains the sender's public key, encrypted for this host's key.
-    fn sort_first(&self, message: &[u8], from: IpAddr, buffer: &mut [u8]) -> Demuxed {
+    fn sort_first(&self, message: &[u8], from: IpAddr, buffer: &mut [u8]) -> Demuxed<'_> {
         debug_assert!(buffer.len() >= MAX_CONTROL_BYTES);
         let Some(ours) = &self.ours else {
             return Demuxed::Nobody;
@@ -174,7 +174,7 @@ impl Peers {
         let theirs = PublicKey::from_bytes(sender.peer_static_public);
         let mut pairs = self.by_index.values();
         match pairs.find(|(_, pair)| pair.id.theirs == theirs) {
-            Some((peer, pair)) => Demuxed::For(Arc::clone(peer), Arc::clone(pair)),
+            Some((peer, pair)) => Demuxed::For(peer, pair),
             None => Demuxed::Nobody,
         }
     }

@@ -7,9 +7,13 @@ use std::time::Duration;
 use quinn_udp::{Transmit, UdpSockRef, UdpSocketState};
 use rustix::event::{PollFd, PollFlags, poll};
 
-/// Maximum size of a batch in bytes. It must be below the maximum packet size, because the kernel
-/// first treats the batch as one packet.
-const MAX_BATCH_BYTES: usize = 60_000;
+use super::headers::{IP, MAX_PACKET_BYTES, UDP};
+
+/// Maximum size of a batch in bytes. The kernel first treats the batch as one packet, and segments
+/// it in software if that packet's frame reaches 64 KiB.
+const MAX_BATCH_BYTES: usize = MAX_PACKET_BYTES - IP - UDP - LINK_HEADERS;
+/// Allowance for the headers of Ethernet, VLANs and tunnels in the underlay.
+const LINK_HEADERS: usize = 128;
 /// Timeout for space in the socket's send buffer. After it the message is dropped, as on a
 /// congested network.
 const SEND_TIMEOUT: Duration = Duration::from_millis(20);
@@ -87,7 +91,7 @@ impl SendBatch {
         to: SocketAddr,
         write: impl FnOnce(&mut [u8]) -> usize,
     ) {
-        if self.to != Some(to) || self.filled >= MAX_BATCH_BYTES {
+        if self.to != Some(to) || self.filled + self.length > MAX_BATCH_BYTES {
             self.flush(socket);
         }
         let length = write(&mut self.bytes[self.filled..]);
@@ -122,5 +126,35 @@ impl SendBatch {
         self.filled = 0;
         self.messages = 0;
         self.length = 0;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn batches_fit_into_a_packet_whatever_the_message_size() {
+        let receiver = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let to = receiver.local_addr().unwrap();
+        let deadline = Some(Duration::from_secs(5));
+        receiver.set_read_timeout(deadline).unwrap();
+        let socket = Socket::new(UdpSocket::bind("127.0.0.1:0").unwrap()).unwrap();
+        for length in [1472, 8472, 16_500] {
+            let mut batch = SendBatch::new(length);
+            let messages = (MAX_PACKET_BYTES / length + 1) as u8;
+            for number in 0..messages {
+                batch.add(&socket, to, |buffer| {
+                    buffer[..length].fill(number);
+                    length
+                });
+            }
+            batch.flush(&socket);
+            let mut buffer = vec![0; length + 1];
+            for number in 0..messages {
+                assert_eq!(receiver.recv(&mut buffer).unwrap(), length);
+                assert_eq!(buffer[..length], vec![number; length]);
+            }
+        }
     }
 }

@@ -18,7 +18,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::device;
 use super::pair::MAX_CONTROL_BYTES;
 use super::peers::Peers;
-use super::pump::{Shared, inward, outward};
+use super::pump::{self, Shared};
 use super::send_batch::Socket;
 use super::{DEVICE, DesiredTunnel, Traffic};
 use crate::overlay::NetlinkError;
@@ -51,7 +51,7 @@ pub enum TunnelError {
 pub struct Tunnel {
     shared: Arc<Shared>,
     desired: DesiredTunnel,
-    threads: Vec<JoinHandle<()>>,
+    thread: Option<JoinHandle<()>>,
     _timer: AbortOnDropHandle<()>,
 }
 
@@ -59,7 +59,7 @@ impl Tunnel {
     /// Starts the tunnel in the network namespace of the calling thread, which must be in a tokio
     /// runtime.
     pub async fn start(desired: &DesiredTunnel) -> Result<Self, TunnelError> {
-        let device = device::create(desired.mtu).map_err(TunnelError::Device)?;
+        let (device, offload) = device::create(desired.mtu).map_err(TunnelError::Device)?;
         device::set_up(desired).await.map_err(TunnelError::SetUp)?;
         let socket = open(desired.port).map_err(|source| TunnelError::Port {
             port: desired.port,
@@ -69,6 +69,7 @@ impl Tunnel {
             .map_err(|error| TunnelError::Threads(error.into()))?;
         let shared = Arc::new(Shared {
             device,
+            offload,
             socket,
             peers: ArcSwap::default(),
             stop,
@@ -76,24 +77,17 @@ impl Tunnel {
             received_bytes: AtomicU64::new(0),
             sent_bytes: AtomicU64::new(0),
         });
-        let mut tunnel = Self {
+        let pumped = Arc::clone(&shared);
+        let thread = std::thread::Builder::new().name("tunnel".to_owned());
+        let thread = thread.spawn(move || pump::run(&pumped));
+        let tunnel = Self {
+            thread: Some(thread.map_err(TunnelError::Threads)?),
             _timer: AbortOnDropHandle::new(tokio::spawn(keep_time(Arc::clone(&shared)))),
             shared,
             desired: desired.clone(),
-            threads: Vec::new(),
         };
-        tunnel.run("tunnel-out", outward)?;
-        tunnel.run("tunnel-in", inward)?;
         tunnel.set_peers(desired);
         Ok(tunnel)
-    }
-
-    fn run(&mut self, name: &str, work: fn(&Arc<Shared>)) -> Result<(), TunnelError> {
-        let shared = Arc::clone(&self.shared);
-        let thread = std::thread::Builder::new().name(name.to_owned());
-        let started = thread.spawn(move || work(&shared));
-        self.threads.push(started.map_err(TunnelError::Threads)?);
-        Ok(())
     }
 
     /// Returns whether `desired` can be applied without a new device or socket.
@@ -141,7 +135,7 @@ impl Drop for Tunnel {
     fn drop(&mut self) {
         // This cannot fail, because nothing else writes to the eventfd.
         let _ = rustix::io::write(&self.shared.stop, &1u64.to_ne_bytes());
-        for thread in self.threads.drain(..) {
+        if let Some(thread) = self.thread.take() {
             let _ = thread.join();
         }
     }

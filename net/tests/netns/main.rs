@@ -48,6 +48,8 @@ mod site;
 #[cfg(test)]
 mod tunnel;
 #[cfg(test)]
+mod tunnel_offload;
+#[cfg(test)]
 mod vip_ports;
 #[cfg(test)]
 mod wants;

@@ -78,8 +78,14 @@ pub(crate) const TARGETS: &[Target] = &[
         },
     ),
     target("tunnel-packets", swarmr_net::fuzzing::packets, || {
-        vec![packet().repeat(3)]
+        let stream = |is_ipv6| [0, 12, 24].map(|at| tcp_in_vxlan(is_ipv6, at)).concat();
+        vec![packet().repeat(3), stream(false), stream(true)]
     }),
+    target(
+        "tunnel-device",
+        swarmr_net::fuzzing::device_packet,
+        device_packets,
+    ),
     target("dns-question", swarmr_net::fuzzing::question, questions),
     target(
         "data-plane-ask",
@@ -223,6 +229,42 @@ fn packet() -> Vec<u8> {
         &payload,
     ]
     .concat()
+}
+
+/// Returns a length-prefixed VXLAN packet with 12 bytes of TCP data. Its odd ID makes the target
+/// fill in the inner length and checksums.
+fn tcp_in_vxlan(is_ipv6: bool, sequence: u8) -> Vec<u8> {
+    let ip = match is_ipv6 {
+        true => [&[0x86, 0xdd, 0x60, 0, 0, 0, 0, 0, 6, 64][..], &[3; 32]].concat(),
+        false => [
+            &[8, 0, 0x45, 0, 0, 0, 0, 0, 0x40, 0, 64, 6, 0, 0][..],
+            &[3; 8],
+        ]
+        .concat(),
+    };
+    let vxlan = [8, 0, 0, 0, 0, 16, 0, 0];
+    let tcp = [0, 9, 0, 80, 0, 0, 0, sequence, 0, 0, 0, 1, 0x50, 0x10, 1, 0];
+    let (outer, macs) = (packet(), [2; 12]);
+    let mut bytes = [&outer[..30], &vxlan, &macs, &ip, &tcp, &[0; 4], &[7; 12]].concat();
+    let length = bytes.len() as u8 - 2;
+    (bytes[1], bytes[5], bytes[27]) = (length, length, length - 20);
+    bytes
+}
+
+/// Returns packets with virtio headers: TCP in VXLAN over both families, UDP, and a packet that
+/// only lacks its checksum.
+fn device_packets() -> Vec<Vec<u8>> {
+    let samples = [
+        (0x21, 70, 16, tcp_in_vxlan(false, 0)),
+        (0x24, 90, 16, tcp_in_vxlan(true, 0)),
+        (5, 20, 6, packet()),
+        (0, 20, 6, packet()),
+    ];
+    let with_header = |(gso_type, start, offset, packet): (u8, u16, u16, Vec<u8>)| {
+        let fields = [0, 5, start, offset, 0, 0, 0, 0, 0, 20, 50].map(u16::to_ne_bytes);
+        [&[1, gso_type], fields.as_flattened(), &packet[2..]].concat()
+    };
+    samples.map(with_header).to_vec()
 }
 
 /// Returns DNS queries for the addresses of `web` and its tasks, with and without EDNS, and an SRV
