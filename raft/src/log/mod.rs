@@ -8,7 +8,6 @@
 pub(crate) mod fuzzing;
 mod index;
 pub(crate) mod payload;
-mod preallocation;
 mod record;
 mod recover;
 mod segment;

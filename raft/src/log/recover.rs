@@ -98,12 +98,8 @@ fn load_segment(
     }
     if let Some(why) = &scan.torn {
         let lost_bytes = bytes.len() as u64 - scan.good_bytes;
-        let tail = &bytes[scan.good_bytes as usize..];
-        // Preallocated zeros are expected after any crash.
-        if tail.iter().any(|byte| *byte != 0) {
-            tracing::warn!(file = %path.display(), offset = scan.good_bytes, lost_bytes, %why,
-                "truncated an unacknowledged write");
-        }
+        tracing::warn!(file = %path.display(), offset = scan.good_bytes, lost_bytes, %why,
+            "truncated an unacknowledged write");
         file.set_length(scan.good_bytes).map_err(at(&path))?;
         file.sync_data().map_err(at(&path))?;
     }

@@ -9,7 +9,6 @@ use openraft::storage::IOFlushed;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
 use super::index::Index;
-use super::preallocation::Preallocation;
 use super::record::{self, Location, Record};
 use super::recover::Recovered;
 use super::segment::{self, SEGMENT_HEADER_BYTES};
@@ -55,7 +54,6 @@ pub(super) struct Writer {
     number: u64,
     file: Arc<dyn DiskFile>,
     offset: u64,
-    preallocation: Preallocation,
     batch: u32,
     /// The latest vote, purge and commit index that were written. They are repeated at the start of
     /// each segment.
@@ -102,7 +100,6 @@ impl Writer {
             number,
             file,
             offset,
-            preallocation: Preallocation::new(segment_bytes),
             batch: recovered.next_batch,
             vote,
             purged,
@@ -129,9 +126,6 @@ impl Writer {
                 tracing::error!(%error, file = %self.path().display(), "cannot write the log");
                 return;
             }
-        }
-        if let Err(error) = self.preallocation.release(&*self.file, self.offset) {
-            tracing::warn!(%error, file = %self.path().display(), "cannot truncate the log");
         }
     }
 
@@ -216,8 +210,6 @@ impl Writer {
             let _ = taken_back.and_then(|()| self.file.sync_data());
             return Err(error);
         }
-        self.preallocation
-            .extend(&*self.file, self.offset, bytes.len() as u64);
         self.flush()?;
         self.offset += bytes.len() as u64;
         self.batch = self.batch.wrapping_add(1);
@@ -263,7 +255,6 @@ impl Writer {
 
     /// Starts a new segment. The previous one is complete and durable.
     fn begin_segment(&mut self) -> io::Result<()> {
-        self.preallocation.release(&*self.file, self.offset)?;
         let number = self.number + 1;
         let file = create(&self.dir, number, self.batch)?;
         self.index

@@ -14,11 +14,6 @@ use crate::cluster::look::SOON;
 /// The delay of a slow disk's flushes, in microseconds.
 const LATE: u32 = 200_000;
 
-/// Returns the offset of the middle of a log segment, not counting its preallocated zeros.
-fn middle_of_records(segment: &[u8]) -> usize {
-    segment.iter().rposition(|byte| *byte != 0).unwrap_or(0) / 2
-}
-
 impl Scene<'_> {
     /// Fills a manager's disk for a while. Writes may fail meanwhile, but nothing on the disk may
     /// be damaged afterwards.
@@ -71,7 +66,7 @@ impl Scene<'_> {
         let former = self.lose(victim)?;
         let log = self.site.log(victim)?;
         let mut bytes = fs::read(&log)?;
-        let middle = middle_of_records(&bytes);
+        let middle = bytes.len() / 2;
         bytes[middle] ^= 0x10;
         fs::write(&log, bytes)?;
         let started = self.site.start(victim);
@@ -87,7 +82,7 @@ impl Scene<'_> {
         let former = self.lose(victim)?;
         let log = self.site.log(victim)?;
         let file = OpenOptions::new().write(true).open(&log)?;
-        file.set_len(middle_of_records(&fs::read(&log)?) as u64)?;
+        file.set_len(file.metadata()?.len() / 2)?;
         match self.site.start(victim) {
             Ok(()) => Ok(()),
             Err(_) => self.follow_advice(victim, &former, &log),

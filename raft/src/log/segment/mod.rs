@@ -342,19 +342,6 @@ mod tests {
         }
     }
 
-    #[test]
-    fn preallocated_zeros_do_not_hide_a_flipped_bit_in_the_last_record() {
-        let (mut bytes, starts) = segment(&[&[10], &[700]]);
-        let end = bytes.len();
-        bytes.resize(4096, 0);
-        for (byte, bit) in (starts[1]..end).flat_map(|byte| (0..8).map(move |bit| (byte, bit))) {
-            let mut bad = bytes.clone();
-            bad[byte] ^= 1 << bit;
-            let damage = scan(1, &bad, true).err().map(|it| it.offset);
-            assert_eq!(damage, Some(starts[1] as u64), "byte {byte}, bit {bit}");
-        }
-    }
-
     /// Computing a checksum at every byte offset would make this take a minute.
     #[test]
     fn long_garbage_after_the_last_record_is_checked_quickly() {

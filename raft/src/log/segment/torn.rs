@@ -1,6 +1,6 @@
 //! Distinguishes a torn write at the end of a segment from corruption.
 
-use super::{Damage, HOLE_BYTES, SECTOR_BYTES, TAIL_BYTES, damage};
+use super::{Damage, HOLE_BYTES, SECTOR_BYTES, damage};
 use crate::log::record::{self, Fault, Frame, HEADER_BYTES};
 
 /// Classifies the invalid record at `offset`. Returns a description if it is part of a torn last
@@ -16,13 +16,9 @@ pub(super) fn classify_tail(
     batch: u32,
     fault: &Fault,
 ) -> Result<String, Damage> {
-    let Some(last_data) = bytes[offset..].iter().rposition(|byte| *byte != 0) else {
+    if bytes[offset..].iter().all(|byte| *byte == 0) {
         return Ok("only zeros follow".into());
-    };
-    // Trailing sectors of zeros may be preallocated, so they are no evidence of a torn write unless
-    // the record extends into them.
-    let data_end = offset + last_data + 1;
-    let bytes = &bytes[..bytes.len().min(data_end.next_multiple_of(SECTOR_BYTES))];
+    }
     let mut next = next_record(number, bytes, offset + 1);
     let first = next.as_ref().map(|frame| frame.place.offset as usize);
     while let Some(frame) = next {
@@ -36,13 +32,8 @@ pub(super) fn classify_tail(
     if has_hole(bytes, offset, end) {
         return Ok("sectors of the last write are missing".into());
     }
-    let mut ends = data_end..=bytes.len().min(data_end + TAIL_BYTES);
-    let is_whole = |end| is_whole_but_for_its_length(number, &bytes[..end], offset);
-    match (
-        record::frame(&bytes[offset..], number, offset as u64),
-        first,
-    ) {
-        (Err(Fault::Short), None) if !ends.any(is_whole) => {
+    match (fault, first) {
+        (Fault::Short, None) if !is_whole_but_for_its_length(number, bytes, offset) => {
             Ok("the last write was truncated".into())
         }
         _ => Err(damage(offset, fault, "and it is not a torn write")),

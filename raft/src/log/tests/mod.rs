@@ -1,7 +1,6 @@
 //! Tests that the log reads back what was written, including after crashes and corruption.
 
 mod model;
-mod preallocation;
 
 use std::fs;
 use std::path::{Path, PathBuf};
