@@ -43,7 +43,7 @@ const UNIT_BYTES: usize = 1024;
 /// because a follower receives only one request with entries at a time anyway. It avoids small
 /// batches, each of which costs a flush and several thread wake-ups. If disks or links are slower
 /// than this, batches overlap.
-const GATHER: Duration = Duration::from_millis(20);
+const GATHER: Duration = Duration::from_millis(5);
 
 /// Delay before resubmitting a batch to a leader that temporarily lacks a quorum.
 const RETRY_PAUSE: Duration = Duration::from_millis(5);
