@@ -21,7 +21,11 @@ async fn a_member_that_joins_late_gets_a_snapshot() {
     let mut cluster = small(Cluster::new(CALM));
     cluster.form(1).await;
     fill(&cluster, 0..300).await;
-    cluster.until(1, |status| status.purged > Some(150)).await;
+    // If the leader compacted again during the transfer, the new member would need a second snapshot.
+    cluster.nodes[&1].raft.trigger_snapshot().await.unwrap();
+    let last = cluster.nodes[&1].raft.status().last_log.unwrap();
+    let purged = Some(last - cluster.keep_behind);
+    cluster.until(1, |status| status.purged >= purged).await;
     cluster.join(2).await;
     assert_eq!(cluster.settled().await.len(), 300);
     let restores = cluster.nodes[&2].view.lock().unwrap().restores;
