@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use swarmr_spec::{NetworkId, NodeId};
 
+use super::prefix_set::PrefixSet;
 use crate::State;
 use crate::objects::host_network::{BlockedNetwork, Prefix};
 use crate::objects::level::ClusterVersion;
@@ -38,19 +39,30 @@ const fn v6(a: u16) -> IpAddr {
 
 /// The ranges that a new overlay must avoid, each with a description for error messages.
 #[derive(Debug, Default)]
-pub(super) struct UsedRanges(BTreeMap<Prefix, String>);
+pub(super) struct UsedRanges {
+    descriptions: BTreeMap<Prefix, String>,
+    /// The same ranges. Every candidate for a new subnet is checked against those of all nodes.
+    index: PrefixSet,
+}
 
 impl UsedRanges {
     /// Describes the widest range that overlaps `subnet`.
     pub(super) fn overlap(&self, subnet: impl Into<Prefix>) -> Option<&str> {
         let subnet = subnet.into();
-        let mut ranges = self.0.iter();
+        if !self.contains_part_of(subnet) {
+            return None;
+        }
+        let mut ranges = self.descriptions.iter();
         let found = ranges.find(|(range, _)| range.overlaps(subnet));
         found.map(|(_, description)| description.as_str())
     }
 
+    pub(super) fn contains_part_of(&self, subnet: impl Into<Prefix>) -> bool {
+        self.index.overlaps(subnet.into())
+    }
+
     fn add(&mut self, range: Prefix, describe: impl FnOnce() -> String) {
-        self.0.entry(range).or_insert_with(describe);
+        self.descriptions.entry(range).or_insert_with(describe);
     }
 
     fn add_node(&mut self, node: &Node) {
@@ -96,6 +108,7 @@ impl State {
         for node in self.present_nodes() {
             used.add_node(node);
         }
+        used.index = used.descriptions.keys().copied().collect();
         used
     }
 
@@ -110,13 +123,20 @@ impl State {
             return Vec::new();
         }
         self.renumber_unused_networks();
+        let overlays = self.networks.values().flat_map(|network| network.ranges());
+        let overlays: PrefixSet = overlays.collect();
         let peers = self.present_nodes();
         let peers = peers.flat_map(|node| node.advertised_addresses());
-        let peers: Vec<IpAddr> = peers.filter(|peer| self.is_in_overlay(*peer)).collect();
+        let peers: Vec<IpAddr> = peers.filter(|peer| overlays.contains(*peer)).collect();
         let changed: Vec<_> = self
             .nodes
             .values()
-            .map(|node| (node.clone(), self.blocked_networks_of(node, &peers)))
+            .map(|node| {
+                (
+                    node.clone(),
+                    self.blocked_networks_of(node, &overlays, &peers),
+                )
+            })
             .filter(|(node, blocked)| node.blocked_networks != *blocked)
             .collect();
         let mut before = Vec::with_capacity(changed.len());
@@ -131,14 +151,10 @@ impl State {
         before
     }
 
-    fn is_in_overlay(&self, address: IpAddr) -> bool {
-        let mut ranges = self.networks.values().flat_map(|network| network.ranges());
-        ranges.any(|range| range.contains(address))
-    }
-
     fn blocked_networks_of(
         &self,
         node: &Node,
+        overlays: &PrefixSet,
         peers: &[IpAddr],
     ) -> BTreeMap<NetworkId, BlockedNetwork> {
         let description = &node.description;
@@ -146,11 +162,14 @@ impl State {
             name: name.to_owned(),
             conflict,
         };
-        let overlays = self.networks.values().filter_map(|network| {
-            let conflict = network.ranges().find_map(|range| {
-                let host = &description.host_network;
-                host.conflict(range, &description.engine_dns, peers)
-            })?;
+        let (host, dns) = (&description.host_network, &description.engine_dns);
+        // Most nodes have no conflict, and are not compared with each network.
+        let mut needed = host.needed_addresses(dns, peers);
+        let has_conflict = needed.any(|(address, _)| overlays.contains(address));
+        let candidates = has_conflict.then(|| self.networks.values());
+        let overlays = candidates.into_iter().flatten().filter_map(|network| {
+            let mut ranges = network.ranges();
+            let conflict = ranges.find_map(|range| host.conflict(range, dns, peers))?;
             Some((network.id, blocked(network.name(), Some(conflict))))
         });
         let is_too_old = description.level() < ClusterVersion::THIRD;
@@ -173,7 +192,7 @@ impl State {
         }
         let used = self.used_ranges();
         for network in movable {
-            if used.overlap(network.subnet).is_some()
+            if used.contains_part_of(network.subnet)
                 && let Ok(subnet) = self.free_subnet(&used)
                 && network.subnet6.is_none_or(|it| it.is_as_large_as(subnet))
             {

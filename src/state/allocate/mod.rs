@@ -3,6 +3,7 @@
 
 mod conflicts;
 mod ports;
+mod prefix_set;
 pub(crate) mod routes;
 mod selector_ports;
 mod subnets;

@@ -8,6 +8,7 @@ use swarmr_spec::network::{DEFAULT_POOL, Subnet};
 use swarmr_spec::subnet6::Subnet6;
 
 use super::conflicts::UsedRanges;
+use super::prefix_set::PrefixSet;
 use crate::State;
 use crate::objects::host_network::Prefix;
 use crate::objects::level::ClusterVersion;
@@ -139,13 +140,14 @@ impl State {
         let all = || pools.iter().flat_map(|pool| pool.split(prefix));
         let from_start = all().filter(|subnet| subnet.base() >= start);
         let candidates = from_start.chain(all().take_while(|subnet| subnet.base() < start));
+        let taken = self.networks.values().map(|network| network.subnet.into());
+        let taken: PrefixSet = taken.collect();
         let mut obstacle = None;
         for subnet in candidates {
-            let mut networks = self.networks.values();
-            match used.overlap(subnet) {
-                Some(with) => obstacle = obstacle.or(Some(with)),
-                None if networks.any(|network| network.subnet.overlaps(&subnet)) => {}
-                None => return Ok(subnet),
+            if used.contains_part_of(subnet) {
+                obstacle = obstacle.or_else(|| used.overlap(subnet));
+            } else if !taken.overlaps(subnet.into()) {
+                return Ok(subnet);
             }
         }
         let pools: Vec<String> = pools.iter().map(ToString::to_string).collect();

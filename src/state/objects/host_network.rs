@@ -83,6 +83,12 @@ impl Prefix {
         self.to_net().contains(&address)
     }
 
+    /// Returns the first and the last address.
+    pub(crate) fn bounds(self) -> (IpAddr, IpAddr) {
+        let net = self.to_net();
+        (net.network(), net.broadcast())
+    }
+
     /// Converts to an `IpNet`. A length that is too large for the address family selects a single
     /// address.
     fn to_net(self) -> IpNet {
@@ -122,6 +128,21 @@ impl HostNetwork {
         engine_dns: &[IpAddr],
         peers: &[IpAddr],
     ) -> Option<AddressConflict> {
+        self.needed_addresses(engine_dns, peers)
+            .find(|(address, _)| subnet.contains(*address))
+            .map(|(address, role)| AddressConflict {
+                subnet,
+                address,
+                role,
+            })
+    }
+
+    /// The addresses that this host depends on.
+    pub(crate) fn needed_addresses<'a>(
+        &'a self,
+        engine_dns: &'a [IpAddr],
+        peers: &'a [IpAddr],
+    ) -> impl Iterator<Item = (IpAddr, AddressRole)> {
         let with = |role| move |address: &IpAddr| (*address, role);
         let own = self.addresses.iter().map(|it| &it.address);
         let resolvers = self.resolvers.iter().chain(engine_dns);
@@ -129,12 +150,6 @@ impl HostNetwork {
             .chain(self.gateways.iter().map(with(AddressRole::Gateway)))
             .chain(resolvers.map(with(AddressRole::Resolver)))
             .chain(peers.iter().map(with(AddressRole::Peer)))
-            .find(|(address, _)| subnet.contains(*address))
-            .map(|(address, role)| AddressConflict {
-                subnet,
-                address,
-                role,
-            })
     }
 
     /// The IPv4 addresses that other hosts may reach. The engine's bridges are left out, because
