@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use swarmr_net::quic::{Connection, Peer, serve_calls};
+use swarmr_net::quic::{Connection, Endpoint, Peer, Pool, PoolOptions, serve_calls};
 use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_protocol::join::{AdmitReply, AdmitRequest, Grant, JoinReply, JoinRequest};
 use swarmr_spec::{NodeId, OperationId};
@@ -17,7 +17,7 @@ use swarmr_state::{Origin, Reply, State};
 use tokio::time::Instant;
 
 use crate::authority::{self, TokenGrant};
-use crate::peers::ask;
+use crate::peers::{PeerCallError, ask};
 use crate::store::Store;
 
 /// Maximum number of nodes, including those that are down.
@@ -26,8 +26,9 @@ const NODES_MAX: usize = 5_000;
 const GRANT_TTL: Duration = Duration::from_secs(120);
 /// Maximum number of pending admissions. Further joins are refused until some complete or expire.
 const GRANTS_MAX: usize = 1_000;
-/// Deadline for a joining node to respond when the manager dials it back.
-const DIAL_BACK_TIMEOUT: Duration = Duration::from_secs(3);
+/// Deadlines for connecting to a joining node, and for that together with its response.
+const DIAL_BACK_TIMEOUT: Duration = Duration::from_secs(5);
+const PING_DEADLINE: Duration = Duration::from_secs(8);
 /// Lifetime of a node's first certificate. Any client that presents a token gets one, even if it
 /// never completes the join, so the certificate must not outlive the token by much. An admitted
 /// node renews it before it expires.
@@ -167,21 +168,12 @@ async fn admit(store: &Store, grants: &Grants, peer: &Peer, request: AdmitReques
             "this manager has no pending join for this certificate: join again".to_owned(),
         );
     };
-    match ask(
-        store.pool(),
-        node,
-        &request.addr,
-        &ControlRequest::Ping,
-        DIAL_BACK_TIMEOUT,
-    )
-    .await
-    {
+    match dial_back(store.pool().door(), node, &request.addr).await {
         Ok(ControlResponse::Done) => {}
         Ok(other) => {
             return AdmitReply::Refused(format!("unexpected response from the node: {other:?}"));
         }
         Err(error) => {
-            store.pool().remove(&node.to_string());
             return AdmitReply::Unreachable(format!(
                 "this manager cannot reach the joining node at {} (UDP): {error}. Open that UDP port on it, or set \
                  --advertise-addr to an address that other nodes can reach",
@@ -228,6 +220,21 @@ async fn admit(store: &Store, grants: &Grants, peer: &Peer, request: AdmitReques
     }
 }
 
+/// Pings a joining node on a connection of its own. The shared pool abandons a dial after a second,
+/// which is too short when many nodes join at once, and would keep every connection open.
+async fn dial_back(
+    endpoint: &Endpoint,
+    node: NodeId,
+    addr: &str,
+) -> Result<ControlResponse, PeerCallError> {
+    let options = PoolOptions {
+        dial_timeout: DIAL_BACK_TIMEOUT,
+        ..PoolOptions::default()
+    };
+    let pool = Pool::new(endpoint, options);
+    ask(&pool, node, addr, &ControlRequest::Ping, PING_DEADLINE).await
+}
+
 /// Fails if admitting `node` would give the cluster more than `limit` nodes.
 fn check_node_limit(state: &State, node: NodeId, limit: usize) -> Result<(), String> {
     match state.nodes().len() < limit || state.node(node).is_some() {
@@ -241,11 +248,56 @@ fn check_node_limit(state: &State, node: NodeId, limit: usize) -> Result<(), Str
 
 #[cfg(test)]
 mod tests {
-    use swarmr_spec::Role;
+    use std::net::{Ipv4Addr, SocketAddr};
+    use std::time::SystemTime;
+
+    use swarmr_net::identity::{Ca, NodeIdentity, NodeKey};
+    use swarmr_net::quic::{Access, Credentials, Router};
+    use swarmr_protocol::CONTROL;
+    use swarmr_spec::{ClusterId, Role};
     use swarmr_state::Command;
     use swarmr_state::testing::{add_node, begun_by};
 
     use super::*;
+
+    fn endpoints<const COUNT: usize>(nodes: [NodeId; COUNT]) -> [Endpoint; COUNT] {
+        let (cluster, now) = (ClusterId::from_bits(7).to_string(), SystemTime::now());
+        let ca = Ca::create(&cluster, now).unwrap();
+        nodes.map(|node| {
+            let (key, role) = (
+                NodeKey::generate().unwrap(),
+                swarmr_net::identity::Role::Worker,
+            );
+            let (csr, day) = (key.csr().unwrap(), Duration::from_secs(86_400));
+            let chain = ca.issue(&csr, &node.to_string(), role, &cluster, day, now);
+            let identity = NodeIdentity::from_pem(&chain.unwrap(), key, ca.root_pem()).unwrap();
+            let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+            Endpoint::bind(loopback, Credentials::new(identity).unwrap()).unwrap()
+        })
+    }
+
+    #[tokio::test]
+    async fn a_joining_node_that_is_slow_to_accept_is_reached() {
+        let node = NodeId::from_bits(2);
+        let [manager, joining] = endpoints([NodeId::from_bits(1), node]);
+        let addr = joining.local_addr().unwrap().to_string();
+        let pong = |connection| async {
+            serve_calls(connection, 1, REQUEST_BYTES_MAX, |_, _| async {
+                Bytes::from(codec::encode(&ControlResponse::Done).unwrap())
+            })
+            .await;
+        };
+        let accept_late = async {
+            tokio::time::sleep(PoolOptions::default().dial_timeout * 3 / 2).await;
+            let router = Router::new().route(CONTROL, Access::Node, pong);
+            joining.serve(router).unwrap();
+        };
+        let (response, ()) = tokio::join!(dial_back(&manager, node, &addr), accept_late);
+        assert!(
+            matches!(response, Ok(ControlResponse::Done)),
+            "{response:?}"
+        );
+    }
 
     #[test]
     fn a_full_cluster_refuses_only_new_nodes_and_names_the_limit() {
