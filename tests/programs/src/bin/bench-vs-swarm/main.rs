@@ -5,6 +5,7 @@
 //! all its samples. Progress goes to standard error.
 
 mod cluster;
+mod engine;
 mod measure;
 mod nomad;
 mod report;
@@ -46,6 +47,8 @@ fn run(options: &Options) -> Result<()> {
             measure::round(side, options, &mut report)
                 .with_context(|| format!("round {round}, {}", side.name()))?;
         }
+        engine::floors(&options.rows, &mut report)
+            .with_context(|| format!("round {round}, the engine alone"))?;
     }
     if options.json {
         print!("{}", report.json());

@@ -8,21 +8,20 @@ use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
-use serde_json::json;
 use testhosts::http::Api;
-use testhosts::{Apps, Host, Hosts, IMAGE_WEB_1, config_body};
+use testhosts::{Apps, Host, Hosts, config_body};
 
-use crate::Options;
 use crate::cluster::{Cluster, MANAGERS, Side, WORKER};
 use crate::nomad::Nomad;
 use crate::report::Report;
 use crate::rows::Row;
 use crate::swarm::Swarm;
+use crate::{Options, engine};
 
 /// Port of the web server in its container.
-const PORT: u16 = 80;
+pub(crate) const PORT: u16 = 80;
 /// Timeout for anything to converge.
-const PATIENCE: Duration = Duration::from_secs(180);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(180);
 /// The pause before an idle manager is measured, and the length of that measurement.
 const SETTLE: Duration = Duration::from_secs(5);
 const IDLE: Duration = Duration::from_secs(30);
@@ -30,8 +29,6 @@ const IDLE: Duration = Duration::from_secs(30);
 const WRITING: Duration = Duration::from_secs(5);
 /// Samples of the task start time per round.
 const STARTS: usize = 5;
-/// Samples of the engine's own start time on each manager.
-const ENGINE_STARTS: usize = 2;
 /// Number of clients that write during a leader failover, and the timeout of each attempt.
 const FAILOVER_CLIENTS: u32 = 8;
 const ATTEMPT: Duration = Duration::from_secs(1);
@@ -51,7 +48,9 @@ fn rows(
     add: &mut impl FnMut(Row, f64),
 ) -> Result<()> {
     // Runs with any selection, because an engine that has run containers uses more memory.
-    engine_start(hosts, add)?;
+    for time in engine::starts(hosts)? {
+        add(Row::EngineStart, ms(time));
+    }
     if side == Side::Nomad {
         let program = options.nomad.as_deref().context("no Nomad to measure")?;
         return common_rows(&Nomad::start(hosts, program)?, options, add);
@@ -250,18 +249,6 @@ fn writes(api: &Api, clients: usize) -> Result<f64> {
     Ok(accepted.into_inner() as f64 / seconds)
 }
 
-/// Measures container starts by the engine alone, after one unmeasured start. It uses every manager,
-/// so that their engines are in the same state whichever becomes the leader.
-fn engine_start(hosts: &Hosts, add: &mut impl FnMut(Row, f64)) -> Result<()> {
-    hosts.each(run_container)?;
-    for host in hosts.iter().take(MANAGERS) {
-        for _ in 0..ENGINE_STARTS {
-            add(Row::EngineStart, ms(run_container(host)?));
-        }
-    }
-    Ok(())
-}
-
 /// Measures a synced disk write, the lower bound of any durable write on this machine.
 fn disk_floor(host: &Host, report: &mut Report) -> Result<()> {
     let mut file = File::create(host.folder().join("floor"))?;
@@ -277,21 +264,6 @@ fn disk_floor(host: &Host, report: &mut Report) -> Result<()> {
     Ok(())
 }
 
-/// Starts a web server directly on the engine and removes it. Returns the time until it accepted a
-/// connection.
-fn run_container(host: &Host) -> Result<Duration> {
-    let engine = host.engine()?;
-    let mut apps = Apps::new([host], PORT);
-    let begin = Instant::now();
-    let made = engine.post("/containers/create", &json!({"Image": IMAGE_WEB_1}))?;
-    let id = made["Id"].as_str().context("the engine gave no id")?;
-    engine.post(&format!("/containers/{id}/start"), &json!({}))?;
-    let took = apps.wait(1, PATIENCE)? - begin;
-    engine.delete(&format!("/containers/{id}?force=1"))?;
-    apps.wait(0, PATIENCE)?;
-    Ok(took)
-}
-
 fn remove(cluster: &impl Cluster, apps: &mut Apps<'_>, service: &str) -> Result<()> {
     cluster.remove_service(service)?;
     apps.wait(0, PATIENCE)
@@ -299,13 +271,13 @@ fn remove(cluster: &impl Cluster, apps: &mut Apps<'_>, service: &str) -> Result<
         .with_context(|| format!("removal of {service}"))
 }
 
-fn joined<T>(thread: ScopedJoinHandle<'_, Result<T>>) -> Result<T> {
+pub(crate) fn joined<T>(thread: ScopedJoinHandle<'_, Result<T>>) -> Result<T> {
     thread
         .join()
         .unwrap_or_else(|_| Err(anyhow!("a thread panicked")))
 }
 
-fn ms(time: Duration) -> f64 {
+pub(crate) fn ms(time: Duration) -> f64 {
     time.as_secs_f64() * 1000.0
 }
 

@@ -1,0 +1,90 @@
+//! Container starts by the engine alone, which are the lower bounds of the rows that start tasks.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use serde_json::json;
+use testhosts::{Apps, Host, Hosts, IMAGE_WEB_1};
+
+use crate::cluster::{MANAGERS, Side};
+use crate::measure::{PATIENCE, PORT, joined, ms};
+use crate::report::Report;
+use crate::rows::Row;
+
+/// Samples of the engine's own start time on each manager.
+const STARTS: usize = 2;
+const DEFAULT_BRIDGE: &str = "bridge";
+/// As on an overlay, the engine also sets up its resolver in each container on this network.
+const USER_BRIDGE: &str = "app";
+
+/// Measures starts on the default bridge.
+pub(crate) fn starts(hosts: &Hosts) -> Result<Vec<Duration>> {
+    starts_on(hosts, DEFAULT_BRIDGE)
+}
+
+/// Measures the lower bounds of the selected rows on a user-defined bridge. It uses hosts of its
+/// own, because an engine keeps the memory that 60 containers took.
+pub(crate) fn floors(rows: &[Row], report: &mut Report) -> Result<()> {
+    if !rows.contains(&Row::TaskStart) && !rows.contains(&Row::Converge60) {
+        return Ok(());
+    }
+    let hosts = Side::Nomad.hosts(None)?;
+    let network = json!({"Name": USER_BRIDGE});
+    hosts.each(|host| host.engine()?.post("/networks/create", &network))?;
+    for time in starts_on(&hosts, USER_BRIDGE)? {
+        report.add_floor("one container on a user-defined bridge", ms(time));
+    }
+    if rows.contains(&Row::Converge60) {
+        let time = start_many(&hosts, 60)?;
+        report.add_floor("60 containers on a user-defined bridge", ms(time));
+    }
+    Ok(())
+}
+
+/// Measures single starts, after one that is not measured. It uses every manager, so that their
+/// engines are in the same state whichever becomes the leader.
+fn starts_on(hosts: &Hosts, network: &str) -> Result<Vec<Duration>> {
+    hosts.each(|host| run_container(host, network))?;
+    let managers = hosts.iter().take(MANAGERS);
+    let runs = managers.flat_map(|host| (0..STARTS).map(move |_| run_container(host, network)));
+    runs.collect()
+}
+
+/// Starts `count` web servers at once, spread over the hosts. Returns the time until all of them
+/// accept connections.
+fn start_many(hosts: &Hosts, count: usize) -> Result<Duration> {
+    let mut apps = Apps::new(hosts.iter(), PORT);
+    let all: Vec<_> = hosts.iter().collect();
+    let begin = Instant::now();
+    thread::scope(|scope| {
+        let starts = all.iter().cycle().take(count);
+        let starts = starts.map(|host| scope.spawn(|| start(host, USER_BRIDGE)));
+        let starts: Vec<_> = starts.collect();
+        let accepting = apps.wait(count, PATIENCE);
+        starts.into_iter().try_for_each(|it| joined(it).map(drop))?;
+        Ok(accepting? - begin)
+    })
+}
+
+/// Starts a web server and removes it. Returns the time until it accepted a connection.
+fn run_container(host: &Host, network: &str) -> Result<Duration> {
+    let mut apps = Apps::new([host], PORT);
+    let begin = Instant::now();
+    let id = start(host, network)?;
+    let took = apps.wait(1, PATIENCE)? - begin;
+    host.engine()?
+        .delete(&format!("/containers/{id}?force=1"))?;
+    apps.wait(0, PATIENCE)?;
+    Ok(took)
+}
+
+/// Starts a web server, and returns its container's ID.
+fn start(host: &Host, network: &str) -> Result<String> {
+    let engine = host.engine()?.within(PATIENCE);
+    let container = json!({"Image": IMAGE_WEB_1, "HostConfig": {"NetworkMode": network}});
+    let created = engine.post("/containers/create", &container)?;
+    let id = created["Id"].as_str().context("the engine gave no id")?;
+    engine.post(&format!("/containers/{id}/start"), &json!({}))?;
+    Ok(id.to_owned())
+}
