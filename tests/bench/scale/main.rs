@@ -17,11 +17,12 @@ use self::many_nodes::Workload;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const PARTS: [&str; 3] = ["tasks", "nodes", "overlays"];
-const USAGE: &str = "usage: bench-scale [--json] [--only tasks|nodes|overlays] [--services N] \
-                     [--tasks N] [--agents N[,N]] --swarmr FILE";
+const USAGE: &str = "usage: bench-scale [--json] [--rounds N] [--only tasks|nodes|overlays] \
+                     [--services N] [--tasks N] [--agents N[,N]] --swarmr FILE";
 
 struct Options {
     json: bool,
+    rounds: usize,
     only: Option<String>,
     /// The size of the smaller cluster in the part `tasks`.
     services: usize,
@@ -38,36 +39,55 @@ struct Row {
     value: f64,
 }
 
+/// The same rows for both sizes. `small` is empty if only one size was measured.
+struct Round {
+    small: Vec<Row>,
+    large: Vec<Row>,
+}
+
 fn main() -> ExitCode {
     bench("bench-scale", options(), |options| {
         let is_selected = |part: &&str| options.only.as_deref().is_none_or(|it| it == *part);
         for part in PARTS.into_iter().filter(is_selected) {
-            let with_agents = |workload| {
-                let sizes = options.agents.iter();
-                let runs = sizes.map(|size| many_nodes::measure(&options.swarmr, *size, workload));
-                runs.collect::<Result<Vec<_>>>()
-            };
-            let runs = match part {
-                "tasks" => vec![
-                    many_tasks::measure(options, 1)?,
-                    many_tasks::measure(options, 10)?,
-                ],
-                "nodes" => with_agents(Workload::NoNetworks)?,
-                _ => with_agents(Workload::Overlays)?,
-            };
-            print!("{}", compare(runs).text(options.json));
+            let rounds = (0..options.rounds).map(|_| round(options, part));
+            let rounds = rounds.collect::<Result<Vec<_>>>()?;
+            print!("{}", compare(&rounds).text(options.json));
         }
         Ok(())
     })
 }
 
-/// Reports the last run, beside the one before it if there is one.
-fn compare(mut runs: Vec<Vec<Row>>) -> Report {
-    let (large, small) = (runs.pop(), runs.pop().unwrap_or_default());
+/// Measures one part at each size in turn.
+fn round(options: &Options, part: &str) -> Result<Round> {
+    let with_agents = |workload| {
+        let sizes = options.agents.iter();
+        let runs = sizes.map(|size| many_nodes::measure(&options.swarmr, *size, workload));
+        runs.collect::<Result<Vec<_>>>()
+    };
+    let mut runs = match part {
+        "tasks" => vec![
+            many_tasks::measure(options, 1)?,
+            many_tasks::measure(options, 10)?,
+        ],
+        "nodes" => with_agents(Workload::NoNetworks)?,
+        _ => with_agents(Workload::Overlays)?,
+    };
+    Ok(Round {
+        large: runs.pop().unwrap_or_default(),
+        small: runs.pop().unwrap_or_default(),
+    })
+}
+
+/// Reports the larger cluster, beside the smaller one if there is one.
+fn compare(rounds: &[Round]) -> Report {
     let mut report = Report::default();
-    for (number, row) in large.into_iter().flatten().enumerate() {
-        let peer = Vec::from_iter(small.get(number).map(|it| it.value));
-        report.beside(&row.name, row.unit, vec![row.value], ("1x", peer));
+    for (number, row) in rounds.iter().take(1).flat_map(|it| &it.large).enumerate() {
+        let values = |run: fn(&Round) -> &[Row]| -> Vec<f64> {
+            let rows = rounds.iter().filter_map(|it| run(it).get(number));
+            rows.map(|it| it.value).collect()
+        };
+        let peer = ("1x", values(|it| &it.small));
+        report.beside(&row.name, row.unit, values(|it| &it.large), peer);
     }
     report
 }
@@ -75,6 +95,7 @@ fn compare(mut runs: Vec<Vec<Row>>) -> Report {
 fn options() -> Result<Option<Options>> {
     let mut options = Options {
         json: false,
+        rounds: 1,
         only: None,
         services: 300,
         tasks: 10_000,
@@ -89,6 +110,7 @@ fn options() -> Result<Option<Options>> {
                 return Ok(None);
             }
             "--json" => options.json = true,
+            "--rounds" => options.rounds = words.number(&word)?,
             "--only" => options.only = Some(words.value(&word)?),
             "--services" => options.services = words.number(&word)?,
             "--tasks" => options.tasks = words.number(&word)?,
@@ -110,6 +132,7 @@ fn options() -> Result<Option<Options>> {
         options.agents.len() <= 2 && !options.agents.contains(&0),
         "--agents takes one or two positive numbers"
     );
+    ensure!(options.rounds > 0, "--rounds takes a positive number");
     needs_program(&options.swarmr)?;
     Ok(Some(options))
 }
