@@ -10,7 +10,7 @@ use testhosts::{Apps, Host, Hosts, IMAGE_WEB_1};
 use crate::cluster::{MANAGERS, Side};
 use crate::measure::{PATIENCE, PORT, joined, ms};
 use crate::report::Report;
-use crate::rows::Row;
+use crate::rows::{Floor, Row};
 
 /// Samples of the engine's own start time on each manager.
 const STARTS: usize = 2;
@@ -33,11 +33,11 @@ pub(crate) fn floors(rows: &[Row], report: &mut Report) -> Result<()> {
     let network = json!({"Name": USER_BRIDGE});
     hosts.each(|host| host.engine()?.post("/networks/create", &network))?;
     for time in starts_on(&hosts, USER_BRIDGE)? {
-        report.add_floor("one container on a user-defined bridge", ms(time));
+        report.add_floor(Floor::OneContainer, ms(time));
     }
     if rows.contains(&Row::Converge60) {
         let time = start_many(&hosts, 60)?;
-        report.add_floor("60 containers on a user-defined bridge", ms(time));
+        report.add_floor(Floor::SixtyContainers, ms(time));
     }
     Ok(())
 }

@@ -14,7 +14,7 @@ use testhosts::{Apps, Host, Hosts, config_body};
 use crate::cluster::{Cluster, MANAGERS, Side, WORKER};
 use crate::nomad::Nomad;
 use crate::report::Report;
-use crate::rows::Row;
+use crate::rows::{Floor, Row};
 use crate::swarm::Swarm;
 use crate::{Options, engine};
 
@@ -256,10 +256,7 @@ fn disk_floor(host: &Host, report: &mut Report) -> Result<()> {
         let begin = Instant::now();
         file.write_all(&[0; 1024])?;
         file.sync_data()?;
-        report.add_floor(
-            "1 KiB written and confirmed by the disk",
-            ms(begin.elapsed()),
-        );
+        report.add_floor(Floor::DiskWrite, ms(begin.elapsed()));
     }
     Ok(())
 }

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use serde_json::json;
 
 use crate::cluster::Side;
-use crate::rows::Row;
+use crate::rows::{Floor, Row};
 
 /// All samples, by row and system.
 #[derive(Debug)]
@@ -15,7 +15,7 @@ pub(crate) struct Report {
     rows: Vec<Row>,
     samples: BTreeMap<(Row, Side), Vec<f64>>,
     /// The machine's lower bounds, as a reference for the rows.
-    floors: BTreeMap<&'static str, Vec<f64>>,
+    floors: BTreeMap<Floor, Vec<f64>>,
 }
 
 impl Report {
@@ -36,13 +36,13 @@ impl Report {
     }
 
     /// Adds a sample of a lower bound, in milliseconds.
-    pub(crate) fn add_floor(&mut self, name: &'static str, value_ms: f64) {
-        self.floors.entry(name).or_default().push(value_ms);
+    pub(crate) fn add_floor(&mut self, floor: Floor, value_ms: f64) {
+        self.floors.entry(floor).or_default().push(value_ms);
     }
 
     /// Formats one JSON object per line, with `name`, `value`, `range`, `unit`, `peer`, `peer_value`
     /// and `peer_range`. The values of a system that was not measured are null. The comparisons with
-    /// Nomad come last, and their names end in `_nomad`.
+    /// Nomad follow, and their names end in `_nomad`. The lower bounds come last, without a peer.
     pub(crate) fn json(&self) -> String {
         let mut text = String::new();
         for peer in self.peers() {
@@ -59,6 +59,18 @@ impl Report {
                 });
                 let _ = writeln!(text, "{line}");
             }
+        }
+        for (floor, values) in &self.floors {
+            let line = json!({
+                "name": floor.name(),
+                "value": median(values),
+                "range": range(values),
+                "unit": "ms",
+                "peer": null,
+                "peer_value": null,
+                "peer_range": null,
+            });
+            let _ = writeln!(text, "{line}");
         }
         text
     }
@@ -82,12 +94,8 @@ impl Report {
             }
             let _ = writeln!(text, "  {}", row.what());
         }
-        for (name, values) in &self.floors {
-            let _ = writeln!(
-                text,
-                "floor: {name} {} ms",
-                number(median(values).unwrap_or(0.0))
-            );
+        for (floor, values) in &self.floors {
+            let _ = writeln!(text, "floor: {} {} ms", floor.what(), cell(values));
         }
         text
     }
@@ -117,19 +125,27 @@ impl Report {
         median(self.samples.get(&(row, side))?)
     }
 
-    /// Returns the smallest and the largest sample.
     fn range(&self, row: Row, side: Side) -> Option<[f64; 2]> {
-        let values = self.samples.get(&(row, side))?.iter().copied();
-        Some([values.clone().reduce(f64::min)?, values.reduce(f64::max)?])
+        range(self.samples.get(&(row, side))?)
     }
 
     fn cell(&self, row: Row, side: Side) -> String {
-        let Some((middle, [least, most])) = self.median(row, side).zip(self.range(row, side))
-        else {
-            return "-".to_owned();
-        };
-        format!("{} ({}-{})", number(middle), number(least), number(most))
+        cell(self.samples.get(&(row, side)).map_or(&[], Vec::as_slice))
     }
+}
+
+/// Formats the median and the range.
+fn cell(values: &[f64]) -> String {
+    let Some((middle, [least, most])) = median(values).zip(range(values)) else {
+        return "-".to_owned();
+    };
+    format!("{} ({}-{})", number(middle), number(least), number(most))
+}
+
+/// Returns the smallest and the largest sample.
+fn range(values: &[f64]) -> Option<[f64; 2]> {
+    let values = values.iter().copied();
+    Some([values.clone().reduce(f64::min)?, values.reduce(f64::max)?])
 }
 
 fn median(values: &[f64]) -> Option<f64> {
@@ -202,6 +218,24 @@ mod tests {
             })
         );
         assert!(report.table().contains("600 (500-700)    2.00 x"));
+    }
+
+    #[test]
+    fn lower_bounds_are_in_both_formats() {
+        let mut report = Report::new(&[Row::TaskStart]);
+        for sample in [300.0, 500.0, 320.0] {
+            report.add_floor(Floor::OneContainer, sample);
+        }
+        let text = report.json();
+        let last: serde_json::Value = serde_json::from_str(text.lines().last().unwrap()).unwrap();
+        assert_eq!(
+            last,
+            json!({
+                "name": "floor_start", "value": 320.0, "range": [300.0, 500.0], "unit": "ms",
+                "peer": null, "peer_value": null, "peer_range": null,
+            })
+        );
+        assert!(report.table().ends_with("bridge 320 (300-500) ms\n"));
     }
 
     #[test]

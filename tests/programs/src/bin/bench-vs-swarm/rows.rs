@@ -118,6 +118,33 @@ impl Row {
     }
 }
 
+/// What the disk or the engines take alone, in milliseconds. These are lower bounds for the rows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Floor {
+    DiskWrite,
+    OneContainer,
+    SixtyContainers,
+}
+
+impl Floor {
+    /// Returns the name in the JSON output.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::DiskWrite => "floor_disk_write",
+            Self::OneContainer => "floor_start",
+            Self::SixtyContainers => "floor_start_60",
+        }
+    }
+
+    pub(crate) const fn what(self) -> &'static str {
+        match self {
+            Self::DiskWrite => "1 KiB written and confirmed by the disk",
+            Self::OneContainer => "one container on a user-defined bridge",
+            Self::SixtyContainers => "60 containers on a user-defined bridge",
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
