@@ -31,6 +31,7 @@ use swarmr_spec::{
 use self::objects::alert::AlertKey;
 use self::objects::routing::RouteCertificates;
 use self::objects::standalone::NodeAttachments;
+use self::objects::tunnel::UsedAddresses;
 use self::objects::volume::{Volume, VolumeMove};
 
 pub use allocate::routes::route_conflict;
@@ -133,6 +134,7 @@ pub struct State {
     down: OrdSet<NodeId>,
     /// Nodes that cannot install some network.
     blocked: OrdSet<NodeId>,
+    tunnel_addrs: UsedAddresses,
     /// Services with anti-affinity rules.
     keeping_apart: OrdSet<ServiceId>,
     /// Services with affinity rules.

@@ -6,6 +6,7 @@ use imbl::OrdSet;
 use swarmr_spec::{NodeId, ServiceId};
 
 use crate::State;
+use crate::objects::tunnel::UsedAddresses;
 
 impl State {
     /// Rebuilds the indexes from the tables, for example after loading a snapshot.
@@ -13,6 +14,7 @@ impl State {
         let index = self.index;
         self.tasks = self.tasks.iter().cloned().collect();
         (self.drained, self.down, self.blocked) = Default::default();
+        self.tunnel_addrs = UsedAddresses::default();
         let nodes: Vec<NodeId> = self.nodes.keys().copied().collect();
         for node in nodes {
             self.index_node(node);

@@ -17,7 +17,6 @@ use crate::objects::node::{Node, NodeState, NodeStatus, RaftMember, Shutdown};
 use crate::objects::rejected::{Kind, Rejected};
 use crate::objects::service::Service;
 use crate::objects::task::{DesiredState, TaskState};
-use crate::objects::tunnel;
 
 impl State {
     pub fn add_node(&mut self, index: u64, at: Timestamp, add: AddNode) -> Applied {
@@ -64,8 +63,8 @@ impl State {
     /// which needs more nodes than any cluster has, returns `0.0.0.0`, and the node is unreachable
     /// on encrypted networks.
     fn free_tunnel_addr(&self) -> Ipv4Addr {
-        let taken: Vec<_> = self.nodes.values().map(|node| node.tunnel_addr).collect();
-        tunnel::next_address(&taken).unwrap_or(Ipv4Addr::UNSPECIFIED)
+        let free = self.tunnel_addrs.next_free();
+        free.unwrap_or(Ipv4Addr::UNSPECIFIED)
     }
 
     pub(super) fn update_node(
@@ -158,6 +157,7 @@ impl State {
         self.drop_attachments(|node, _| node == id);
         let before = self.nodes.remove(&id);
         if let Some(node) = &before {
+            self.tunnel_addrs.remove(node.tunnel_addr);
             self.revoke(at, node);
         }
         self.nodes_changed(index, &[(id, before)]);
@@ -391,9 +391,12 @@ impl State {
     }
 
     /// Updates this node's entries in the indexes of drained nodes, unresponsive nodes and nodes
-    /// that cannot set up some network.
+    /// that cannot set up some network, and records its tunnel address.
     pub(super) fn index_node(&mut self, id: NodeId) {
         let node = self.nodes.get(&id);
+        if let Some(node) = node {
+            self.tunnel_addrs.insert(node.tunnel_addr);
+        }
         let drained = node.is_some_and(|node| node.is_drained());
         let down = node.is_some_and(|node| !node.responds());
         let blocked = node.is_some_and(|node| !node.blocked_networks.is_empty());

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::net::Ipv4Addr;
 
+use imbl::OrdSet;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::NodeId;
 use swarmr_spec::network::Subnet;
@@ -57,16 +58,39 @@ pub fn range() -> Subnet {
 /// Returns the address after the highest one in `taken`, so that a released address is not reused
 /// while others are free. Returns `None` if all are taken.
 pub fn next_address(taken: &[Ipv4Addr]) -> Option<Ipv4Addr> {
-    let range = range();
-    let highest = taken.iter().filter_map(|it| range.offset(*it)).max();
-    let after = highest.and_then(|highest| range.host(highest + 1));
-    match (highest, after) {
-        (None, _) => range.host(1),
-        (_, Some(after)) => Some(after),
-        (Some(highest), None) => {
-            let mut all = (1..highest).filter_map(|offset| range.host(offset));
-            all.find(|address| !taken.contains(address))
+    let mut used = UsedAddresses::default();
+    for address in taken {
+        used.insert(*address);
+    }
+    used.next_free()
+}
+
+/// The tunnel addresses that nodes have, as offsets into [`range`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct UsedAddresses(OrdSet<u32>);
+
+impl UsedAddresses {
+    /// Ignores addresses outside the range, such as the `0.0.0.0` of a node that has none.
+    pub(crate) fn insert(&mut self, address: Ipv4Addr) {
+        self.0.extend(range().offset(address));
+    }
+
+    pub(crate) fn remove(&mut self, address: Ipv4Addr) {
+        if let Some(offset) = range().offset(address) {
+            self.0.remove(&offset);
         }
+    }
+
+    /// See [`next_address`].
+    pub(crate) fn next_free(&self) -> Option<Ipv4Addr> {
+        let highest = self.0.get_max().copied().unwrap_or(0);
+        range().host(highest + 1).or_else(|| {
+            // With as many addresses as offsets, there is no gap to search for.
+            if self.0.len() == highest as usize {
+                return None;
+            }
+            range().host((1..highest).find(|offset| !self.0.contains(offset))?)
+        })
     }
 }
 
@@ -116,6 +140,19 @@ mod tests {
         assert_eq!(next_address(&[at(1), at(2), last]), Some(at(3)));
         let all: Vec<_> = (1..65_535).map(at).collect();
         assert_eq!(next_address(&all), None);
+    }
+
+    #[test]
+    fn a_released_address_is_reused_when_the_range_is_exhausted() {
+        let mut used = UsedAddresses::default();
+        used.insert(Ipv4Addr::UNSPECIFIED);
+        for offset in 1..65_535 {
+            assert_eq!(used.next_free(), Some(at(offset)));
+            used.insert(at(offset));
+        }
+        assert_eq!(used.next_free(), None);
+        used.remove(at(60_000));
+        assert_eq!(used.next_free(), Some(at(60_000)));
     }
 
     #[test]

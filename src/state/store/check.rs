@@ -140,6 +140,7 @@ fn indexes(state: &State, found: &mut Violations) {
     same(fresh.drained == state.drained, "drained");
     same(fresh.down == state.down, "down");
     same(fresh.blocked == state.blocked, "blocked");
+    same(fresh.tunnel_addrs == state.tunnel_addrs, "tunnel_addrs");
     same(fresh.volume_copies == state.volume_copies, "volume_copies");
     same(fresh.keeping_near == state.keeping_near, "keeping_near");
     same(fresh.keeping_apart == state.keeping_apart, "keeping_apart");
