@@ -11,6 +11,9 @@ use testhosts::{Machine, Machines, image_archive, patiently};
 const MACHINES: usize = 3;
 /// A long timeout, because emulated machines take minutes for what normally takes seconds.
 const PATIENCE: Duration = Duration::from_secs(900);
+/// The size of both systems' conntrack tables. The kernel's default for these machines is 8,192,
+/// and their slow clocks keep a closed connection for ten minutes, so a fast round would fill it.
+const CONNTRACK_MAX: u32 = 131_072;
 
 /// The system under test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,6 +61,10 @@ impl Cluster {
                 .into_iter()
                 .try_for_each(|it| it.join().unwrap_or_else(|_| bail!("panicked")))
         })?;
+        for machine in machines.iter() {
+            let set = format!("echo {CONNTRACK_MAX} >/proc/sys/net/netfilter/nf_conntrack_max");
+            machine.run(&set)?.ok()?;
+        }
         let cluster = Self { side, machines };
         if side == Side::Swarm {
             cluster.form()?;
