@@ -3,6 +3,7 @@
 
 use std::fmt;
 use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -14,6 +15,13 @@ const FORWARDING: &str = "/proc/sys/net/ipv4/ip_forward";
 const BRIDGED_FRAMES6: &str = "/proc/sys/net/bridge/bridge-nf-call-ip6tables";
 const FORWARDING6: &str = "/proc/sys/net/ipv6/conf/all/forwarding";
 const DEVICES6: &str = "/proc/sys/net/ipv6/conf";
+/// Lower bounds for the conntrack table's entries and hash buckets. On a host with up to 1 GiB, the
+/// kernel allows about 8,000 entries and keeps a closed TCP connection for two minutes, so 70
+/// connections a second would fill the table, and all new ones would be dropped.
+const CONNTRACK_MINIMUMS: [(&str, u64); 2] = [
+    ("/proc/sys/net/netfilter/nf_conntrack_max", 131_072),
+    ("/proc/sys/net/netfilter/nf_conntrack_buckets", 32_768),
+];
 
 /// A sysctl and its required value.
 #[derive(Debug)]
@@ -68,6 +76,29 @@ pub(super) fn of_host() -> Vec<Sysctl> {
         Sysctl::new(BRIDGED_FRAMES, "1"),
         Sysctl::new(FORWARDING, "1"),
     ]
+}
+
+/// Enlarges a small conntrack table. A failure is only logged, because the table is shared by all
+/// network namespaces and only the initial one may resize it.
+pub(super) fn enlarge_conntrack_table() {
+    for (path, minimum) in CONNTRACK_MINIMUMS {
+        match raise_limit(Path::new(path), minimum) {
+            Ok(Some(from)) => tracing::info!(path, from, to = minimum, "raised a conntrack limit"),
+            Ok(None) => {}
+            Err(error) => tracing::debug!(path, %error, "cannot raise a conntrack limit"),
+        }
+    }
+}
+
+/// Raises a limit to `minimum`, and returns its previous value if it changed. Zero means unlimited.
+fn raise_limit(path: &Path, minimum: u64) -> io::Result<Option<u64>> {
+    let text = fs::read_to_string(path)?;
+    let current: u64 = text.trim().parse().map_err(io::Error::other)?;
+    if current == 0 || current >= minimum {
+        return Ok(None);
+    }
+    fs::write(path, minimum.to_string())?;
+    Ok(Some(current))
 }
 
 /// Makes bridged frames of both families traverse netfilter. Network policies need IPv6 on every
@@ -139,4 +170,26 @@ pub(crate) fn turn_off_ipv6(device: &str) {
 
 fn of_device(device: &str, name: &str) -> PathBuf {
     PathBuf::from(format!("/proc/sys/net/ipv4/conf/{device}/{name}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_limit_is_raised_but_never_lowered() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("limit");
+        assert!(raise_limit(&path, 131_072).is_err());
+        for (before, previous, after) in [
+            ("8192\n", Some(8_192), "131072"),
+            ("131072\n", None, "131072"),
+            ("262144\n", None, "262144"),
+            ("0\n", None, "0"),
+        ] {
+            fs::write(&path, before).unwrap();
+            assert_eq!(raise_limit(&path, 131_072).unwrap(), previous);
+            assert_eq!(fs::read_to_string(&path).unwrap().trim(), after);
+        }
+    }
 }
