@@ -119,6 +119,7 @@ fn start(host: &Host, resolver: &Path) -> Result<Vec<Server>> {
 fn unbound_settings() -> String {
     let mut text = format!(
         "server:\n num-threads: 1\n interface: {}\n do-daemonize: no\n username: \"\"\n \
+         directory: \"/\"\n pidfile: \"\"\n \
          chroot: \"\"\n use-syslog: no\n verbosity: 0\n access-control: 127.0.0.0/8 allow\n \
          module-config: \"iterator\"\nremote-control:\n control-enable: no\nserver:\n",
         Server::Unbound.address()
