@@ -98,10 +98,23 @@ impl<'a> Run<'a> {
         // Any change of a node's status raises its version, even one that was undone.
         let now = self.worker_versions()?;
         let changed = versions.iter().filter(|(id, it)| now.get(*id) != Some(it));
-        self.record("false_downs", "nodes", changed.count() as f64);
+        let changed: Vec<_> = changed.map(|(id, _)| id.trim_matches('"')).collect();
+        self.print_log_lines(&changed);
+        self.record("false_downs", "nodes", changed.len() as f64);
         let extra = metric(&api, TERM)?.saturating_sub(term + 1);
         self.record("extra_elections", "terms", extra as f64);
         Ok(())
+    }
+
+    /// Prints what the managers logged about `nodes`, because the logs are deleted after the run.
+    fn print_log_lines(&self, nodes: &[&str]) {
+        for (number, manager) in self.local.iter().enumerate() {
+            for line in manager.log(usize::MAX).lines() {
+                if nodes.iter().any(|id| line.contains(id)) {
+                    eprintln!("  manager {number}: {line}");
+                }
+            }
+        }
     }
 
     /// Records the duration of `work`, which it returns, and the managers' CPU time.
