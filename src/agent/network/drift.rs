@@ -145,10 +145,10 @@ impl DriftChecker {
         assignment: &Assignment,
         found: &mut Vec<Drift>,
     ) -> Result<(), RuntimeError> {
-        let mut networks = self.runtime.list_networks(self.cluster).await?;
-        let idle = self.prober.progress.borrow().idle.clone();
-        networks.retain(|it| it.network.is_none_or(|id| !idle.contains(&id)));
-        found.extend(of_networks(assignment, &networks));
+        // Read first, because a removal may end while the engine's list is on its way.
+        let tracked = self.prober.progress.borrow().tracked.clone();
+        let networks = self.runtime.list_networks(self.cluster).await?;
+        found.extend(of_networks(assignment, &tracked, &networks));
         let mut views = Vec::new();
         for container in self.runtime.list(self.cluster).await? {
             let (Some(task), true) = (container.task, container.running) else {
@@ -188,11 +188,16 @@ fn mended(mended: datapath::Repair) -> Repair {
     }
 }
 
-/// Finds engine networks that are missing or left over.
-fn of_networks(assignment: &Assignment, found: &[EngineNetwork]) -> Vec<Drift> {
+/// Finds engine networks that are missing or left over. A `tracked` network is not left over: it is
+/// idle, or its removal has not failed yet.
+fn of_networks(
+    assignment: &Assignment,
+    tracked: &BTreeSet<NetworkId>,
+    found: &[EngineNetwork],
+) -> Vec<Drift> {
     let part = Part::EngineNetwork.to_string();
     let there: BTreeSet<NetworkId> = found.iter().filter_map(|it| it.network).collect();
-    let wanted = engine_networks::ids(assignment);
+    let expected = &engine_networks::ids(assignment) | tracked;
     let overlays = assignment
         .networks
         .iter()
@@ -207,7 +212,7 @@ fn of_networks(assignment: &Assignment, found: &[EngineNetwork]) -> Vec<Drift> {
         .map(|(_, name)| format!("create the engine's network for {name}"));
     let left_over = found
         .iter()
-        .filter(|it| it.network.is_some_and(|id| !wanted.contains(&id)))
+        .filter(|it| it.network.is_some_and(|id| !expected.contains(&id)))
         .map(|network| format!("remove the engine's network {}", network.name));
     let what = missing.chain(left_over);
     what.map(|what| Drift {
@@ -271,9 +276,9 @@ mod tests {
         let all = assignment.networks.iter();
         let mut there: Vec<_> = all.map(|it| network(Some(it.id), "x")).collect();
         there.push(network(None, "not ours"));
-        assert_eq!(of_networks(&assignment, &there), []);
+        assert_eq!(of_networks(&assignment, &BTreeSet::new(), &there), []);
         there[0] = network(Some(NetworkId::from_bits(77)), "old");
-        let found = of_networks(&assignment, &there);
+        let found = of_networks(&assignment, &BTreeSet::new(), &there);
         let what: Vec<&str> = found.iter().map(|it| it.what.as_str()).collect();
         let name = &assignment.networks[0].name;
         let make = format!("create the engine's network for {name}");

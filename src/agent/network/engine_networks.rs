@@ -27,6 +27,8 @@ pub(crate) struct EngineNetworks {
     underlay: Underlay,
     runtime: Arc<dyn Runtime>,
     known: BTreeMap<NetworkId, TrackedNetwork>,
+    /// Networks that are no longer needed, until the first attempt to remove them has ended.
+    unassigned: BTreeSet<NetworkId>,
     removing: BTreeSet<NetworkId>,
     jobs: JoinSet<Done>,
     /// The earliest time to check for networks that are no longer needed.
@@ -82,6 +84,7 @@ impl EngineNetworks {
             underlay,
             runtime,
             known: BTreeMap::new(),
+            unassigned: BTreeSet::new(),
             removing: BTreeSet::new(),
             jobs: JoinSet::new(),
             tidy_at: Some(Instant::now()),
@@ -122,8 +125,9 @@ impl EngineNetworks {
             }
         }
         let assigned = ids(assignment);
-        if self.known.keys().any(|known| !assigned.contains(known)) {
-            self.known.retain(|known, _| assigned.contains(known));
+        self.unassigned.retain(|id| !assigned.contains(id));
+        for (id, _) in self.known.extract_if(.., |id, _| !assigned.contains(id)) {
+            self.unassigned.insert(id);
             self.tidy_at = Some(now);
         }
         if !self.listing && self.tidy_at.is_some_and(|at| at <= now) {
@@ -208,6 +212,11 @@ impl EngineNetworks {
         present.map(|(network, _)| *network).collect()
     }
 
+    /// Returns the networks that are needed, and those that are about to be removed.
+    pub(crate) fn tracked(&self) -> BTreeSet<NetworkId> {
+        self.known.keys().chain(&self.unassigned).copied().collect()
+    }
+
     pub(crate) fn is_verifying(&self) -> bool {
         let mut states = self.known.values().map(|tracked| &tracked.state);
         states.any(|state| matches!(state, NetworkState::InProgress { .. }))
@@ -270,6 +279,7 @@ impl EngineNetworks {
             }
             Done::Removed(network, result) => {
                 self.removing.remove(&network);
+                self.unassigned.remove(&network);
                 if let Err(error) = result {
                     // Usually a container still uses the network. That task's worker signals when
                     // the container has been removed.
@@ -306,6 +316,8 @@ impl EngineNetworks {
 
     fn remove_unwanted(&mut self, assignment: Option<&Assignment>, found: Vec<EngineNetwork>) {
         let wanted = assignment.map(ids).unwrap_or_default();
+        self.unassigned
+            .retain(|id| found.iter().any(|it| it.network == Some(*id)));
         for engine_network in found {
             if let Some(network) = engine_network.network
                 && !wanted.contains(&network)

@@ -57,10 +57,6 @@ impl IdleNetworks {
         self.networks.remove(&network).is_some()
     }
 
-    pub(crate) fn ids(&self) -> BTreeSet<NetworkId> {
-        self.networks.keys().copied().collect()
-    }
-
     pub(crate) fn next_expiry(&self) -> Option<Instant> {
         self.networks.values().map(|idle| idle.until).min()
     }
@@ -111,6 +107,12 @@ mod tests {
 
     use super::*;
     use crate::network::desired::tests::assignment;
+
+    impl IdleNetworks {
+        fn ids(&self) -> BTreeSet<NetworkId> {
+            self.networks.keys().copied().collect()
+        }
+    }
 
     /// Returns the state after a node has left all networks of `before`, and its assignment then.
     fn after_leaving(before: Assignment, now: Instant) -> (IdleNetworks, Arc<Assignment>) {

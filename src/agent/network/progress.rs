@@ -37,8 +37,8 @@ pub(crate) struct Progress {
     /// Networks that are not installed because they conflict with the host. `problems` has the
     /// reasons.
     pub(crate) refused: BTreeSet<NetworkId>,
-    /// Networks that are not assigned, but kept for the next task.
-    pub(crate) idle: BTreeSet<NetworkId>,
+    /// Networks that are assigned, kept for the next task, or about to be removed.
+    pub(crate) tracked: BTreeSet<NetworkId>,
     /// The addresses of local tasks whose network policies are not in force yet.
     pub(crate) unprotected: BTreeSet<Ipv4Addr>,
     /// The number of the newest scan of standalone containers that has been applied to the DNS

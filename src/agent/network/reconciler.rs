@@ -336,7 +336,7 @@ impl NetworkReconciler {
                 in_force,
                 problems,
                 refused: tables.refused.keys().copied().collect(),
-                idle: tables.idle.ids(),
+                tracked: engine_networks.tracked(),
                 unprotected,
                 scan: tables.scan,
             };

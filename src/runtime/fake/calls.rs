@@ -312,6 +312,13 @@ impl Runtime for FakeRuntime {
 
     async fn remove_network(&self, name: &str) -> Result<(), RuntimeError> {
         self.check_up()?;
+        if name.contains("hang-remove") {
+            std::future::pending::<()>().await;
+        }
+        if name.contains("in-use") {
+            let message = format!("network {name} has active endpoints");
+            return Err(RuntimeError::NetworkInUse(message));
+        }
         self.change(|state| state.remove_network(name))
     }
 

@@ -31,6 +31,9 @@
 //! In a Kubernetes pod, init containers exit with 0 at once. So do the containers of Jobs, and of
 //! Pods that are not always restarted. Every host path exists.
 //!
+//! Removing a network blocks forever if its name contains `hang-remove`, and fails if it contains
+//! `in-use`.
+//!
 //! Volumes are real directories: `fake-volumes/NAME/_data`, next to the engine's file.
 
 mod calls;

@@ -8,8 +8,9 @@ use super::Node;
 use crate::fixture::{eventually, reaches};
 
 /// Runs a task, and then takes the task and its network out of the assignment.
-async fn with_idle_network() -> (Node, Agent, AssignedNetwork) {
+async fn with_idle_network(name: &str) -> (Node, Agent, AssignedNetwork) {
     let (mut node, task) = Node::with_task("web:1");
+    name.clone_into(&mut node.fixture.networks[0].name);
     let agent = node.start();
     agent.assign(node.fixture.assignment());
     reaches(&agent, task, TaskState::Running).await;
@@ -31,7 +32,7 @@ async fn with_idle_network() -> (Node, Agent, AssignedNetwork) {
 
 #[tokio::test]
 async fn an_idle_network_stays_installed_for_the_next_task() {
-    let (mut node, agent, network) = with_idle_network().await;
+    let (mut node, agent, network) = with_idle_network("back").await;
     assert_eq!(node.engine.networks().len(), 1);
     let applied = node.driver.applied().unwrap();
     assert_eq!(applied.overlay.networks.len(), 1);
@@ -49,12 +50,41 @@ async fn an_idle_network_stays_installed_for_the_next_task() {
 
 #[tokio::test]
 async fn an_idle_network_goes_when_the_cluster_removes_it() {
-    let (mut node, agent, _) = with_idle_network().await;
+    let (mut node, agent, _) = with_idle_network("back").await;
     agent.assign(node.fixture.assignment());
     eventually("the network is removed", async || {
         let applied = node.driver.applied()?.overlay.networks;
         (applied.is_empty() && node.engine.networks().is_empty()).then_some(())
     })
     .await;
+    agent.close().await;
+}
+
+#[tokio::test]
+async fn a_network_is_no_drift_while_it_is_idle_or_being_removed() {
+    let (mut node, agent, _) = with_idle_network("hang-remove").await;
+    assert_eq!(agent.examine(false).await.found, []);
+
+    agent.assign(node.fixture.assignment());
+    eventually("the overlay is removed", async || {
+        let applied = node.driver.applied()?.overlay.networks;
+        applied.is_empty().then_some(())
+    })
+    .await;
+    assert_eq!(node.engine.networks().len(), 1);
+    assert_eq!(agent.examine(false).await.found, []);
+    agent.close().await;
+}
+
+#[tokio::test]
+async fn a_network_that_cannot_be_removed_is_drift() {
+    let (mut node, agent, _) = with_idle_network("in-use").await;
+    agent.assign(node.fixture.assignment());
+    let found = eventually("the network is reported", async || {
+        agent.examine(false).await.found.pop()
+    })
+    .await;
+    let name = &node.engine.networks()[0];
+    assert_eq!(found.what, format!("remove the engine's network {name}"));
     agent.close().await;
 }
