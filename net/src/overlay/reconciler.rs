@@ -215,7 +215,7 @@ impl Overlay {
     ) {
         if !desired.networks.is_empty() {
             sysctl::load_bridge_filter().await;
-            sysctl::enlarge_conntrack_table();
+            sysctl::enlarge_kernel_tables();
         }
         let sysctls = sysctls(desired, observed).into_iter();
         let unset: Vec<_> = sysctls.filter_map(|it| it.set().err()).collect();

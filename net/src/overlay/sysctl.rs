@@ -22,6 +22,14 @@ const CONNTRACK_MINIMUMS: [(&str, u64); 2] = [
     ("/proc/sys/net/netfilter/nf_conntrack_max", 131_072),
     ("/proc/sys/net/netfilter/nf_conntrack_buckets", 32_768),
 ];
+/// Lower bounds for the ARP and NDP tables, which Docker Swarm also uses for ARP. By default, the
+/// host and all its containers share 1,024 entries, and packets to further neighbours are dropped.
+const NEIGHBOUR_MINIMUMS: [(&str, u64); 4] = [
+    ("/proc/sys/net/ipv4/neigh/default/gc_thresh2", 49_152),
+    ("/proc/sys/net/ipv4/neigh/default/gc_thresh3", 65_536),
+    ("/proc/sys/net/ipv6/neigh/default/gc_thresh2", 49_152),
+    ("/proc/sys/net/ipv6/neigh/default/gc_thresh3", 65_536),
+];
 
 /// A sysctl and its required value.
 #[derive(Debug)]
@@ -78,14 +86,14 @@ pub(super) fn of_host() -> Vec<Sysctl> {
     ]
 }
 
-/// Enlarges a small conntrack table. A failure is only logged, because the table is shared by all
-/// network namespaces and only the initial one may resize it.
-pub(super) fn enlarge_conntrack_table() {
-    for (path, minimum) in CONNTRACK_MINIMUMS {
+/// Enlarges small conntrack and neighbour tables. A failure is only logged, because the tables are
+/// shared by all network namespaces and only the initial one may resize them.
+pub(super) fn enlarge_kernel_tables() {
+    for (path, minimum) in CONNTRACK_MINIMUMS.into_iter().chain(NEIGHBOUR_MINIMUMS) {
         match raise_limit(Path::new(path), minimum) {
-            Ok(Some(from)) => tracing::info!(path, from, to = minimum, "raised a conntrack limit"),
+            Ok(Some(from)) => tracing::info!(path, from, to = minimum, "raised a kernel limit"),
             Ok(None) => {}
-            Err(error) => tracing::debug!(path, %error, "cannot raise a conntrack limit"),
+            Err(error) => tracing::debug!(path, %error, "cannot raise a kernel limit"),
         }
     }
 }
