@@ -49,8 +49,13 @@ kubectl scale deployments/bootcamp --replicas=2 >/dev/null
 soon 'bootcamp +2/2 +2 +2' kubectl get deployments
 
 # 6. Update it
+mapfile -t old_pods < <(kubectl get pods -o name)
 kubectl set image deployments/bootcamp web=web:2 >/dev/null
 says 'successfully rolled out' kubectl rollout status --timeout=120s deployments/bootcamp
+# As in Kubernetes, a rollout ends while its last old pod is terminating. That pod answers until the
+# nodes have removed it from load balancing, and no request may fail meanwhile.
+says '^(version=1.)?version=2$' answers 1
+kubectl wait --for=delete --timeout=120s "${old_pods[@]}" >/dev/null
 says '^version=2$' answers 1
 kubectl set image deployments/bootcamp web=localhost:1/web:10 >/dev/null
 soon 'ImagePullBackOff|ErrImagePull' kubectl get pods
