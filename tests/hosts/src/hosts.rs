@@ -177,10 +177,10 @@ impl Hosts {
         self.hosts.iter().map(|host| host.logs(LOG_LINES)).collect()
     }
 
-    /// Prints the last lines of all hosts' logs if `result` is an error. A test that panics prints
-    /// them anyway.
+    /// Prints the error in `result`, then the last lines of all hosts' logs. The error comes first,
+    /// because CI systems cut long output. A test that panics prints the logs anyway.
     pub fn explain<T>(&self, result: Result<T>) -> Result<T> {
-        result.inspect_err(|_| eprintln!("{}", self.logs()))
+        result.inspect_err(|error| eprintln!("{error:#}\n{}", self.logs()))
     }
 
     /// Returns the unique name of this set, which is the prefix of its cgroups.

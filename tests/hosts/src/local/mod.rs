@@ -89,10 +89,10 @@ impl Local {
         logs.collect()
     }
 
-    /// Prints the last lines of all logs if `result` is an error. A test that panics prints them
-    /// anyway.
+    /// Prints the error in `result`, then the last lines of all logs. The error comes first,
+    /// because CI systems cut long output. A test that panics prints the logs anyway.
     pub fn explain<T>(&self, result: Result<T>) -> Result<T> {
-        result.inspect_err(|_| eprintln!("{}", self.logs()))
+        result.inspect_err(|error| eprintln!("{error:#}\n{}", self.logs()))
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &LocalNode> {
