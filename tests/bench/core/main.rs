@@ -55,8 +55,10 @@ fn place(scale: u64, just_placing: bool, rows: &mut Rows) {
     let created = memory::live_bytes();
     let calls = memory::allocations();
     let start = Instant::now();
-    let placed = cluster.settle();
+    let (placed, applying) = cluster.settle_timed();
     rows.seconds("place_1m", start.elapsed());
+    // No planner can be faster than storing its result.
+    rows.seconds("floor_place_1m", applying);
     assert_eq!(placed, size.tasks(), "tasks were not placed");
     cluster.check_balance();
     let tasks = size.tasks() as f64;

@@ -152,17 +152,24 @@ impl Cluster {
 
     /// Runs the planner until it has no more changes, and returns the number of tasks placed.
     pub(crate) fn settle(&mut self) -> u64 {
-        let mut placed = 0;
+        self.settle_timed().0
+    }
+
+    /// Like [`Self::settle`], and also returns the time spent applying the planner's changes.
+    pub(crate) fn settle_timed(&mut self) -> (u64, Duration) {
+        let (mut placed, mut applying) = (0, Duration::ZERO);
         loop {
             let changes = self.agenda.pass(&self.state, self.now).changes;
             if changes.is_empty() {
-                return placed;
+                return (placed, applying);
             }
             placed += changes
                 .iter()
                 .filter(|change| change.placed_on().is_some())
                 .count() as u64;
+            let start = Instant::now();
             self.apply(Op::Plan(changes));
+            applying += start.elapsed();
         }
     }
 
