@@ -8,8 +8,9 @@ use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
+use serde_json::json;
 use testhosts::http::Api;
-use testhosts::{Apps, Host, Hosts, config_body};
+use testhosts::{Apps, Host, Hosts, config_body, eventually};
 
 use crate::cluster::{Cluster, MANAGERS, Side, WORKER};
 use crate::nomad::Nomad;
@@ -261,11 +262,21 @@ fn disk_floor(host: &Host, report: &mut Report) -> Result<()> {
     Ok(())
 }
 
+/// Removes a service, and waits until the engines have deleted its containers. An engine cleans up
+/// for some time after an application has exited, which would delay the start of the next sample.
 fn remove(cluster: &impl Cluster, apps: &mut Apps<'_>, service: &str) -> Result<()> {
     cluster.remove_service(service)?;
     apps.wait(0, PATIENCE)
-        .map(drop)
-        .with_context(|| format!("removal of {service}"))
+        .with_context(|| format!("removal of {service}"))?;
+    for host in cluster.hosts().iter().filter(|host| host.is_on()) {
+        let what = format!("{} has deleted the containers of {service}", host.name());
+        eventually(&what, PATIENCE, || {
+            let left = host.engine()?.get("/containers/json?all=1")?;
+            ensure!(left == json!([]), "it still has {left}");
+            Ok(())
+        })?;
+    }
+    Ok(())
 }
 
 pub(crate) fn joined<T>(thread: ScopedJoinHandle<'_, Result<T>>) -> Result<T> {
