@@ -17,7 +17,8 @@ refused 'NXDOMAIN' inside client 'nslookup missing.network.svc.cluster.local'
 
 kubectl create ingress web --rule='shop.example.com/api*=web:8080' --rule='/exact=web:8080' >/dev/null
 soon 'version=1' get -H 'Host: shop.example.com' "http://$H2/api/cart"
-says 'version=1' get "http://$H3/exact"
+# Each node starts its own proxy when it gets the first route.
+soon 'version=1' get "http://$H3/exact"
 refused '404' get "http://$H3/exact/more"
 says '^[0-9.]+$' field ingress/web '.status.loadBalancer.ingress[0].ip'
 
