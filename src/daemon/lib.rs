@@ -96,6 +96,9 @@ pub fn run_with_min_election_timeout(
     runtimes::raise_file_limit();
     let node = runtimes::node().context("cannot start the async runtime")?;
     let api = runtimes::api().context("cannot start the API's async runtime")?;
+    // AWS-LC spends about 50 ms collecting entropy on its first use, which `init` and `join` would
+    // wait for. A failure here is reported by the operation that needs the randomness.
+    node.spawn_blocking(|| aws_lc_rs::rand::fill(&mut [0]));
     let served = node.block_on(serve(options, raft_timing, api.handle()));
     // `serve` has waited for the requests, and a long computation must not delay the exit further.
     api.shutdown_background();

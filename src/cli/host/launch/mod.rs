@@ -23,7 +23,8 @@ use crate::output::{SafeText, safe_format};
 
 const DETACHED: &str = "--detached";
 const START_DEADLINE: Duration = Duration::from_secs(30);
-const PING_PERIOD: Duration = Duration::from_millis(50);
+/// A new daemon is ready after about 15 ms, and a refused connection costs almost nothing.
+const PING_PERIOD: Duration = Duration::from_millis(5);
 const LOG_TAIL_LINES: usize = 15;
 
 /// Returns once a daemon responds on the socket. If none is running, runs the preflight checks and starts one.
