@@ -3,7 +3,8 @@ for helm in "$HELM3_BIN/helm" "$HELM4_BIN/helm"; do
     wait=(--wait --timeout 120s)
     says 'STATUS: deployed' "$helm" install shop "$FIXTURES/chart" "${wait[@]}"
     says 'migrated to 1' kubectl logs job/shop-migrate
-    says 'version=1' inside deploy/shop 'wget -qO- http://shop:8080/'
+    # A pod is reported ready before the nodes have added it to load balancing.
+    soon 'version=1' inside deploy/shop 'wget -qO- http://shop:8080/'
 
     "$helm" upgrade shop "$FIXTURES/chart" --set version=2 "${wait[@]}" >/dev/null
     says 'migrated to 2' kubectl logs job/shop-migrate
