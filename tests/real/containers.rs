@@ -8,6 +8,9 @@ use testhosts::{Host, Hosts, IMAGE_TOOLS, Setup, Terminal, eventually};
 
 use super::{PATIENCE, init, join_as, mounts, running};
 
+const EXIT_USAGE: i32 = 2;
+const EXIT_NOT_FOUND: i32 = 3;
+
 #[test]
 fn containers_of_another_host_are_at_hand_until_it_is_gone() {
     let setup = Setup::swarmr(2, env!("CARGO_BIN_EXE_swarmr"));
@@ -206,17 +209,30 @@ fn terminals(manager: &Host, container: &str, task: &str) -> Result<()> {
 /// Copies files into a container on another host and back.
 fn files(manager: &Host, task: &str) -> Result<()> {
     let script = format!(
-        "set -e; cd $(mktemp -d); mkdir -p from/sub; head -c 3000000 /dev/urandom > from/sub/large; \
+        "set -eo pipefail; cd $(mktemp -d); mkdir -p from/sub; head -c 3000000 /dev/urandom > from/sub/large; \
          ln -s sub/large from/link; chmod 700 from/sub; \
          swarmr service cp from {task}:/tmp; swarmr service cp {task}:/tmp/from back; diff -r from back; \
          test -L back/link; test $(stat -c %a back/sub) = 700; \
          swarmr service cp from/. {task}:/tmp/from; swarmr service cp {task}:/tmp/from/sub/large one; cmp one from/link; \
          swarmr service cp {task}:/tmp/from - | tar -t | grep -x from/sub/large; \
-         tar -c from | swarmr service cp - {task}:/tmp; \
-         ! swarmr service cp {task}:/tmp/nothing x 2> error; grep 'no such file or directory in .*: /tmp/nothing' error; \
-         ! swarmr service cp from {task}:/tmp/from/sub/large 2> error; grep 'is a file' error"
+         tar -c from | swarmr service cp - {task}:/tmp"
     );
-    manager.sh(&script)?.ok().map(drop)
+    manager.sh(&script)?.ok()?;
+
+    let missing = format!("{task}:/tmp/nothing");
+    let output = manager.swarmr(&["service", "cp", &missing, "/tmp/nothing"])?;
+    ensure!(output.code == Some(EXIT_NOT_FOUND), "{output}");
+    ensure!(
+        output.stderr.contains("no such file or directory in ")
+            && output.stderr.contains(": /tmp/nothing"),
+        "{output}"
+    );
+
+    let file = format!("{task}:/tmp/from/sub/large");
+    let output = manager.sh(&format!("swarmr service cp $(mktemp -d) {file}"))?;
+    ensure!(output.code == Some(EXIT_USAGE), "{output}");
+    ensure!(output.stderr.contains("it is a file"), "{output}");
+    Ok(())
 }
 
 /// Forwards a port on which a container on another host listens only on loopback.

@@ -19,7 +19,7 @@ const DUMPS: [(&str, &str); 9] = [
     (
         "routes",
         // The uplink's own IPv6 routes only appear after duplicate address detection.
-        "ip -4 route show table all; ip -6 route show table all | grep -v ' dev eth0 '",
+        "ip -4 route show table all; ip -6 route show table all | sed '/ dev eth0 /d'",
     ),
     (
         "neighbours",
@@ -33,7 +33,7 @@ const DUMPS: [(&str, &str); 9] = [
     // Only overlay connections: they are in 10.0.0.0/8, and nothing else here is.
     (
         "connections",
-        "grep -oE ' (src|dst)=10\\.[0-9.]+' /proc/net/nf_conntrack | sort -u || true",
+        "{ grep -oE ' (src|dst)=10\\.[0-9.]+' /proc/net/nf_conntrack || test $? = 1; } | sort -u",
     ),
     (
         "engine networks",
@@ -46,7 +46,7 @@ type Dump = BTreeMap<&'static str, String>;
 fn dump(host: &Host) -> Result<Dump> {
     let mut dump = Dump::new();
     for (name, script) in DUMPS {
-        dump.insert(name, host.sh(&format!("set -e; {script}"))?.ok()?);
+        dump.insert(name, host.sh(&format!("set -eo pipefail; {script}"))?.ok()?);
     }
     Ok(dump)
 }

@@ -21,7 +21,8 @@ pub(super) fn are_made_or_explained(host: &Host) -> Result<()> {
     let scratch = "type=tmpfs,target=/scratch,tmpfs-size=2097152,tmpfs-mode=1700";
     let bind = "type=bind,source=/etc,target=/host,readonly,bind-propagation=private";
     create(host, "mounted", &[volume, scratch, bind])?;
-    let look = "cat /proc/mounts; busybox stat -c '%n %a' /data /scratch; ! touch /host/x; cat /host/hostname";
+    let look =
+        "set -e; cat /proc/mounts; busybox stat -c '%n %a' /data /scratch; cat /host/hostname";
     let seen = eventually("the container", PATIENCE, || {
         host.swarmr(&["service", "exec", "mounted", "sh", "-c", look])?
             .ok()
@@ -37,6 +38,9 @@ pub(super) fn are_made_or_explained(host: &Host) -> Result<()> {
     for line in ["/data 750", "/scratch 1700"] {
         ensure!(seen.lines().any(|seen| seen == line), "no {line}: {seen}");
     }
+    let write = host.swarmr(&["service", "exec", "mounted", "busybox", "touch", "/host/x"])?;
+    ensure!(write.code == Some(1), "{write}");
+    ensure!(write.stderr.contains("Read-only file system"), "{write}");
     let label = ["volume", "inspect", "--format", "{{.Labels.kind}}", "data"];
     ensure!(host.docker(&label)?.ok()?.trim() == "mounted", "no label");
 

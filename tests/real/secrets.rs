@@ -29,7 +29,7 @@ fn a_secret_has_its_owner_when_the_engine_remaps_users() -> Result<()> {
     let host = &hosts[0];
     let steps = || {
         host.stop_engine()?;
-        host.sh("echo nobody:200000:65536 >/etc/subuid; printf 'nobody:300000:65536\\nnogroup:300000:65536\\n' >/etc/subgid")?.ok()?;
+        host.sh("set -e; echo nobody:200000:65536 >/etc/subuid; printf 'nobody:300000:65536\\nnogroup:300000:65536\\n' >/etc/subgid")?.ok()?;
         // The remapped root must reach the engine's data.
         for folder in host.folder().ancestors().take(2) {
             fs::set_permissions(folder, fs::Permissions::from_mode(0o711))?;

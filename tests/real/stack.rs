@@ -172,7 +172,7 @@ fn is_closed(host: &Host) -> Result<()> {
         ensure!(got.trim() == expected, "{command}: {got}");
     }
     for (command, expected) in groups {
-        let got = inside(host, "app_closed", &format!("cd {group}; {command}"))?;
+        let got = inside(host, "app_closed", &format!("cd {group} && {command}"))?;
         ensure!(got.trim() == expected, "{command}: {got}");
     }
     Ok(())

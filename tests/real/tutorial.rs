@@ -110,7 +110,7 @@ fn scripts(page: &str) -> Result<Vec<String>> {
 /// Names the hosts and starts their engines. The daemons are started by `init` and `join`, as on the page.
 fn prepare(hosts: &Hosts) -> Result<()> {
     for (number, host) in (1..).zip(hosts.iter()) {
-        let rename = format!("hostname node{number}; hostname >/etc/hostname");
+        let rename = format!("hostname node{number} && hostname >/etc/hostname");
         shell(host, &rename)?;
         let log = host.path("/var/lib/swarmr/daemon.log")?;
         symlink(log, host.folder().join("log/swarmr.log"))?;

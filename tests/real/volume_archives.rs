@@ -26,7 +26,7 @@ fn a_paused_backup_keeps_the_task_and_a_restore_brings_its_data_back() -> Result
         let before = host.service_containers("db")?;
         // The reader starts late, so that the container is paused for several health checks.
         in_task(host, "head -c 30000000 /dev/zero > /data/large")?;
-        host.sh("swarmr volume backup data --pause | (sleep 2; cat > /var/lib/data.tar)")?
+        host.sh("set -o pipefail; swarmr volume backup data --pause | (sleep 2; cat > /var/lib/data.tar)")?
             .ok()?;
         ensure!(host.sh("tar -xOf /var/lib/data.tar ./row")?.ok()? == "first");
         in_task(host, "sleep 1; echo later > /data/row")?;

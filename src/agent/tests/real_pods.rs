@@ -20,7 +20,7 @@ mod real {
         let mut fixture = Fixture::new();
         let namespaces =
             "$(busybox readlink /proc/self/ns/net; busybox readlink /proc/self/ns/ipc)";
-        let setup = format!("echo {namespaces} > /work/namespaces; : > /dev/shm/shared");
+        let setup = format!("echo {namespaces} > /work/namespaces && : > /dev/shm/shared");
         // The first run fails, so that the checks run in a restarted container.
         let script = format!(
             "set -ex; test -e /work/again || {{ : > /work/again; exit 1; }}

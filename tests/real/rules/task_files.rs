@@ -88,7 +88,7 @@ fn sub_path(stage: &Stage) -> Result<String> {
     let owner = stage.only("owner")?;
     stage.exec(
         &owner,
-        "cd /site; busybox mkdir public; echo hello >public/index; echo private >key; \
+        "set -e; cd /site; busybox mkdir public; echo hello >public/index; echo private >key; \
          busybox ln -s /etc absolute; busybox ln -s ../../../../../../etc relative",
     )?;
     let mount =

@@ -247,8 +247,10 @@ impl<'a> Case<'a> {
         };
         let to = self.directory(self.target)?;
         let sum = |host: &Host, root: &str| {
-            host.sh(&format!("tar --sort=name -cC {root} . | cksum"))?
-                .ok()
+            host.sh(&format!(
+                "set -o pipefail; tar --sort=name -cC {root} . | cksum"
+            ))?
+            .ok()
         };
         ensure!(
             sum(self.source, &from)? == sum(self.target, &to)?,

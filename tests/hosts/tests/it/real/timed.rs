@@ -72,7 +72,7 @@ fn containers_outlive_a_killed_engine_but_no_power_loss() -> Result<()> {
     host.link_up()?;
     eventually("the link is restored", SOON, answers)?;
 
-    host.sh("echo kept >/var/lib/file; echo lost >/run/file; echo 1 >/etc/mark")?
+    host.sh("set -e; echo kept >/var/lib/file; echo lost >/run/file; echo 1 >/etc/mark")?
         .ok()?;
     assert!(!Path::new("/var/lib/file").exists() && !Path::new("/etc/mark").exists());
     host.power_off()?;
