@@ -52,10 +52,7 @@ fn compose_up(hosts: &Hosts) -> Result<()> {
          networks:\n  shared:\n    external: true\n"
     );
     fs::write(&file, text)?;
-    let program = format!(
-        "{}/docker-compose",
-        script("conda-tool", &["docker-compose"])?
-    );
+    let program = format!("{}/docker-compose", script("tool", &["docker-compose"])?);
     let compose = |arguments: &str| {
         host.sh(&format!(
             "DOCKER_HOST=unix:///run/swarmr/docker.sock {program} -p demo -f {} {arguments}",
