@@ -11,6 +11,7 @@ mod cluster;
 mod dependencies;
 mod formats;
 mod limits;
+mod links;
 mod page;
 mod public_paths;
 mod real;
