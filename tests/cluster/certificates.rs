@@ -3,9 +3,10 @@
 use std::process::Command;
 use std::time::SystemTime;
 
-use anyhow::{Result, ensure};
+use anyhow::{Error, Result, ensure};
 use serde_json::{Value, json};
-use swarmr_net::quic::{ConnectionLost, RefusalCode};
+use swarmr::message::CONTROL;
+use swarmr_net::quic::{ConnectionLost, DialError, RefusalCode};
 use testhosts::{Local, LocalNode, eventually};
 
 use super::look::{
@@ -79,6 +80,33 @@ fn certificates_are_renewed_in_time_and_after_it() {
     settled(&managers, 3).unwrap();
 }
 
+/// Dials a node that must not admit the visitor, and returns the reason for the failure.
+///
+/// If the visitor reads a refusal so late that the node has dropped the connection, a stateless
+/// reset replaces the reason. Only that outcome is retried.
+fn dial_error(visitor: &Visitor, to: &LocalNode, protocol: &'static str) -> Error {
+    eventually("the reason for a refusal arrives", SOON, || {
+        let Err(error) = visitor.open(to, protocol) else {
+            panic!("{} admitted a removed node to {protocol}", to.name());
+        };
+        match error.downcast_ref::<DialError>() {
+            Some(DialError::Lost {
+                reason: ConnectionLost::Reset,
+                ..
+            }) => Err(error),
+            _ => Ok(error),
+        }
+    })
+    .unwrap()
+}
+
+/// Counts how often a daemon has logged that its node was removed.
+fn removal_notices(node: &LocalNode) -> usize {
+    let log = node.log(usize::MAX);
+    log.matches("this node was removed from the cluster")
+        .count()
+}
+
 #[test]
 fn a_removed_node_is_cut_off_everywhere() {
     let local = cluster(3, 5).unwrap();
@@ -103,22 +131,20 @@ fn a_removed_node_is_cut_off_everywhere() {
                 ended => *ended == ConnectionLost::Reset,
             };
             assert!(is_refused, "{}: {ended:?}", to.name());
-            let again = visitor.connect(to).unwrap_err().to_string();
+            let again = format!("{:#}", dial_error(&visitor, to, CONTROL));
             assert!(again.contains("was removed"), "{again}");
             for protocol in protocols() {
-                let again = visitor.open(to, protocol).unwrap_err();
+                let again = dial_error(&visitor, to, protocol);
                 assert!(is_turned_away(&again), "{protocol}: {again:#}");
             }
         }
         // The removed node's own daemon is notified too, even after a restart.
         local[removed].kill().unwrap();
+        let before_restart = removal_notices(&local[removed]);
         local[removed].start().unwrap();
         eventually("the node learns that it was removed", SOON, || {
-            let log = local[removed].log(50);
-            ensure!(
-                log.contains("this node was removed from the cluster"),
-                "{log}"
-            );
+            let node = &local[removed];
+            ensure!(removal_notices(node) > before_restart, "{}", node.log(50));
             Ok(())
         })
         .unwrap();
