@@ -1,21 +1,24 @@
 //! Tests clusters that mix the previous release and this one.
 //!
 //! `scripts/test-upgrade` runs these tests. They need the previous release's binary, whose path is
-//! in `SWARMR_FORMER`.
+//! in `SWARMR_FORMER`. If that release has a lower format level than this one, the cluster's level
+//! rises and ends downgrades. If it has the same level, both releases stay interchangeable.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::panic::{self, AssertUnwindSafe};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use std::{fs, thread};
 
-use anyhow::ensure;
+use anyhow::{Result, ensure};
 use serde_json::Value;
 use swarmr::state::ClusterVersion;
 use testhosts::{Local, LocalNode, Output, eventually};
 
 use super::look::{
-    BOUNDED, SOON, config_names, converged, create_config, ever_created, leader, run, settled, text,
+    BOUNDED, SOON, config_names, converged, create_config, ever_created, id, leader, run, settled,
+    text,
 };
 use super::refusal::command;
 
@@ -29,8 +32,11 @@ pub(crate) const ORDERS: [[usize; 3]; 6] = [
     [2, 0, 1],
 ];
 const WORKER: usize = 3;
-/// A command that needs the newest format level.
+/// A command that needs `NEW_FEATURE_LEVEL`. Replace it when this release gets a new level.
 const NEW_FEATURE: &str = "network create -d macvlan --scope swarm lan";
+const NEW_FEATURE_LEVEL: ClusterVersion = ClusterVersion::THIRD;
+/// A command that succeeds only if the object that `NEW_FEATURE` created exists.
+const INSPECT_NEW_FEATURE: &str = "network inspect lan";
 /// Delay between writes.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -41,6 +47,25 @@ pub(crate) fn this() -> &'static Path {
 pub(crate) fn former() -> PathBuf {
     let path = std::env::var_os("SWARMR_FORMER");
     path.expect("scripts/test-upgrade sets the path").into()
+}
+
+/// Returns the format level of a cluster that the previous release initializes.
+fn former_level() -> ClusterVersion {
+    let local = Local::new(former(), 1).unwrap();
+    local[0].start().unwrap();
+    local[0].init().unwrap();
+    let level = stored_level(&local[0].state_dir()).unwrap();
+    assert!(
+        level <= ClusterVersion::NEWEST,
+        "SWARMR_FORMER has level {level}, which is newer than this release"
+    );
+    level
+}
+
+/// Reads the format level that a state directory records.
+pub(crate) fn stored_level(state_dir: &Path) -> Result<ClusterVersion> {
+    let version = fs::read_to_string(state_dir.join("VERSION"))?;
+    Ok(version.trim().parse()?)
 }
 
 fn managers(local: &Local) -> [&LocalNode; 3] {
@@ -88,45 +113,111 @@ fn write_until(end: &AtomicBool, local: &Local) -> BTreeSet<String> {
     written
 }
 
+/// Runs `work` while another thread writes, and returns the names of the acknowledged writes.
+fn with_writes(local: &Local, work: impl FnOnce()) -> BTreeSet<String> {
+    let end = AtomicBool::new(false);
+    thread::scope(|scope| {
+        let writer = scope.spawn(|| write_until(&end, local));
+        let result = panic::catch_unwind(AssertUnwindSafe(work));
+        end.store(true, Ordering::Relaxed);
+        let written = writer.join().unwrap();
+        if let Err(payload) = result {
+            panic::resume_unwind(payload);
+        }
+        written
+    })
+}
+
+fn assert_no_write_is_lost(local: &Local, written: &BTreeSet<String>) {
+    for manager in managers(local) {
+        let stored = config_names(manager).unwrap();
+        let lost: Vec<&String> = written.difference(&stored).collect();
+        assert!(lost.is_empty(), "{} has lost {lost:?}", manager.name());
+    }
+}
+
+/// Waits until all state directories record the level of this release.
+fn wait_for_newest_level(local: &Local) {
+    eventually(
+        "all state directories record the newest level",
+        SOON,
+        || {
+            for node in local.iter() {
+                let level = stored_level(&node.state_dir())?;
+                ensure!(level == ClusterVersion::NEWEST, "{}: {level}", node.name());
+            }
+            Ok(())
+        },
+    )
+    .unwrap();
+}
+
 #[test]
 #[ignore = "needs the previous release: scripts/test-upgrade"]
 fn managers_go_to_this_release_and_back_in_every_order_and_nothing_is_lost() {
     let former = former();
+    let former_level = former_level();
+    let raises_level = former_level < ClusterVersion::NEWEST;
+    assert!(
+        !raises_level || former_level < NEW_FEATURE_LEVEL,
+        "set NEW_FEATURE to a command that needs a level above {former_level}"
+    );
+
     let local = Local::new(&former, 4).unwrap();
     local.form(3).unwrap();
     settled(&managers(&local), 4).unwrap();
     run(&local[0], "service create -d --name web --replicas 8 web:1");
     let before = containers(&converged(&local[0], "web", 8).unwrap());
-    let made = || -> u64 { local.iter().map(|node| ever_created(node).unwrap()).sum() };
-    let goes_on = || {
+    let assert_tasks_unchanged = || {
         let now = containers(&converged(&local[0], "web", 8).unwrap());
-        assert_eq!((now, made()), (before.clone(), 8));
+        assert_eq!(now, before);
+        let created: u64 = local.iter().map(|node| ever_created(node).unwrap()).sum();
+        assert_eq!(created, 8);
     };
 
-    let end = AtomicBool::new(false);
-    let written = thread::scope(|scope| {
-        let writing = scope.spawn(|| write_until(&end, &local));
-        let changed = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-            replace(&local, 0, this());
+    let written = with_writes(&local, || {
+        replace(&local, 0, this());
+        if raises_level {
             // New features wait for the other managers, so a downgrade remains possible.
             let refusal = ["older swarmr runs on manager", "upgrade it there"];
             command(NEW_FEATURE, 4, &refusal).judge(&local[0]).unwrap();
             run(&local[0], "update --hold-level");
-            for order in ORDERS {
-                replace_all(&local, order, this());
-                goes_on();
-                replace_all(&local, order, &former);
-                goes_on();
-            }
-            replace_all(&local, ORDERS[0], this());
-        }));
-        end.store(true, Ordering::Relaxed);
-        let written = writing.join().unwrap();
-        changed.map(|()| written)
+        } else {
+            // A mixed cluster has every feature, and downgrades need no hold.
+            run(&local[0], NEW_FEATURE);
+        }
+        for order in ORDERS {
+            replace_all(&local, order, this());
+            assert_tasks_unchanged();
+            replace_all(&local, order, &former);
+            assert_tasks_unchanged();
+        }
+        replace_all(&local, ORDERS[0], this());
     });
-    let written = written.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
     assert!(written.len() > 50, "only {} writes", written.len());
 
+    if raises_level {
+        release_hold(&local);
+    }
+    wait_for_newest_level(&local);
+    settled(&managers(&local), 4).unwrap();
+    assert_tasks_unchanged();
+    assert_no_write_is_lost(&local, &written);
+
+    if raises_level {
+        assert_downgrade_is_refused(&local, &former);
+    } else {
+        replace_all(&local, ORDERS[0], &former);
+    }
+    assert_tasks_unchanged();
+    assert_no_write_is_lost(&local, &written);
+    for manager in managers(&local) {
+        run(manager, INSPECT_NEW_FEATURE);
+    }
+}
+
+/// Checks that only the hold blocks the new level, and releases it.
+fn release_hold(local: &Local) {
     let held = ["is held", "--hold-level=false"];
     // A manager reports its level in its session, shortly after it starts responding.
     eventually("only the hold blocks the new level", SOON, || {
@@ -140,24 +231,13 @@ fn managers_go_to_this_release_and_back_in_every_order_and_nothing_is_lost() {
             .and_then(Output::ok)
     })
     .unwrap();
-    eventually("all state directories record the new level", SOON, || {
-        for node in local.iter() {
-            let version = fs::read_to_string(node.state_dir().join("VERSION"))?;
-            ensure!(
-                version.trim() == ClusterVersion::NEWEST.to_string(),
-                "{}: {version}",
-                node.name()
-            );
-        }
-        Ok(())
-    })
-    .unwrap();
-    settled(&managers(&local), 4).unwrap();
-    goes_on();
+}
 
+/// Checks that `former` refuses to start on any node, and that this release still starts afterwards.
+fn assert_downgrade_is_refused(local: &Local, former: &Path) {
     for node in local.iter() {
         node.kill().unwrap();
-        node.replace_program(&former);
+        node.replace_program(former);
         let refused = format!("{:#}", node.start().unwrap_err());
         assert!(
             refused.contains("VERSION") && refused.contains("run the version"),
@@ -165,19 +245,21 @@ fn managers_go_to_this_release_and_back_in_every_order_and_nothing_is_lost() {
         );
         node.replace_program(this());
         node.start().unwrap();
-        settled(&managers(&local), 4).unwrap();
-    }
-    goes_on();
-    for manager in managers(&local) {
-        let there = config_names(manager).unwrap();
-        let lost: Vec<&String> = written.difference(&there).collect();
-        assert!(lost.is_empty(), "{} has lost {lost:?}", manager.name());
+        settled(&managers(local), 4).unwrap();
     }
 }
 
 #[test]
 #[ignore = "needs the previous release: scripts/test-upgrade"]
-fn the_previous_release_may_work_for_this_one_but_not_manage_with_it() {
+fn previous_release_joins_as_a_manager_only_at_the_same_level() {
+    if former_level() < ClusterVersion::NEWEST {
+        lower_level_joins_only_as_a_worker();
+    } else {
+        same_level_joins_in_any_role();
+    }
+}
+
+fn lower_level_joins_only_as_a_worker() {
     let local = Local::new(this(), 2).unwrap();
     let (manager, other) = (&local[0], &local[1]);
     manager.start().unwrap();
@@ -196,8 +278,8 @@ fn the_previous_release_may_work_for_this_one_but_not_manage_with_it() {
         "service create -d --name every --mode global every:1",
     );
     let tasks = containers(&converged(manager, "every", 2).unwrap());
-    let id = super::look::id(other).unwrap();
-    let promote = format!("node promote {id}");
+    let other_id = id(other).unwrap();
+    let promote = format!("node promote {other_id}");
     let says = ["too old for a manager", "upgrade it there"];
     command(&promote, 4, &says).judge(manager).unwrap();
 
@@ -206,11 +288,59 @@ fn the_previous_release_may_work_for_this_one_but_not_manage_with_it() {
     other.start().unwrap();
     eventually("it can be a manager now", SOON, || {
         manager
-            .swarmr(&["node", "promote", &id])
+            .swarmr(&["node", "promote", &other_id])
             .and_then(Output::ok)
     })
     .unwrap();
     settled(&[manager, other], 2).unwrap();
     let now = containers(&converged(manager, "every", 2).unwrap());
+    assert_eq!(now, tasks, "the tasks keep running");
+}
+
+fn same_level_joins_in_any_role() {
+    let local = Local::new(this(), 3).unwrap();
+    let [first, joined_as_manager, joined_as_worker] = managers(&local);
+    let previous = [joined_as_manager, joined_as_worker];
+    for node in previous {
+        node.replace_program(&former());
+    }
+    local.form(2).unwrap();
+    settled(&[first, joined_as_manager], 3).unwrap();
+    run(
+        first,
+        "service create -d --name every --mode global every:1",
+    );
+    let tasks = containers(&converged(first, "every", 3).unwrap());
+
+    let worker_id = id(joined_as_worker).unwrap();
+    run(first, &format!("node promote {worker_id}"));
+    settled(&managers(&local), 3).unwrap();
+
+    // Every manager accepts writes, whichever release leads.
+    let mut written = BTreeSet::new();
+    for (index, leading) in local.iter().enumerate() {
+        let leading_id = id(leading).unwrap();
+        eventually("the leadership is transferred", SOON, || {
+            first.swarmr(&["node", "lead", &leading_id])?.ok()?;
+            ensure!(leader(&local)? == index, "another manager leads");
+            Ok(())
+        })
+        .unwrap();
+        for writer in local.iter() {
+            let name = format!("{}-through-{}", leading.name(), writer.name());
+            create_config(&writer.api().within(BOUNDED), &name, "x").unwrap();
+            written.insert(name);
+        }
+    }
+    assert_no_write_is_lost(&local, &written);
+
+    for node in previous {
+        node.kill().unwrap();
+        node.replace_program(this());
+        node.start().unwrap();
+        settled(&managers(&local), 3).unwrap();
+    }
+    assert_no_write_is_lost(&local, &written);
+    let now = containers(&converged(first, "every", 3).unwrap());
     assert_eq!(now, tasks, "the tasks keep running");
 }

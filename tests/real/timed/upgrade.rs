@@ -3,11 +3,13 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use swarmr::state::ClusterVersion;
 use testhosts::{Host, Hosts, IMAGE_WEB_2, Probe, Setup, eventually};
 
-use crate::cluster::upgrade::{ORDERS, former, this};
+use crate::cluster::upgrade::{ORDERS, former, stored_level, this};
 use crate::real::networking::tasks_resolve_each_other;
 use crate::real::{PATIENCE, RATE, all_answered, form, published, running, serve};
 
@@ -26,11 +28,21 @@ fn there_and_back(hosts: &Hosts) -> Result<()> {
     at_rest(hosts)?;
     serve(hosts, REPLICAS)?;
     let before = containers(hosts)?;
-    let probe = Probe::start(hosts.client(), published(hosts, |_| true), RATE)?;
-    eventually("requests are answered", PATIENCE, || all_answered(&probe))?;
+    let raises_level = level(&hosts[0])? < ClusterVersion::NEWEST;
+    let targets = published(hosts, |_| true);
+    // A task accepts connections before the nodes have added it to load balancing.
+    for target in &targets {
+        eventually("the published port answers", PATIENCE, || {
+            hosts.client().get(*target, "/", Duration::from_secs(2))
+        })?;
+    }
+    let probe = Probe::start(hosts.client(), targets, RATE)?;
 
     replace(hosts, &hosts[0], this(), &probe)?;
-    hosts[0].swarmr(&["update", "--hold-level"])?.ok()?;
+    // Between releases of the same level, downgrades need no hold.
+    if raises_level {
+        hosts[0].swarmr(&["update", "--hold-level"])?.ok()?;
+    }
     let former = former();
     let turns = ORDERS
         .into_iter()
@@ -43,8 +55,10 @@ fn there_and_back(hosts: &Hosts) -> Result<()> {
         tasks_resolve_each_other(hosts, "web", REPLICAS).context(turn.clone())?;
     }
 
+    if raises_level {
+        hosts[0].swarmr(&["update", "--hold-level=false"])?.ok()?;
+    }
     // This release must be able to update what the previous one created.
-    hosts[0].swarmr(&["update", "--hold-level=false"])?.ok()?;
     let update = ["service", "update", "--image", IMAGE_WEB_2, "web"];
     let flags = ["--no-resolve-image", "--quiet", "--update-parallelism=3"];
     hosts[0]
@@ -54,12 +68,27 @@ fn there_and_back(hosts: &Hosts) -> Result<()> {
     let now = containers(hosts)?;
     ensure!(now.is_disjoint(&before), "not all of {now:?} are new");
     tasks_resolve_each_other(hosts, "web", REPLICAS)?;
+    eventually("all hosts record the newest level", PATIENCE, || {
+        for host in hosts.iter() {
+            let level = level(host)?;
+            ensure!(level == ClusterVersion::NEWEST, "{}: {level}", host.name());
+        }
+        Ok(())
+    })?;
     println!("a rolling update afterwards: {}", all_answered(&probe)?);
     Ok(())
 }
 
+/// Returns the format level of a host's state directory.
+fn level(host: &Host) -> Result<ClusterVersion> {
+    stored_level(&host.path("/var/lib/swarmr")?)
+}
+
 fn replace_all(hosts: &Hosts, order: [usize; 3], program: &Path, probe: &Probe) -> Result<()> {
-    let leader = hosts[0].swarmr_api()?.leader()?;
+    // A manager lists no leader during an election, which a busy host can cause at any time.
+    let leader = eventually("there is a leader", PATIENCE, || {
+        hosts[0].swarmr_api()?.leader()
+    })?;
     let led = hosts.iter().position(|host| leader == host.address());
     let led = led.context("no host has the leader's address")?;
     order
