@@ -7,8 +7,11 @@ use testhosts::{Host, Hosts, Probe, eventually};
 
 use crate::real::{PATIENCE, RATE, all_answered, cluster, published, running, serve};
 
-/// How long the load must stay low before the service scales down.
-const WINDOW: Duration = Duration::from_secs(25);
+/// How long the load must stay low before the service scales down. It spans two samples.
+const WINDOW: Duration = Duration::from_secs(10);
+/// Deadline for following a change of the load: the window, plus the time to measure the load and
+/// to start or stop tasks.
+const SETTLES_WITHIN: Duration = Duration::from_secs(50);
 /// Deadline for a response from a service at zero replicas, which includes starting a container.
 const AWAKE_WITHIN: Duration = Duration::from_secs(30);
 
@@ -31,12 +34,14 @@ fn scale_by(by: &Host, settings: &str) -> Result<()> {
     by.swarmr(&words)?.ok().map(drop)
 }
 
-/// Waits up to two windows for this number of tasks. No request may fail in the meantime.
+/// Waits for this number of tasks. No request may fail in the meantime.
 fn settles(hosts: &Hosts, tasks: usize, probes: &[&Probe]) -> Result<()> {
     let what = format!("{tasks} tasks are enough");
-    let settled = eventually(&what, 2 * WINDOW, || {
-        let each = hosts.iter().map(|host| host.service_containers("web"));
-        let count: usize = each.map(|it| it.map_or(0, |it| it.len())).sum();
+    let settled = eventually(&what, SETTLES_WITHIN, || {
+        let mut count = 0;
+        for host in hosts.iter() {
+            count += host.service_containers("web")?.len();
+        }
         ensure!(count == tasks, "{count} run");
         Ok(())
     });
@@ -61,6 +66,12 @@ fn follows(hosts: &Hosts) -> Result<()> {
         host.sh(forget)?.ok()
     })?;
     let (client, targets) = (hosts.client(), published(hosts, |_| true));
+    // A task accepts connections before the nodes have added it to load balancing.
+    for target in &targets {
+        eventually("the published port answers", PATIENCE, || {
+            client.get(*target, "/", Duration::from_secs(2))
+        })?;
+    }
     // 50 requests per second exceed the target for two tasks, and 100 exceed it for four.
     let window_s = WINDOW.as_secs();
     let settings = format!("max=6,requests=22/s,scale-down-after={window_s}s");
@@ -79,7 +90,8 @@ fn sleeps_and_wakes(hosts: &Hosts) -> Result<()> {
     let targets = published(hosts, |_| true);
     let probe = Probe::start_within(hosts.client(), targets, 1, AWAKE_WITHIN)?;
     running(hosts, "web", 1)?;
-    let window = eventually("callers are answered", PATIENCE, || all_answered(&probe))?;
+    // This includes the request that woke the service, which is held until the task serves.
+    let window = all_answered(&probe)?;
     println!("from zero replicas: {window}");
     Ok(())
 }
