@@ -15,13 +15,15 @@ from . import sequences, servers
 from .cases import apply, commands, custom, generated, invalid, kinds, patches, protocol
 from .cases.definitions import WIDGET
 from .client import Client, Json
-from .compare import compare
+from .compare import Difference, compare
 from .intended import INTENDED
 from .session import Session
 
 Sections = dict[str, Callable[[Session], None]]
 # The number of random sequences in the recording.
 RECORDED = 8
+DEFAULT_SEED = 1
+DEFAULT_SEQUENCES = 20
 SHOWN_CHARACTERS = 700
 SHOWN_CASES = 3
 
@@ -57,14 +59,17 @@ def record(client: Client) -> None:
         sequences.record(session, recorded, [WIDGET], ROOT / "src" / "kube-model" / module / "reference.jsonl")
 
 
-def judge(reference: dict[str, Json], swarmr: dict[str, Json]) -> int:
+def judge(reference: dict[str, Json], swarmr: dict[str, Json], *, is_complete: bool) -> int:
+    """Reports the differences. After a complete run, an intended one that did not occur is a failure too."""
     intended: Counter[str] = Counter()
+    observed: list[Difference] = []
     failures: dict[str, list[str]] = {}
     diverged: set[str] = set()
     for difference in compare(reference, swarmr):
         sequence = difference.case.rpartition(" ")[0]
         if sequence in diverged:
             continue
+        observed.append(difference)
         reason = next((it.reason for it in INTENDED if it.covers(difference)), None)
         if reason:
             intended[reason] += 1
@@ -76,20 +81,25 @@ def judge(reference: dict[str, Json], swarmr: dict[str, Json]) -> int:
     for change, cases in failures.items():
         more = f" and {len(cases) - SHOWN_CASES} more" if len(cases) > SHOWN_CASES else ""
         print(f"FAILED: {'; '.join(cases[:SHOWN_CASES])}{more}\n    {change[:SHOWN_CHARACTERS]}")
+    stale = [pattern for it in INTENDED for pattern in it.unused(observed)] if is_complete else []
+    for pattern in stale:
+        print(f"FAILED: no longer occurs: {pattern}")
     print("Intended differences:")
     for reason, count in intended.most_common():
         print(f"  {count:5} {reason}")
     failed = {case for cases in failures.values() for case in cases}
     print(f"{len(reference)} cases compared, {len(failed)} failed (shown as: reference -> swarmr)")
-    return 1 if failed else 0
+    if not is_complete:
+        print("Only a run with the default options checks that every intended difference still occurs.")
+    return 1 if failed or stale else 0
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--swarmr", required=True, help="the program, or `reference` for a second reference server")
     parser.add_argument("--only", action="append", choices=list(all_sections(0, 0)), help="run only this section")
-    parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--random", type=int, default=20, help="the number of random sequences")
+    parser.add_argument("--seed", type=int, default=DEFAULT_SEED)
+    parser.add_argument("--random", type=int, default=DEFAULT_SEQUENCES, help="the number of random sequences")
     parser.add_argument("--save", type=Path, help="a directory for both servers' normalised answers")
     parser.add_argument("--record", action="store_true", help="rewrite the recordings in src/kube-model")
     options = parser.parse_args()
@@ -108,7 +118,9 @@ def main() -> int:
         options.save.mkdir(parents=True, exist_ok=True)
         for name, cases in [("reference", first), ("swarmr", second)]:
             (options.save / f"{name}.json").write_text(json.dumps(cases, indent=1))
-    return judge(first, second)
+    # Some intended differences occur only in particular random sequences.
+    has_default_sequences = options.seed == DEFAULT_SEED and options.random >= DEFAULT_SEQUENCES
+    return judge(first, second, is_complete=has_default_sequences and not options.only and not is_self_test)
 
 
 sys.exit(main())

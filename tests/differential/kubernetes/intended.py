@@ -1,102 +1,152 @@
 """The deliberate differences, each with its reason."""
 
 import re
-from dataclasses import dataclass
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
 
 from .compare import Difference
 
 
 @dataclass(frozen=True)
 class Intended:
+    """A kind of difference. In a complete run, every one of its patterns must match."""
+
     reason: str
-    # Regular expressions for the start of a case's name, and for the whole of `PATH: REFERENCE -> SWARMR`.
-    case: str
-    change: str
+    # Regular expressions for the start of a case's name.
+    cases: list[str]
+    # Regular expressions for the whole of `PATH: REFERENCE -> SWARMR`.
+    changes: list[str]
 
     def covers(self, difference: Difference) -> bool:
-        is_case = re.match(self.case, difference.case)
-        return bool(is_case and re.fullmatch(self.change, difference.change, re.DOTALL))
+        is_case = any(re.match(it, difference.case) for it in self.cases)
+        return is_case and any(re.fullmatch(it, difference.change, re.DOTALL) for it in self.changes)
 
+    def unused(self, observed: list[Difference]) -> Iterator[str]:
+        """Describes each pattern that matches none of the observed differences."""
+        for case in self.cases:
+            if not any(map(replace(self, cases=[case]).covers, observed)):
+                yield f"the case {case!r} of: {self.reason}"
+        for change in self.changes:
+            if not any(map(replace(self, changes=[change]).covers, observed)):
+                yield f"the change {change!r} of: {self.reason}"
+
+
+REVISION = r"deployment\.kubernetes\.io/revision"
 
 INTENDED = [
     Intended(
         "A malformed patch is the client's error, not an internal one.",
-        "(patches|apply|random): ",
-        r"status: 500 .* -> 400 .*",
+        ["patches: malformed ", "apply: refused 1$"],
+        [r"status: 500 .* -> 400 .*"],
     ),
     Intended(
         "The error names the operation or directive at fault, not a type of the server's code.",
-        "patches: malformed",
-        r"body\.(message|details.*): .*",
+        ["patches: malformed "],
+        [r"body\.message: .*"],
     ),
     Intended(
-        "The reference's apply turns an emptied map into null and then refuses that. It cannot order an empty list.",
-        "random: ",
-        r'status: (422 .*Invalid value: "null".*|500 no elements in any of the given slices) -> 200',
+        "The reference's apply turns an emptied map into null and then refuses that.",
+        ["random: "],
+        [r'status: 422 .*Invalid value: "null".* -> 200'],
     ),
     Intended(
         "The texts of parsers' errors are swarmr's own.",
-        r"protocol: (malformed|labelSelector|fieldSelector type$)|invalid: .*(text for|number as|quantity|base64)",
-        r"body\.message: .*",
+        [
+            "protocol: malformed ",
+            "protocol: labelSelector ",
+            "invalid: container: text for a list",
+            "invalid: container: quantity",
+            "invalid: metadata: number as label",
+            "invalid: Secret: base64",
+        ],
+        [r"body\.message: .*"],
     ),
     Intended(
         "In Kubernetes a controller writes the revision, and the reference runs none.",
-        "",
-        r'body(\.items\[\d+\])?\.metadata\.annotations(\.deployment\.kubernetes\.io/revision: \(missing\) -> "\d+"'
-        r'|: \(missing\) -> \{"deployment.kubernetes.io/revision":"\d+"\})',
+        [""],
+        [
+            rf'body(\.items\[\d+\])?\.metadata\.annotations\.{REVISION}: \(missing\) -> "\d+"',
+            rf'body(\.items\[\d+\])?\.metadata\.annotations: \(missing\) -> \{{"{REVISION}":"\d+"\}}',
+        ],
     ),
     Intended(
         "The server has added an annotation before, so no manager owns the map of annotations.",
-        "kinds: (DaemonSet|Deployment)|protocol: |patches: |commands: ",
-        r"body\.metadata\.managedFields\..* apps/v1\.fields\.f:metadata\.f:annotations\.\.: \{\} -> \(missing\)",
+        ["kinds: DaemonSet ", "kinds: Deployment ", "protocol: after scaling", "patches: ", "commands: "],
+        [r"body\.metadata\.managedFields\..* apps/v1\.fields\.f:metadata\.f:annotations\.\.: \{\} -> \(missing\)"],
     ),
     Intended(
         "The reference runs no scheduler, and no admission of service accounts.",
-        "kinds: Pod |commands: run ",
-        r"body\.(spec\.(nodeName|serviceAccount(Name)?|volumes|containers\[0\]\.volumeMounts)"
-        r"|metadata\.annotations\.swarmr\.io/task): \(missing\) -> .*|body.*f:annotations\.\.: \{\} -> \(missing\)",
+        ["kinds: Pod ", "commands: run "],
+        [
+            # This is one pattern, because it is a matter of timing whether a pod has been scheduled when it is read.
+            r"body\.(spec\.(nodeName|serviceAccount(Name)?|volumes|containers\[0\]\.volumeMounts)"
+            r"|metadata\.annotations\.swarmr\.io/task): \(missing\) -> .*|body.*f:annotations\.\.: \{\} -> \(missing\)"
+        ],
     ),
     Intended(
         "Pods get no default tolerations, because the planner decides when to replace those of a failed node.",
-        "kinds: Pod |commands: run ",
-        r"body\.spec\.tolerations: .*node\.kubernetes\.io/not-ready.* -> .*",
+        ["kinds: Pod ", "commands: run "],
+        [r"body\.spec\.tolerations: .*node\.kubernetes\.io/not-ready.* -> .*"],
     ),
     Intended(
         "A Job's pods are never orphaned, so it is deleted at once.",
-        "kinds: Job deleted",
-        r'body: "Job" -> .*"status":"Success"\}',
+        ["kinds: Job deleted"],
+        [r'body: "Job" -> .*"status":"Success"\}'],
     ),
     Intended(
         "Null and empty fields are left out, which clients decode alike.",
-        "",
-        r'body\.(\S+: null|details: \{\}|metadata\.continue: "") -> \(missing\)',
+        [""],
+        [
+            r"body\.\S+: null -> \(missing\)",
+            r"body\.details: \{\} -> \(missing\)",
+            r'body\.metadata\.continue: "" -> \(missing\)',
+        ],
     ),
     Intended(
         "The items of a list state their type.",
-        "protocol: list",
-        r"body\.items\[\d+\]\.(apiVersion|kind): \(missing\) -> .*",
+        ["protocol: list"],
+        [r"body\.items\[\d+\]\.apiVersion: \(missing\) -> .*", r"body\.items\[\d+\]\.kind: \(missing\) -> .*"],
     ),
     Intended(
         "Nobody owns a field that the server generates or has dropped.",
-        "kinds: (DaemonSet|LimitRange)|protocol: Service (becomes ClusterIP|keeps)",
-        r"body\.metadata\.managedFields.*(f:deprecated\.daemonset|f:limits|f:allocateLoad|f:externalTraffic)"
-        r".* -> \(missing\)",
+        ["kinds: DaemonSet ", "kinds: LimitRange ", "protocol: Service becomes ClusterIP", "protocol: Service keeps"],
+        [
+            rf"body\.metadata\.managedFields.*f:{field}.* -> \(missing\)"
+            for field in [r"deprecated\.daemonset", "limits", "allocateLoad", "externalTraffic"]
+        ],
     ),
     Intended(
         "The last applied configuration always has the namespace, as when kubectl sends it.",
-        "apply: client-side",
-        r'body\.metadata\.annotations\..*last-applied-configuration: .* -> .*\\"namespace\\".*',
+        ["apply: client-side"],
+        [r'body\.metadata\.annotations\..*last-applied-configuration: .* -> .*\\"namespace\\".*'],
     ),
     Intended(
         "An apply follows fieldValidation like other writes, so an unknown field is a warning by default.",
-        "protocol: apply with an unknown field",
-        r"status: 500 .* -> 200",
+        ["protocol: apply with an unknown field"],
+        [r"status: 500 .* -> 200"],
     ),
     Intended(
         "The same error is worded differently, mostly because the reference prints its internal types.",
-        "invalid: (metadata: owner|ConfigMap: too large|PodDisruptionBudget: both|(Deployment|RoleBinding): immutable)"
-        "|protocol: (another kind|unacceptable|patch with an unknown|patch as JSON|delete with another|new finalizer)"
-        "|custom: (definition: no |wrong type|update without)|apply: refused [45]|commands: apply with an unknown",
-        r"(body\.(message|details\.\w+)|errors\[0\]): .*",
+        [
+            "invalid: metadata: owner",
+            "invalid: ConfigMap: too large",
+            "invalid: PodDisruptionBudget: both",
+            "invalid: Deployment: immutable",
+            "invalid: RoleBinding: immutable",
+            "protocol: another kind",
+            "protocol: unacceptable",
+            "protocol: patch with an unknown",
+            "protocol: patch as JSON",
+            "protocol: delete with another",
+            "protocol: new finalizer",
+            "custom: definition: no storage version",
+            "custom: definition: no type",
+            "custom: wrong type",
+            "custom: update without",
+            "apply: refused 4$",
+            "apply: refused 5$",
+            "commands: apply with an unknown",
+        ],
+        [r"body\.message: .*", r"body\.details\.\w+: .*", r"errors\[0\]: .*"],
     ),
 ]
