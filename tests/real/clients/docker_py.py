@@ -55,7 +55,8 @@ assert "hello" not in refused(409, client.api.create_config, "greeting", b"hello
 
 service = client.services.create(
     "tools:latest",
-    ["sh", "-c", "cat /greeting; echo; exec sleep 1000000"],
+    # Without a handler, the first process ignores SIGTERM, and each stop takes the grace period.
+    ["sh", "-c", "trap 'exit 0' TERM; cat /greeting; echo; sleep 1000000 & wait"],
     name="python",
     mode=ServiceMode("replicated", 2),
     networks=["python"],
@@ -69,10 +70,10 @@ service = client.services.create(
 )
 
 
-def runs(count):
-    wanted = {"service": "python", "desired-state": "running"}
-    states = [task["Status"]["State"] for task in service.tasks(wanted)]
-    return states == ["running"] * count
+def runs(count, env="A=1"):
+    tasks = service.tasks({"service": "python", "desired-state": "running"})
+    found = [(task["Status"]["State"], task["Spec"]["ContainerSpec"]["Env"]) for task in tasks]
+    return found == [("running", [env])] * count
 
 
 eventually("two tasks run", lambda: runs(2))
@@ -90,7 +91,7 @@ service.reload()
 assert service.attrs["Spec"]["Labels"] == {"updated": "yes"}
 # What the update did not speak of is as it was.
 assert service.attrs["Spec"]["Mode"]["Replicated"]["Replicas"] == 3
-eventually("the new tasks run", lambda: runs(3) and service.attrs["Spec"])
+eventually("the new tasks run", lambda: runs(3, env="A=2"))
 
 past = {"since": began, "until": int(time.time()) + 1, "decode": True}
 events = client.events(filters={"type": "service"}, **past)
