@@ -253,13 +253,13 @@ fn assert_downgrade_is_refused(local: &Local, former: &Path) {
 #[ignore = "needs the previous release: scripts/test-upgrade"]
 fn previous_release_joins_as_a_manager_only_at_the_same_level() {
     if former_level() < ClusterVersion::NEWEST {
-        lower_level_joins_only_as_a_worker();
+        lower_level_may_work_for_this_one_but_not_manage_with_it();
     } else {
         same_level_joins_in_any_role();
     }
 }
 
-fn lower_level_joins_only_as_a_worker() {
+fn lower_level_may_work_for_this_one_but_not_manage_with_it() {
     let local = Local::new(this(), 2).unwrap();
     let (manager, other) = (&local[0], &local[1]);
     manager.start().unwrap();
