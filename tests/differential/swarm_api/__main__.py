@@ -12,6 +12,7 @@ from . import cluster, commands, containers, lists, objects, service_flags, serv
 from .client import Json
 from .compare import compare
 from .intended import INTENDED
+from .patterns import DEVICE_FILES
 from .session import Session
 
 # Lists come first, because they would show tasks that other sections leave to be removed.
@@ -26,6 +27,11 @@ SECTIONS = {
 }
 
 
+def host_properties() -> list[str]:
+    """Returns the properties of this host that intended differences can depend on."""
+    return ["devices"] if any(Path(it).is_char_device() for it in DEVICE_FILES.values()) else []
+
+
 def record(file: str, *sections: str) -> int:
     session = Session()
     session.start()
@@ -35,6 +41,7 @@ def record(file: str, *sections: str) -> int:
         print(f"{name}: {time.monotonic() - start:.0f} s", flush=True)
     recording = {
         "complete": not sections,
+        "host": host_properties(),
         "minor": session.minor,
         "requests": len(session.api.sent) + len(session.peer.sent),
         "flags": sum(map(len, session.flags.values())),
@@ -49,11 +56,13 @@ def judge(swarm: Json, swarmr: Json) -> int:
     failures = [f"no case uses `docker {it}`" for it in swarm["uncovered"]]
     failures += [f"the guide has no subject {it!r}" for it in table.missing(it.subject for it in INTENDED)]
     declared = [it for it in INTENDED if swarm["minor"] in it.versions]
-    unused = set(declared)
+    required = [it for it in declared if it.needs is None or it.needs in swarmr.get("host", [])]
+    unused = {it: {*it.names(), *it.changes} for it in required}
     cases: dict[str, set[str]] = {}
     for difference in compare(swarm["cases"], swarmr["cases"]):
-        reasons = [it for it in declared if it.covers(difference)]
-        unused -= set(reasons)
+        reasons = [it for it in declared if it.matches(difference)]
+        for reason in unused.keys() & reasons:
+            unused[reason] -= reason.matches(difference)
         if reasons:
             cases.setdefault(reasons[0].subject, set()).add(difference.case)
             continue
@@ -63,7 +72,7 @@ def judge(swarm: Json, swarmr: Json) -> int:
         )
         failures.append(f"{difference.case}\n    {difference.change}{details}")
     if swarm["complete"]:
-        failures += [f"no longer occurs: {it}" for it in declared if it in unused]
+        failures += [f"no longer occurs ({it.subject}): {part}" for it in required for part in sorted(unused[it])]
     kinds = Counter(key for case in swarm["cases"].values() for key in case)
     print(f"API 1.{swarm['minor']}: {len(swarm['cases'])} cases compared")
     print(f"  {kinds['status']} responses (of {swarm['requests']} requests, with setup and inspection)")

@@ -3,6 +3,7 @@
 import json
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import cached_property
 
 from .client import Json
 
@@ -37,7 +38,7 @@ class Difference:
     swarm: Json
     swarmr: Json
 
-    @property
+    @cached_property
     def change(self) -> str:
         return f"{self.path}: {json.dumps(self.swarm)} -> {json.dumps(self.swarmr)}"
 
@@ -86,9 +87,18 @@ def compare_case(case: str, swarm: Json, swarmr: Json) -> Iterator[Difference]:
             yield from walk(case, key, swarm.get(key), swarmr.get(key))
 
 
+def in_order(case: str, observed: Json) -> Json:
+    """Sorts the subnets of `docker network create`, which the client sends in a random order."""
+    network = observed.get("network")
+    if not case.startswith("docker network create ") or not isinstance(network, dict) or not network["IPAM"]["Config"]:
+        return observed
+    pools = sorted(network["IPAM"]["Config"], key=lambda it: it.get("Subnet", ""))
+    return observed | {"network": network | {"IPAM": network["IPAM"] | {"Config": pools}}}
+
+
 def compare(swarm: dict[str, Json], swarmr: dict[str, Json]) -> Iterator[Difference]:
     for case in sorted(swarm.keys() | swarmr.keys()):
         if case in swarm and case in swarmr:
-            yield from compare_case(case, swarm[case], swarmr[case])
+            yield from compare_case(case, in_order(case, swarm[case]), in_order(case, swarmr[case]))
         else:
             yield Difference(case, "recorded", case in swarm, case in swarmr)

@@ -48,7 +48,9 @@ SCENARIOS = [
 
 
 def running(session: Session, name: str) -> Json:
-    return session.engine.get("/containers/json?" + filters({"label": [f"com.docker.swarm.service.name={name}"]}))
+    """Returns a service's running containers, without the sandbox that holds a volume for a subpath."""
+    found = session.engine.get("/containers/json?" + filters({"label": [f"com.docker.swarm.service.name={name}"]}))
+    return [it for it in found if "io.swarmr.sandbox" not in it["Labels"]]
 
 
 def outcome(session: Session, name: str, exits: bool) -> tuple[str, Json] | None:
