@@ -6,6 +6,8 @@ use std::io::{self, BufReader, BufWriter, Read, Write};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::msgpack::{Deserializer, Source};
+
 /// The first byte of everything encoded here.
 const VERSION: u8 = 1;
 /// Maximum nesting depth when decoding. Specs hold JSON of up to 128 levels and are themselves
@@ -48,7 +50,7 @@ pub(crate) fn decode_from<T: DeserializeOwned>(input: &mut dyn Read) -> Result<T
     let mut input = BufReader::new(input);
     let version = input.by_ref().bytes().next().ok_or(DecodeError::Empty)?;
     check_version(version.map_err(rmp_serde::decode::Error::InvalidMarkerRead)?)?;
-    read_value(input)
+    read_value(&mut input)
 }
 
 /// Checks the first byte of an encoded value.
@@ -60,23 +62,21 @@ pub(crate) const fn check_version(got: u8) -> Result<(), DecodeError> {
 }
 
 /// Reads one MessagePack value, and nothing after it.
-pub(crate) fn read_value<T: DeserializeOwned>(input: impl Read) -> Result<T, DecodeError> {
-    let mut reader = rmp_serde::Deserializer::new(input);
-    reader.set_max_depth(LEVELS_MAX);
-    Ok(T::deserialize(&mut reader)?)
+pub(crate) fn read_value<T: DeserializeOwned>(input: &mut dyn Read) -> Result<T, DecodeError> {
+    deserialize(Source::Stream(input))
 }
 
 /// Decodes what [`encode`] wrote.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
     match bytes.split_first() {
         None => Err(DecodeError::Empty),
-        Some((&VERSION, body)) => {
-            let mut reader = rmp_serde::Deserializer::from_read_ref(body);
-            reader.set_max_depth(LEVELS_MAX);
-            Ok(serde::Deserialize::deserialize(&mut reader)?)
-        }
+        Some((&VERSION, body)) => deserialize(Source::Slice(body)),
         Some((&got, _)) => Err(DecodeError::Version { got }),
     }
+}
+
+fn deserialize<T: DeserializeOwned>(source: Source<'_>) -> Result<T, DecodeError> {
+    Ok(T::deserialize(&mut Deserializer::new(source, LEVELS_MAX))?)
 }
 
 #[cfg(test)]
