@@ -11,10 +11,12 @@ use std::process::Command;
 fn every_dependency_has_a_licence_that_is_allowed() {
     let allowed = strings_of("licenses", "allow");
     assert!(allowed.len() > 3, "deny.toml allows only {allowed:?}");
+    // `MPL-2.0+` means that version or a later one.
+    let is_allowed = |licence: &str| allowed.contains(licence.trim_end_matches('+'));
     let packages = packages();
     let refused: Vec<_> = packages
         .iter()
-        .filter(|package| !Expression::new(&package.licence).holds(&|one| allowed.contains(one)))
+        .filter(|package| !Expression::new(&package.licence).holds(&is_allowed))
         .map(|package| format!("{}: {}", package.name, package.licence))
         .collect();
     assert!(
