@@ -3,10 +3,9 @@
 use std::process::Command;
 use std::time::SystemTime;
 
-use anyhow::{Error, Result, ensure};
+use anyhow::{Result, ensure};
 use serde_json::{Value, json};
-use swarmr::message::CONTROL;
-use swarmr_net::quic::{ConnectionLost, DialError, RefusalCode};
+use swarmr_net::quic::{ConnectionLost, RefusalCode};
 use testhosts::{Local, LocalNode, eventually};
 
 use super::look::{
@@ -80,26 +79,6 @@ fn certificates_are_renewed_in_time_and_after_it() {
     settled(&managers, 3).unwrap();
 }
 
-/// Dials a node that must not admit the visitor, and returns the reason for the failure.
-///
-/// If the visitor reads a refusal so late that the node has dropped the connection, a stateless
-/// reset replaces the reason. Only that outcome is retried.
-fn dial_error(visitor: &Visitor, to: &LocalNode, protocol: &'static str) -> Error {
-    eventually("the reason for a refusal arrives", SOON, || {
-        let Err(error) = visitor.open(to, protocol) else {
-            panic!("{} admitted a removed node to {protocol}", to.name());
-        };
-        match error.downcast_ref::<DialError>() {
-            Some(DialError::Lost {
-                reason: ConnectionLost::Reset,
-                ..
-            }) => Err(error),
-            _ => Ok(error),
-        }
-    })
-    .unwrap()
-}
-
 /// Counts how often a daemon has logged that its node was removed.
 fn removal_notices(node: &LocalNode) -> usize {
     let log = node.log(usize::MAX);
@@ -131,10 +110,10 @@ fn a_removed_node_is_cut_off_everywhere() {
                 ended => *ended == ConnectionLost::Reset,
             };
             assert!(is_refused, "{}: {ended:?}", to.name());
-            let again = format!("{:#}", dial_error(&visitor, to, CONTROL));
+            let again = visitor.connect(to).unwrap_err().to_string();
             assert!(again.contains("was removed"), "{again}");
             for protocol in protocols() {
-                let again = dial_error(&visitor, to, protocol);
+                let again = visitor.open(to, protocol).unwrap_err();
                 assert!(is_turned_away(&again), "{protocol}: {again:#}");
             }
         }

@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 use anyhow::ensure;
 use serde_json::{Value, json};
@@ -37,6 +38,13 @@ fn give(node: &LocalNode, disk: &Path) {
     fs::write(&path, settings.to_string()).unwrap();
 }
 
+/// The disks have a job that is scheduled for 03:00 UTC, and that must not start during the test.
+fn seconds_until_noon() -> i64 {
+    const DAY: i64 = 24 * 3600;
+    let now = UNIX_EPOCH.elapsed().unwrap().as_secs().cast_signed();
+    (DAY / 2 - now).rem_euclid(DAY)
+}
+
 #[test]
 fn disks_of_previous_releases_are_loaded() {
     let formats = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/formats");
@@ -48,6 +56,7 @@ fn disks_of_previous_releases_are_loaded() {
         let local = Local::new(env!("CARGO_BIN_EXE_swarmr"), 1).unwrap();
         let node = &local[0];
         give(node, &disk);
+        node.set_clock_error(seconds_until_noon()).unwrap();
         let made = ever_created(node).unwrap();
         node.start().unwrap();
         settled(&[node], 1).unwrap();

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Error, Result, ensure};
+use anyhow::{Context, Error, Result, bail, ensure};
 use bytes::Bytes;
 use swarmr::daemon::saved_identity;
 use swarmr::message::control::{ControlRequest, ControlResponse};
@@ -14,7 +14,7 @@ use swarmr_net::identity::NodeIdentity;
 use swarmr_net::quic::{
     Connection, ConnectionLost, Credentials, DialError, Endpoint, RefusalCode, call,
 };
-use testhosts::LocalNode;
+use testhosts::{LocalNode, eventually};
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -61,10 +61,21 @@ impl Visitor {
         self.open(to, CONTROL)
     }
 
+    /// Connects to a node. If this process reads a refusal so late that the node has dropped the
+    /// connection, a stateless reset replaces the reason. Only that outcome is retried.
     pub(super) fn open(&self, to: &LocalNode, protocol: &'static str) -> Result<Connection> {
         let (address, id) = (to.address(), id(to)?);
-        let connection = self.door.connect(address.as_str(), &id, protocol, BOUNDED);
-        Ok(self.runtime.block_on(connection)?)
+        let outcome = eventually("a connection is accepted or refused", SOON, || {
+            let connection = self.door.connect(address.as_str(), &id, protocol, BOUNDED);
+            match self.runtime.block_on(connection) {
+                Err(DialError::Lost {
+                    reason: ConnectionLost::Reset,
+                    ..
+                }) => bail!("the connection was reset"),
+                outcome => Ok(outcome),
+            }
+        })?;
+        Ok(outcome?)
     }
 
     /// Checks that a connection still works.
