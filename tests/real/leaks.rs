@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, ensure};
-use testhosts::{Host, Hosts, IMAGE_TOOLS, Probe, Setup, eventually};
+use testhosts::{Host, Hosts, IMAGE_TOOLS, Setup, eventually};
 
-use super::{PATIENCE, RATE, all_answered, form, published, running, serve};
+use super::{PATIENCE, form, ports_answer, running, serve};
 
 /// Named commands that dump all host state that swarmr's networks modify. Values that change by
 /// themselves (handles, packet counters, ages) are omitted.
@@ -110,9 +110,7 @@ fn nothing_is_left(hosts: &Hosts) -> Result<()> {
     ])?;
     running(hosts, "web", 4)?;
     running(hosts, "shell", 4)?;
-    let probe = Probe::start(hosts.client(), published(hosts, |_| true), RATE)?;
-    eventually("the port answers", PATIENCE, || all_answered(&probe))?;
-    drop(probe);
+    ports_answer(hosts)?;
     for (host, before) in hosts.iter().zip(&formed) {
         let now = dump(host)?;
         for name in [

@@ -2,6 +2,7 @@
 //! verified by counting containers and responses.
 
 mod api_versions;
+mod clients;
 mod containers;
 mod doctor;
 mod encryption;
@@ -9,6 +10,7 @@ mod image_sources;
 mod import;
 mod kubernetes;
 mod leaks;
+mod loads;
 mod mounts;
 mod narrow;
 mod network;
@@ -28,6 +30,7 @@ mod tools;
 mod tutorial;
 mod volume_archives;
 mod volume_prune;
+mod web_ui;
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -110,12 +113,32 @@ fn published(hosts: &Hosts, wanted: impl Fn(&Host) -> bool) -> Vec<SocketAddr> {
         .collect()
 }
 
-/// A service on every host's port, whose tasks serve.
+/// Creates the service `web`, and waits until its tasks and every host's published port answer.
 fn serve(hosts: &Hosts, replicas: usize) -> Result<()> {
     hosts[0].create_web(replicas)?;
     running(hosts, "web", replicas)?;
     Apps::new(hosts.iter(), 80).wait(replicas, PATIENCE)?;
+    ports_answer(hosts)
+}
+
+/// Waits until `web` answers on every host. A task accepts connections before the nodes have added
+/// it to load balancing.
+fn ports_answer(hosts: &Hosts) -> Result<()> {
+    for target in published(hosts, |_| true) {
+        eventually("the published port answers", PATIENCE, || {
+            hosts.client().get(target, "/", Duration::from_secs(2))
+        })?;
+    }
     Ok(())
+}
+
+/// Waits for a leader and returns it. A busy machine can cause an election at any time.
+fn leader(hosts: &Hosts) -> Result<&Host> {
+    eventually("there is a leader", PATIENCE, || {
+        let address = hosts[0].swarmr_api()?.leader()?.to_string();
+        let leader = hosts.by_address(&address);
+        leader.with_context(|| format!("no host has the leader's address {address}"))
+    })
 }
 
 /// A stream that is dense enough to meet a gap of milliseconds, and is being answered: a thousand requests a second,

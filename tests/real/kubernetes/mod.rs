@@ -18,13 +18,18 @@ use super::{init, join_as};
 const LIMIT_SECONDS: &str = "1200";
 
 #[test]
-fn the_kubernetes_basics_tutorial_and_the_streams_work() {
-    on_engines(&["basics", "streams", "helm"]).unwrap();
+fn the_kubernetes_basics_tutorial_streams_and_pod_settings_work() {
+    on_engines(&["basics", "streams", "pods"]).unwrap();
 }
 
 #[test]
-fn pods_find_their_settings_data_and_peers() {
-    on_engines(&["pods", "network", "controllers", "swarm"]).unwrap();
+fn helm_installs_upgrades_and_rolls_back_a_chart() {
+    on_engines(&["helm"]).unwrap();
+}
+
+#[test]
+fn extended_cases_of_networking_controllers_and_swarm_services() {
+    on_engines(&["network", "controllers", "swarm"]).unwrap();
 }
 
 #[test]

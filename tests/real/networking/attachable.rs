@@ -13,8 +13,8 @@ use super::subnet::Subnet;
 use super::{Check, until};
 use crate::real::PATIENCE;
 
-pub(super) const CHECKS: &[Check] = &[
-    ("docker run attaches to an overlay", run),
+pub(super) const CHECKS: &[Check] = &[("docker run attaches to an overlay", run)];
+pub(super) const EXTENDED_CHECKS: &[Check] = &[
     ("network connect and disconnect work", connect),
     ("Compose's requests attach to an overlay", compose),
     ("attachments and removals are refused", refusals),

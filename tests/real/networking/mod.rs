@@ -1,7 +1,8 @@
 //! Networking on ordinary hosts: a manager and a worker in 10.0.0.0/16, in two routed subnets.
 //!
 //! Starting a cluster is slow, so each test runs several checks on one and reports all that fail.
-//! `SWARMR_TEST_CHECK=TEXT` runs only the checks whose name contains TEXT.
+//! `SWARMR_TEST_CHECK=TEXT` runs only the checks whose name contains TEXT. Only
+//! `scripts/test --full` runs the tests whose names start with `extended_`.
 //!
 //! Containers are idle. Servers and clients are sockets that the test opens in their network
 //! namespaces, which is much cheaper than `docker exec` and lets a check decide when a port opens.
@@ -42,17 +43,15 @@ const CONVERGENCE: Duration = Duration::from_secs(30);
 type Check = (&'static str, fn(&Cluster) -> Result<()>);
 
 #[test]
-fn hosts_keep_their_network_and_may_change_their_address() {
-    run(subnets::cluster, &[subnets::CHECKS, addresses::CHANGES]);
-}
-
-#[test]
-fn packets_go_only_where_they_should_and_faults_are_reported() {
+fn networks_isolate_resolve_publish_and_enforce_policies() {
     let checks = [
         isolation::CHECKS,
-        host_access::CHECKS,
+        names::CHECKS,
         ports::CHECKS,
-        health::CHECKS,
+        selectors::CHECKS,
+        policies::CHECKS,
+        node_local::CHECKS,
+        attachable::CHECKS,
         // Last, because an engine cannot publish ports after its chains were flushed.
         firewall::CHECKS,
     ];
@@ -60,24 +59,35 @@ fn packets_go_only_where_they_should_and_faults_are_reported() {
 }
 
 #[test]
-fn names_and_attachments_work_as_in_docker_swarm() {
+fn extended_checks_of_subnets_and_address_changes() {
+    run(subnets::cluster, &[subnets::CHECKS, addresses::CHANGES]);
+}
+
+#[test]
+fn extended_checks_of_access_and_fault_reports() {
     let checks = [
-        names::CHECKS,
-        forwarding::CHECKS,
-        inspect::CHECKS,
-        node_local::CHECKS,
-        attachable::CHECKS,
+        host_access::CHECKS,
+        ports::EXTENDED_CHECKS,
+        selectors::EXTENDED_CHECKS,
+        policies::EXTENDED_CHECKS,
+        health::CHECKS,
     ];
     run(Cluster::new, &checks);
 }
 
 #[test]
-fn selector_services_and_policies_work_as_in_kubernetes() {
-    run(Cluster::new, &[selectors::CHECKS, policies::CHECKS]);
+fn extended_checks_of_forwarding_and_attachments() {
+    let checks = [
+        forwarding::CHECKS,
+        inspect::CHECKS,
+        node_local::EXTENDED_CHECKS,
+        attachable::EXTENDED_CHECKS,
+    ];
+    run(Cluster::new, &checks);
 }
 
 #[test]
-fn nodes_work_behind_one_to_one_nat() {
+fn extended_checks_behind_one_to_one_nat() {
     run(addresses::cluster_behind_nat, &[addresses::NAT]);
 }
 

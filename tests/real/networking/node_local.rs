@@ -11,9 +11,9 @@ use super::echo::PORT;
 use super::subnet::Subnet;
 use super::{Check, until};
 
-pub(super) const CHECKS: &[Check] = &[
+pub(super) const CHECKS: &[Check] = &[("swarm-scoped bridges work by either client", bridges)];
+pub(super) const EXTENDED_CHECKS: &[Check] = &[
     ("services run on host and bridge", predefined),
-    ("swarm-scoped bridges work by either client", bridges),
     ("macvlan networks work", |cluster| {
         on_the_lan(cluster, docker, "macvlan", 64)
     }),

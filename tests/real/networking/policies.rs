@@ -12,8 +12,8 @@ use super::matrix::{Destination, Matrix};
 use super::selectors::run;
 use super::{Check, until};
 
-pub(super) const CHECKS: &[Check] = &[
-    ("ingress rules", ingress),
+pub(super) const CHECKS: &[Check] = &[("ingress rules", ingress)];
+pub(super) const EXTENDED_CHECKS: &[Check] = &[
     ("egress rules", egress),
     ("routes are subject to policies", routes),
 ];

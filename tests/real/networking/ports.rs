@@ -11,8 +11,8 @@ use super::container::{Container, Netns as _};
 use super::dns;
 use super::echo::{self, PORT, Protocol};
 
-pub(super) const CHECKS: &[Check] = &[
-    ("ports are published from internal networks", internal),
+pub(super) const CHECKS: &[Check] = &[("ports are published from internal networks", internal)];
+pub(super) const EXTENDED_CHECKS: &[Check] = &[
     ("port 53 is free for services", port_53),
     ("each port is served as soon as it listens", independent),
 ];

@@ -8,10 +8,8 @@ use super::echo::{self, Protocol};
 use super::matrix::{Destination, Matrix};
 use super::{Check, cluster::service_create, until};
 
-pub(super) const CHECKS: &[Check] = &[
-    ("a selector service maps ports across services", mapping),
-    ("a namespace cannot take another's names", names),
-];
+pub(super) const CHECKS: &[Check] = &[("a selector service maps ports across services", mapping)];
+pub(super) const EXTENDED_CHECKS: &[Check] = &[("a namespace cannot take another's names", names)];
 
 /// Runs a `swarmr` command on the manager.
 pub(super) fn run(cluster: &Cluster, line: &str) -> Result<()> {

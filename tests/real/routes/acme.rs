@@ -10,7 +10,7 @@ use serde_json::json;
 use testhosts::{Host, Hosts, eventually, unpacked};
 
 use super::{all_answer, create_web, curl, swarmr};
-use crate::real::{PATIENCE, cluster};
+use crate::real::{PATIENCE, cluster, leader};
 
 const NAME: &str = "shop.acme.test";
 /// Renewal is due after two thirds of this.
@@ -23,8 +23,7 @@ fn a_certificate_is_issued_served_by_every_node_and_renewed_by_the_next_leader()
 }
 
 fn issued_and_renewed(hosts: &Hosts) -> Result<()> {
-    let leader = hosts[0].swarmr_api()?.leader()?;
-    let leader = hosts.by_address(&leader.to_string()).context("no leader")?;
+    let leader = leader(hosts)?;
     let other = hosts.iter().find(|host| host.name() != leader.name());
     let other = other.context("one host")?;
     // Challenges arrive at a node that did not place the order.

@@ -10,8 +10,8 @@ use super::stage::Stage;
 use super::web::serve;
 use crate::real::{all_answered, published};
 
-pub(super) const RULES: [Rule; 4] = [
-    ("steps: promote, pause, resume", steps),
+pub(super) const RULES: &[Rule] = &[("steps: promote, pause, resume", steps)];
+pub(super) const EXTENDED_RULES: &[Rule] = &[
     ("steps: promoted to the end at once", to_the_end),
     ("steps advance automatically after their delay", timed_steps),
     ("steps outlive the leader", leader_lost),

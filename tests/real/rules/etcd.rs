@@ -10,7 +10,7 @@ use testhosts::unpacked;
 
 use super::journal::Journal;
 use super::stage::Stage;
-use super::web::app_network;
+use super::web::stage_with_app_network;
 
 const MEMBER: &str = r#"name=$(hostname)
 exec /shared/etcd --name $name --data-dir /data/etcd --logger zap --log-level error \
@@ -32,7 +32,7 @@ const HEALTH: &str = "http=2379/health,period=1s,timeout=3s,failures=2";
 
 #[test]
 fn etcd_keeps_its_data_and_its_quorum() {
-    let stage = Stage::new().unwrap();
+    let stage = stage_with_app_network().unwrap();
     let result = run(&stage);
     if result.is_err() {
         println!("{}", stage.scene());
@@ -49,7 +49,6 @@ fn run(stage: &Stage) -> Result<()> {
     }
     journal.script("member", MEMBER)?;
     journal.script("writer", WRITER)?;
-    app_network(stage)?;
     let common = format!("--network app --mount {}", journal.mount());
     // No member is healthy alone, so they must start together.
     stage.swarmr(&format!(

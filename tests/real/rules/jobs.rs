@@ -9,11 +9,11 @@ use testhosts::eventually;
 use super::Rule;
 use super::stage::{Container, Stage};
 
-pub(super) const RULES: [Rule; 5] = [
-    (
-        "a job reaches its completions within its concurrency limit",
-        replicated,
-    ),
+pub(super) const RULES: &[Rule] = &[(
+    "a job reaches its completions within its concurrency limit",
+    replicated,
+)];
+pub(super) const EXTENDED_RULES: &[Rule] = &[
     ("a job that fails", failing),
     ("a job on each node, also on those that come later", global),
     ("another run of a job", another_run),

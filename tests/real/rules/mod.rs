@@ -2,7 +2,8 @@
 //! containers and HTTP responses, never swarmr's own view.
 //!
 //! Each subject has one cluster. Its rules run in sequence, and each is cleaned up completely. All
-//! failures are reported, not only the first.
+//! failures are reported, not only the first. `scripts/test` runs a subject's `RULES`, which cover
+//! each feature once, and `--full` adds its `EXTENDED_RULES`.
 
 mod canary;
 mod etcd;

@@ -7,11 +7,11 @@ use anyhow::{Result, ensure};
 use testhosts::eventually;
 
 use super::stage::{Container, Stage};
-use super::web::{app_network, fewest, serve};
+use super::web::{fewest, serve, stage_with_app_network};
 use super::{Rule, jobs, show};
 use crate::real::all_answered;
 
-const RULES: [Rule; 5] = [
+const EXTENDED_RULES: &[Rule] = &[
     ("a drain is a rolling move, stop-first", stop_first),
     ("a drain is a rolling move, start-first", start_first),
     ("a global service's task leaves last", global_last),
@@ -35,11 +35,15 @@ const END: [Rule; 2] = [
 const REBALANCED_WITHIN: Duration = Duration::from_secs(150);
 
 #[test]
-fn jobs_end_and_nodes_are_emptied_and_filled_again() {
+fn jobs_run_and_a_new_node_gets_its_share_of_tasks() {
     let stage = Stage::of_two().unwrap();
-    app_network(&stage).unwrap();
-    let all = [&BEGIN[..], &jobs::RULES, &RULES, &END].concat();
-    show(stage, &all);
+    show(stage, &[&BEGIN, jobs::RULES, &END].concat());
+}
+
+#[test]
+fn extended_job_and_drain_rules() {
+    let stage = stage_with_app_network().unwrap();
+    show(stage, &[jobs::EXTENDED_RULES, EXTENDED_RULES].concat());
 }
 
 /// Drains h2, which has some of the six tasks of `web`, and returns the observations.

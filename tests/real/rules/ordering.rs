@@ -6,21 +6,30 @@ use anyhow::{Result, ensure};
 
 use super::journal::Journal;
 use super::stage::Stage;
-use super::web::app_network;
+use super::web::stage_with_app_network;
 use super::{Rule, sharing, show};
 
-const RULES: [Rule; 4] = [
+const RULES: &[Rule] = &[
     ("slots start upwards, and stop downwards", ordered),
     ("recreate stops all tasks first", recreate),
-    ("surge and unavailability as percentages", percentages),
     ("taints and set-based constraints", taints),
 ];
+const EXTENDED_RULES: &[Rule] = &[("surge and unavailability as percentages", percentages)];
 
 #[test]
 fn tasks_are_ordered_and_namespaces_share_the_cluster() {
-    let stage = Stage::new().unwrap();
-    app_network(&stage).unwrap();
-    show(stage, &[&RULES[..], &sharing::RULES].concat());
+    show(
+        stage_with_app_network().unwrap(),
+        &[RULES, sharing::RULES].concat(),
+    );
+}
+
+#[test]
+fn extended_ordering_and_sharing_rules() {
+    show(
+        stage_with_app_network().unwrap(),
+        &[EXTENDED_RULES, sharing::EXTENDED_RULES].concat(),
+    );
 }
 
 /// Creates a service whose tasks note when they start, become ready and stop, by host name.

@@ -7,26 +7,31 @@ use anyhow::{Context as _, Result, ensure};
 
 use super::journal::Journal;
 use super::stage::{Container, Stage};
-use super::web::app_network;
+use super::web::stage_with_app_network;
 use super::{Rule, show};
 use crate::real::bear_restarts;
 
-const RULES: [Rule; 8] = [
+const RULES: &[Rule] = &[
     ("containers share a task's resources", sharing),
     ("containers start and stop in order", order),
     ("a container restarts in place", in_place),
+    ("fencing stops every container", fencing),
+];
+const EXTENDED_RULES: &[Rule] = &[
     ("a job ends with its main container", job),
     ("a task without its sandbox is replaced", lost_sandbox),
     ("network_mode: service forms a task", compose),
-    ("fencing stops every container", fencing),
     ("containers restart without a quorum", without_quorum),
 ];
 
 #[test]
 fn tasks_run_several_containers() {
-    let stage = Stage::new().unwrap();
-    app_network(&stage).unwrap();
-    show(stage, &RULES);
+    show(stage_with_app_network().unwrap(), RULES);
+}
+
+#[test]
+fn extended_pod_rules() {
+    show(stage_with_app_network().unwrap(), EXTENDED_RULES);
 }
 
 const ADDRESS: &str = "ip -4 -o addr show eth0 | tr -s ' ' | cut -d' ' -f4";

@@ -9,20 +9,29 @@ use testhosts::Host;
 
 use super::journal::Journal;
 use super::stage::{Container, Stage};
-use super::web::app_network;
+use super::web::stage_with_app_network;
 use super::{Rule, show, task_files};
 
-const RULES: [Rule; 3] = [
+const RULES: &[Rule] = &[
     ("a task that is not ready gets no traffic", readiness),
     ("liveness is probed only after startup", liveness),
-    ("an update stops at a task that is not ready", update),
 ];
+const EXTENDED_RULES: &[Rule] = &[("an update stops at a task that is not ready", update)];
 
 #[test]
 fn probes_and_files_act_inside_containers() {
-    let stage = Stage::new().unwrap();
-    app_network(&stage).unwrap();
-    show(stage, &[&RULES[..], &task_files::RULES].concat());
+    show(
+        stage_with_app_network().unwrap(),
+        &[RULES, task_files::RULES].concat(),
+    );
+}
+
+#[test]
+fn extended_probe_and_file_rules() {
+    show(
+        stage_with_app_network().unwrap(),
+        &[EXTENDED_RULES, task_files::EXTENDED_RULES].concat(),
+    );
 }
 
 /// A server that answers with its host name, and on `/ready` with 503 while `/tmp/unready` exists.

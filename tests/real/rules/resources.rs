@@ -11,11 +11,13 @@ use testhosts::IMAGE_WEB_2;
 use super::Rule;
 use super::stage::{Container, Stage};
 
-pub(super) const RULES: [Rule; 8] = [
+pub(super) const RULES: &[Rule] = &[
     ("CPUs that are reserved", cpus),
+    ("GPUs, one task each", gpus),
+];
+pub(super) const EXTENDED_RULES: &[Rule] = &[
     ("counted resources, also once a node has fewer", counted),
     ("named resources", named),
-    ("GPUs, one task each", gpus),
     ("a device by its path", device),
     ("ports of hosts, also by start-first", host_ports),
     ("plugins", plugins),

@@ -8,34 +8,46 @@ use testhosts::{Host, IMAGE_BROKEN, IMAGE_WEB_1, IMAGE_WEB_2};
 
 use super::canary::rests;
 use super::stage::Stage;
-use super::web::{app_network, fewest, serve};
+use super::web::{fewest, serve, stage_with_app_network};
 use super::{Rule, canary, show};
 use crate::real::{all_answered, bear_restarts, published};
 
-const RULES: [Rule; 8] = [
+const RULES: &[Rule] = &[
+    ("a deadline for tasks that cannot be scheduled", deadline),
+    ("a broken update pauses", pauses),
+    ("plan and --dry-run change nothing", rehearsals),
+];
+const EXTENDED_RULES: &[Rule] = &[
     (
         "parallelism limits the number of unavailable tasks",
         parallelism,
     ),
     ("health checks gate each step", health),
-    ("a deadline for tasks that cannot be scheduled", deadline),
     ("a deadline for tasks that never become ready", never_ready),
-    ("a broken update pauses", pauses),
     (
         "failures are counted over a change of leader",
         counts_outlive_leader,
     ),
     ("history, and a return to a revision", history),
-    ("plan and --dry-run change nothing", rehearsals),
 ];
 
 #[test]
 fn updates_go_step_by_step_and_return() {
-    let stage = Stage::new().unwrap();
-    app_network(&stage).unwrap();
-    bear_restarts(&stage.hosts[0]).unwrap();
-    let all = [&canary::RULES[..], &RULES].concat();
-    show(stage, &all);
+    show(stage().unwrap(), &[canary::RULES, RULES].concat());
+}
+
+#[test]
+fn extended_update_rules() {
+    show(
+        stage().unwrap(),
+        &[canary::EXTENDED_RULES, EXTENDED_RULES].concat(),
+    );
+}
+
+fn stage() -> Result<Stage> {
+    let stage = stage_with_app_network()?;
+    bear_restarts(&stage.hosts[0])?;
+    Ok(stage)
 }
 
 fn parallelism(stage: &Stage) -> Result<String> {

@@ -6,29 +6,40 @@ use testhosts::{Host, IMAGE_WEB_2};
 use super::stage::Stage;
 use super::{Rule, resources, show};
 
-const RULES: [Rule; 12] = [
+const RULES: &[Rule] = &[
     ("a constraint, also once a label changes", constraint),
     ("global: a task on each node that takes tasks", global),
     ("spread over zones, then over their nodes", zones),
+    ("affinity by host name", affinity),
+    ("the suggestion from explain lets the task run", advice),
+];
+const EXTENDED_RULES: &[Rule] = &[
     ("spread over zones, in each over rows", nested),
     ("a limit of tasks per node", limit),
     ("start-first under a limit per node", start_first),
     ("binpack fills a node up", binpack),
-    ("affinity by host name", affinity),
     ("anti-affinity by zone", anti_affinity),
     (
         "affinity and anti-affinity that are only preferred",
         preferred,
     ),
     ("a node where tasks fail is avoided", faulty_node),
-    ("the suggestion from explain lets the task run", advice),
 ];
 
 #[test]
 fn tasks_go_where_they_fit() {
-    let stage = Stage::with_daemons(inventory).unwrap();
-    let all = [&RULES[..], &resources::RULES[..]].concat();
-    show(stage, &all);
+    show(
+        Stage::with_daemons(inventory).unwrap(),
+        &[RULES, resources::RULES].concat(),
+    );
+}
+
+#[test]
+fn extended_placement_rules() {
+    show(
+        Stage::with_daemons(inventory).unwrap(),
+        &[EXTENDED_RULES, resources::EXTENDED_RULES].concat(),
+    );
 }
 
 /// Creates the devices that only h3 has, and returns the flags for its daemon.

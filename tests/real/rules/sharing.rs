@@ -8,13 +8,13 @@ use testhosts::Output;
 use super::Rule;
 use super::stage::Stage;
 
-pub(super) const RULES: [Rule; 5] = [
+pub(super) const RULES: &[Rule] = &[
     ("a client reaches only its own containers", isolation),
     ("quotas and default limits", quota),
-    ("a stack is deployed into a namespace", stack),
     ("namespaces get shares by weight", shares),
     ("a higher priority preempts a lower one", preemption),
 ];
+pub(super) const EXTENDED_RULES: &[Rule] = &[("a stack is deployed into a namespace", stack)];
 
 fn total(stage: &Stage, service: &str, count: usize) -> Result<()> {
     let is_right = |counts: [usize; 3]| counts.iter().sum::<usize>() == count;

@@ -91,8 +91,10 @@ impl Stage {
     }
 
     pub(super) fn leader(&self) -> Result<&Host> {
-        let leader = self.hosts.iter().find(|host| leads(host));
-        leader.context("there is no leader")
+        self.until("there is a leader", || {
+            let leader = self.hosts.iter().find(|host| leads(host));
+            leader.context("no host is the leader")
+        })
     }
 
     /// Waits for a leader other than `last` and returns it.
@@ -304,6 +306,7 @@ impl Stage {
         let begin = std::time::Instant::now();
         while begin.elapsed() < time {
             look()?;
+            std::thread::sleep(Duration::from_millis(20));
         }
         Ok(())
     }

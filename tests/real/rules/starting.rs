@@ -7,21 +7,24 @@ use anyhow::{Result, ensure};
 use testhosts::IMAGE_WEB_1;
 
 use super::stage::Stage;
-use super::web::{app_network, serve};
+use super::web::{serve, stage_with_app_network};
 use super::{Rule, show};
 use crate::real::all_answered;
 
-const RULES: [Rule; 12] = [
-    ("depends on started", started),
+const RULES: &[Rule] = &[
     ("depends on healthy", healthy),
-    ("depends on completed", completed),
-    ("an update waits for what it depends on", on_update),
     ("init containers run to completion, in order", inits),
-    ("an init container that fails", failing_init),
     (
         "restarts back off, and the crash loop is reported",
         crash_loop,
     ),
+    ("stop and start", stop_and_start),
+];
+const EXTENDED_RULES: &[Rule] = &[
+    ("depends on started", started),
+    ("depends on completed", completed),
+    ("an update waits for what it depends on", on_update),
+    ("an init container that fails", failing_init),
     ("a killed task is restarted in its slot", killed),
     ("conditions and attempts of restarts", conditions),
     ("the task history is limited", history_limit),
@@ -29,7 +32,6 @@ const RULES: [Rule; 12] = [
         "restart replaces all tasks, following the update policy",
         restart,
     ),
-    ("stop and start", stop_and_start),
 ];
 /// A health check that passes once `/tmp/well` exists.
 const CHECK: &str = "--health-cmd '[ -e /tmp/well ]' --health-interval 200ms \
@@ -37,9 +39,12 @@ const CHECK: &str = "--health-cmd '[ -e /tmp/well ]' --health-interval 200ms \
 
 #[test]
 fn tasks_start_end_and_start_again() {
-    let stage = Stage::new().unwrap();
-    app_network(&stage).unwrap();
-    show(stage, &RULES);
+    show(stage_with_app_network().unwrap(), RULES);
+}
+
+#[test]
+fn extended_start_and_restart_rules() {
+    show(stage_with_app_network().unwrap(), EXTENDED_RULES);
 }
 
 /// Checks that none of a service's containers has started, although they may have been created.

@@ -5,11 +5,11 @@ use anyhow::{Result, ensure};
 use super::Rule;
 use super::stage::Stage;
 
-pub(super) const RULES: [Rule; 3] = [
+pub(super) const RULES: &[Rule] = &[
     ("a secret becomes a variable, and is never shown", variables),
     ("a config directory updates in place", directory),
-    ("a sub-path cannot leave its volume", sub_path),
 ];
+pub(super) const EXTENDED_RULES: &[Rule] = &[("a sub-path cannot leave its volume", sub_path)];
 
 /// Runs `swarmr` with `content` on its standard input.
 fn feed(stage: &Stage, content: &str, command: &str) -> Result<()> {

@@ -8,13 +8,13 @@ use anyhow::{Result, anyhow, ensure};
 use testhosts::{Apps, IMAGE_WEB_1, Probe};
 
 use super::stage::Stage;
-use crate::real::{RATE, published};
+use crate::real::{RATE, ports_answer, published};
 
-/// Creates the service's network. Call it once per cluster.
-pub(super) fn app_network(stage: &Stage) -> Result<()> {
-    stage
-        .swarmr("network create --driver overlay app")
-        .map(drop)
+/// Creates a cluster with the service's network.
+pub(super) fn stage_with_app_network() -> Result<Stage> {
+    let stage = Stage::new()?;
+    stage.swarmr("network create --driver overlay app")?;
+    Ok(stage)
 }
 
 /// Creates the service `web` from `web:1` on port 8080 of every host. Starts a stream of requests
@@ -32,14 +32,9 @@ pub(super) fn serve(stage: &Stage, replicas: usize, flags: &str) -> Result<Probe
         ensure!(accepting == replicas, "{accepting} do");
         Ok(())
     })?;
-    let client = stage.hosts.client();
+    ports_answer(&stage.hosts)?;
     let targets = published(&stage.hosts, |_| true);
-    for target in &targets {
-        stage.until("the service answers", || {
-            client.get(*target, "/", Duration::from_secs(2))
-        })?;
-    }
-    Probe::start(client, targets, RATE)
+    Probe::start(stage.hosts.client(), targets, RATE)
 }
 
 /// Runs `work` and returns the lowest number of containers that accepted connections in the

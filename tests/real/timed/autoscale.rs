@@ -5,13 +5,13 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use testhosts::{Host, Hosts, Probe, eventually};
 
-use crate::real::{PATIENCE, RATE, all_answered, cluster, published, running, serve};
+use crate::real::{RATE, all_answered, cluster, published, running, serve};
 
 /// How long the load must stay low before the service scales down. It spans two samples.
 const WINDOW: Duration = Duration::from_secs(10);
 /// Deadline for following a change of the load: the window, plus the time to measure the load and
 /// to start or stop tasks.
-const SETTLES_WITHIN: Duration = Duration::from_secs(50);
+const SETTLES_WITHIN: Duration = WINDOW.saturating_add(Duration::from_secs(25));
 /// Deadline for a response from a service at zero replicas, which includes starting a container.
 const AWAKE_WITHIN: Duration = Duration::from_secs(30);
 
@@ -59,19 +59,13 @@ fn settles(hosts: &Hosts, tasks: usize, probes: &[&Probe]) -> Result<()> {
 }
 
 fn follows(hosts: &Hosts) -> Result<()> {
-    serve(hosts, 1)?;
     hosts.each(|host| {
         // Conntrack keeps closed connections for two minutes, which would delay scaling to zero.
         let forget = "echo 1 >/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_time_wait";
         host.sh(forget)?.ok()
     })?;
+    serve(hosts, 1)?;
     let (client, targets) = (hosts.client(), published(hosts, |_| true));
-    // A task accepts connections before the nodes have added it to load balancing.
-    for target in &targets {
-        eventually("the published port answers", PATIENCE, || {
-            client.get(*target, "/", Duration::from_secs(2))
-        })?;
-    }
     // 50 requests per second exceed the target for two tasks, and 100 exceed it for four.
     let window_s = WINDOW.as_secs();
     let settings = format!("max=6,requests=22/s,scale-down-after={window_s}s");

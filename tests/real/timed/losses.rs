@@ -4,7 +4,7 @@ use anyhow::{Context as _, Result, ensure};
 use testhosts::{Apps, Host, Hosts, IMAGE_WEB_2, Probe, eventually};
 
 use crate::real::{
-    PATIENCE, RATE, all_answered, bear_restarts, cluster, published, running, serve,
+    PATIENCE, RATE, all_answered, bear_restarts, cluster, leader, published, running, serve,
 };
 
 pub(crate) fn nodes_ready(by: &Host, count: usize) -> Result<()> {
@@ -70,18 +70,7 @@ fn update_continues_without_the_leader_that_began_it() {
 fn goes_on(hosts: &Hosts) -> Result<()> {
     bear_restarts(&hosts[0])?;
     serve(hosts, 6)?;
-    let leads = |host: &&Host| {
-        let self_led = [
-            "node",
-            "inspect",
-            "self",
-            "--format",
-            "{{.ManagerStatus.Leader}}",
-        ];
-        let said = host.docker_on_swarmr(&self_led);
-        said.is_ok_and(|output| output.stdout.trim() == "true")
-    };
-    let leader = hosts.iter().find(leads).context("there is no leader")?;
+    let leader = leader(hosts)?;
     let by = hosts
         .iter()
         .find(|host| host.name() != leader.name())

@@ -3,11 +3,9 @@
 
 mod autoscale;
 mod blue_green;
-mod clients;
 mod dataplane;
 mod draining;
 mod images;
-mod loads;
 pub(super) mod losses;
 mod routes;
 mod strict;

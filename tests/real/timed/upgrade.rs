@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use swarmr::state::ClusterVersion;
@@ -11,7 +10,7 @@ use testhosts::{Host, Hosts, IMAGE_WEB_2, Probe, Setup, eventually};
 
 use crate::cluster::upgrade::{ORDERS, former, stored_level, this};
 use crate::real::networking::tasks_resolve_each_other;
-use crate::real::{PATIENCE, RATE, all_answered, form, published, running, serve};
+use crate::real::{PATIENCE, RATE, all_answered, form, leader, published, running, serve};
 
 const REPLICAS: usize = 6;
 
@@ -29,14 +28,7 @@ fn there_and_back(hosts: &Hosts) -> Result<()> {
     serve(hosts, REPLICAS)?;
     let before = containers(hosts)?;
     let raises_level = level(&hosts[0])? < ClusterVersion::NEWEST;
-    let targets = published(hosts, |_| true);
-    // A task accepts connections before the nodes have added it to load balancing.
-    for target in &targets {
-        eventually("the published port answers", PATIENCE, || {
-            hosts.client().get(*target, "/", Duration::from_secs(2))
-        })?;
-    }
-    let probe = Probe::start(hosts.client(), targets, RATE)?;
+    let probe = Probe::start(hosts.client(), published(hosts, |_| true), RATE)?;
 
     replace(hosts, &hosts[0], this(), &probe)?;
     // Between releases of the same level, downgrades need no hold.
@@ -85,10 +77,7 @@ fn level(host: &Host) -> Result<ClusterVersion> {
 }
 
 fn replace_all(hosts: &Hosts, order: [usize; 3], program: &Path, probe: &Probe) -> Result<()> {
-    // A manager lists no leader during an election, which a busy host can cause at any time.
-    let leader = eventually("there is a leader", PATIENCE, || {
-        hosts[0].swarmr_api()?.leader()
-    })?;
+    let leader = leader(hosts)?.address();
     let led = hosts.iter().position(|host| leader == host.address());
     let led = led.context("no host has the leader's address")?;
     order
