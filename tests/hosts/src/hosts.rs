@@ -77,7 +77,7 @@ impl Hosts {
     /// Creates the hosts, powered on, with no engine running yet.
     ///
     /// Waits while another set of hosts from the same target directory exists, because a second
-    /// set would disturb measurements. `SWARMR_TEST_SIDE_BY_SIDE` allows several sets.
+    /// set would disturb measurements. Nextest and `SWARMR_TEST_SIDE_BY_SIDE` allow several sets.
     pub fn new(setup: &Setup) -> Result<Self> {
         ensure!(
             Uid::effective().is_root(),

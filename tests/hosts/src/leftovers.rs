@@ -92,14 +92,17 @@ fn is_abandoned(folder: &Path) -> bool {
 }
 
 /// Takes the lock that serializes the processes that run from one target directory, such as
-/// parallel tests. With `SWARMR_TEST_SIDE_BY_SIDE`, it is shared. Dropping the file releases it.
+/// parallel tests. It is shared with `SWARMR_TEST_SIDE_BY_SIDE`, and under nextest, whose
+/// configuration decides which tests run together. Dropping the file releases it.
 pub(crate) fn turn() -> Result<File> {
     let program = std::env::current_exe()?;
     let folder = program.parent().context("folder of this program")?;
     let turn = File::create(folder.join("testhosts.lock"))?;
-    let locked = match std::env::var_os("SWARMR_TEST_SIDE_BY_SIDE") {
-        Some(_) => turn.lock_shared(),
-        None => turn.lock(),
+    let is_set = |name| std::env::var_os(name).is_some();
+    let locked = if is_set("NEXTEST") || is_set("SWARMR_TEST_SIDE_BY_SIDE") {
+        turn.lock_shared()
+    } else {
+        turn.lock()
     };
     locked.context("wait for the other test hosts")?;
     Ok(turn)
