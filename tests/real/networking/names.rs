@@ -71,9 +71,9 @@ fn own_stack(cluster: &Cluster) -> Result<()> {
         },
         "networks": {"proxy": {"external": true}},
     });
-    cluster.deploy("shop", &compose)?;
+    cluster.deploy("blog", &compose)?;
     cluster.deploy("wiki", &compose)?;
-    for (stack, other) in [("shop", "wiki"), ("wiki", "shop")] {
+    for (stack, other) in [("blog", "wiki"), ("wiki", "blog")] {
         let own = cluster.vips(&format!("{stack}_db"))?;
         for (host, service) in [(cluster.manager(), "db"), (cluster.worker(), "web")] {
             let task = Container::task(host, &format!("{stack}_{service}"))?;
