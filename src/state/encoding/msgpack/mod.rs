@@ -67,6 +67,9 @@ impl<'a> Deserializer<'a> {
     }
 
     fn read_name(&mut self) -> Result<&str, Error> {
+        if let Some(name) = self.reader.short_str() {
+            return Ok(name);
+        }
         match self.reader.next()? {
             Token::Str(length) => self.reader.str(length),
             other => Err(mismatch(other, "the name of a field or variant")),

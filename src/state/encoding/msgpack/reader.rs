@@ -95,6 +95,25 @@ impl<'a> Reader<'a> {
         })
     }
 
+    /// Consumes the next value if it is a string of less than 32 bytes in a slice. Nearly all names
+    /// of fields are, and they are half of all tokens.
+    pub(super) fn short_str(&mut self) -> Option<&'a str> {
+        let Source::Slice(rest) = &mut self.source else {
+            return None;
+        };
+        if self.peeked.is_some() || self.raw_bytes > 0 {
+            return None;
+        }
+        let (&marker, after_marker) = rest.split_first()?;
+        let Marker::FixStr(length) = Marker::from_u8(marker) else {
+            return None;
+        };
+        let (content, after) = after_marker.split_at_checked(length.into())?;
+        let text = str::from_utf8(content).ok()?;
+        *rest = after;
+        Some(text)
+    }
+
     /// Returns the content of a byte string as the next `length` tokens.
     pub(super) const fn split_into_bytes(&mut self, length: u32) {
         self.raw_bytes = length;
@@ -110,12 +129,8 @@ impl<'a> Reader<'a> {
         let bytes = match &mut self.source {
             Source::Slice(rest) => rest.split_off(..length as usize),
             Source::Stream(stream) => {
-                // The buffer grows only with the data, because a corrupt length can be 4 GiB.
-                self.buffer.clear();
-                let mut content = stream.take(length.into());
-                let read = content.read_to_end(&mut self.buffer);
-                read.map_err(Error::InvalidDataRead)?;
-                self.buffer.get(..length as usize)
+                return read_into(&mut self.buffer, *stream, length as usize)
+                    .map_err(Error::InvalidDataRead);
             }
         };
         bytes.ok_or_else(|| Error::InvalidDataRead(io::ErrorKind::UnexpectedEof.into()))
@@ -126,11 +141,35 @@ impl<'a> Reader<'a> {
     }
 
     fn read_array<const N: usize>(&mut self) -> io::Result<[u8; N]> {
-        let mut bytes = [0; N];
         match &mut self.source {
-            Source::Slice(rest) => rest.read_exact(&mut bytes)?,
-            Source::Stream(stream) => stream.read_exact(&mut bytes)?,
+            Source::Slice(rest) => {
+                let (bytes, after) = rest
+                    .split_first_chunk()
+                    .ok_or(io::ErrorKind::UnexpectedEof)?;
+                *rest = after;
+                Ok(*bytes)
+            }
+            Source::Stream(stream) => {
+                let mut bytes = [0; N];
+                stream.read_exact(&mut bytes)?;
+                Ok(bytes)
+            }
         }
-        Ok(bytes)
     }
+}
+
+/// Reads `length` bytes. The buffer grows only with the data, because a corrupt length can be 4 GiB.
+fn read_into<'b>(
+    buffer: &'b mut Vec<u8>,
+    stream: &mut dyn Read,
+    length: usize,
+) -> io::Result<&'b [u8]> {
+    const CHUNK: usize = 64 << 10;
+    buffer.clear();
+    while buffer.len() < length {
+        let start = buffer.len();
+        buffer.resize(length.min(start + CHUNK), 0);
+        stream.read_exact(&mut buffer[start..])?;
+    }
+    Ok(buffer)
 }
