@@ -89,6 +89,12 @@ fn bear_restarts(manager: &Host) -> Result<()> {
     manager.swarmr(&words)?.ok().map(drop)
 }
 
+/// Conntrack keeps closed connections for two minutes, which would delay scaling to zero.
+fn shorten_conntrack_timeout(hosts: &Hosts) -> Result<()> {
+    let script = "echo 1 >/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_time_wait";
+    hosts.each(|host| host.sh(script)?.ok()).map(drop)
+}
+
 /// Waits until `service` has that many running containers, on all hosts together.
 fn running(hosts: &Hosts, service: &str, count: usize) -> Result<Vec<usize>> {
     eventually(

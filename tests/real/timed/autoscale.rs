@@ -5,7 +5,9 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use testhosts::{Host, Hosts, Probe, eventually};
 
-use crate::real::{RATE, all_answered, cluster, published, running, serve};
+use crate::real::{
+    RATE, all_answered, cluster, published, running, serve, shorten_conntrack_timeout,
+};
 
 /// How long the load must stay low before the service scales down. It spans two samples.
 const WINDOW: Duration = Duration::from_secs(10);
@@ -59,11 +61,7 @@ fn settles(hosts: &Hosts, tasks: usize, probes: &[&Probe]) -> Result<()> {
 }
 
 fn follows(hosts: &Hosts) -> Result<()> {
-    hosts.each(|host| {
-        // Conntrack keeps closed connections for two minutes, which would delay scaling to zero.
-        let forget = "echo 1 >/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_time_wait";
-        host.sh(forget)?.ok()
-    })?;
+    shorten_conntrack_timeout(hosts)?;
     serve(hosts, 1)?;
     let (client, targets) = (hosts.client(), published(hosts, |_| true));
     // 50 requests per second exceed the target for two tasks, and 100 exceed it for four.
