@@ -58,7 +58,7 @@ impl StoreBuilder<TypeConfig, Log, Driver, TempDir> for Fresh {
         let (log, _) = Log::open(&log_dir, 1, Some(&sealing)).unwrap();
         let snapshots = Arc::new(SnapshotStore::open(&snapshot_dir, 0, Some(&sealing)).unwrap());
         let (applied, _) = watch::channel(0);
-        let (engine, driver) = driver::connect(Count(0), snapshots, applied);
+        let (engine, driver) = driver::connect(Box::new(Count(0)), snapshots, applied);
         Worker::start("machine", move || engine.run()).unwrap();
         Ok((dir, log, driver))
     }

@@ -42,8 +42,8 @@ enum Job {
 
 /// The worker that owns the state machine and executes the jobs from `Driver`. Runs on its own
 /// thread until the `Driver` is dropped.
-pub(crate) struct Engine<M> {
-    machine: M,
+pub(crate) struct Engine {
+    machine: Box<dyn Machine>,
     jobs: mpsc::Receiver<Job>,
     applied: watch::Sender<u64>,
 }
@@ -82,11 +82,11 @@ pub(crate) struct Capture {
 }
 
 /// Connects a state machine to openraft. `applied` receives the index of the last applied entry.
-pub(crate) fn connect<M: Machine>(
-    machine: M,
+pub(crate) fn connect(
+    machine: Box<dyn Machine>,
     snapshots: Arc<SnapshotStore>,
     applied: watch::Sender<u64>,
-) -> (Engine<M>, Driver) {
+) -> (Engine, Driver) {
     let (jobs, receiver) = mpsc::channel(4);
     let engine = Engine {
         machine,
@@ -103,7 +103,7 @@ pub(crate) fn connect<M: Machine>(
     (engine, driver)
 }
 
-impl<M: Machine> Engine<M> {
+impl Engine {
     pub(crate) async fn run(mut self) {
         while let Some(job) = self.jobs.recv().await {
             match job {

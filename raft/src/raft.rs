@@ -58,7 +58,7 @@ impl Raft {
         let dir = config.dir.clone();
         runner::start(
             config,
-            machine,
+            Box::new(machine),
             transport,
             started,
             stop_requested,

@@ -68,9 +68,12 @@ struct Threads {
 }
 
 /// Starts a member. `stopped` becomes true once it has stopped completely.
+///
+/// This function is not generic, so that openraft's code is compiled once, in this crate and at its
+/// optimisation level, instead of in every caller.
 pub(crate) fn start(
     config: Config<DiskPath>,
-    machine: impl Machine,
+    machine: Box<dyn Machine>,
     transport: Arc<dyn Transport>,
     started: oneshot::Sender<Result<Parts, StartError>>,
     stop: watch::Receiver<Stop>,
@@ -94,7 +97,7 @@ pub(crate) fn start(
 /// The body of the consensus thread.
 fn run(
     config: Config<DiskPath>,
-    machine: impl Machine,
+    machine: Box<dyn Machine>,
     transport: Arc<dyn Transport>,
     started: oneshot::Sender<Result<Parts, StartError>>,
     stop: watch::Receiver<Stop>,
@@ -126,7 +129,7 @@ fn run(
 /// Assembles a member and runs it until it is stopped.
 async fn live(
     config: Config<DiskPath>,
-    machine: impl Machine,
+    machine: Box<dyn Machine>,
     transport: Arc<dyn Transport>,
     started: oneshot::Sender<Result<Parts, StartError>>,
     mut stop: watch::Receiver<Stop>,
@@ -155,7 +158,7 @@ async fn live(
 /// Assembles a member. Runs on the consensus thread.
 async fn build(
     config: Config<DiskPath>,
-    machine: impl Machine,
+    machine: Box<dyn Machine>,
     transport: Arc<dyn Transport>,
 ) -> Result<(Parts, Threads), StartError> {
     let settings = config.openraft()?;
