@@ -1,4 +1,5 @@
-//! Linker options for release builds, which make the program smaller on disk and in memory.
+//! Linker options. They make a release build smaller on disk and in memory, and a debug build start
+//! faster.
 //!
 //! This is a build script because `cargo install --git` ignores `.cargo/config.toml`, and because
 //! the options depend on the linker: GNU ld rejects them.
@@ -12,6 +13,9 @@ const FOLD: &str = "-Wl,--icf=all";
 /// Shrinks the relocations, which every process reads at startup, from megabytes to kilobytes.
 /// Needs glibc 2.36.
 const PACK_RELOCATIONS: &str = "-Wl,-z,pack-relative-relocs";
+/// Links at a fixed address. Otherwise a debug build processes half a million relocations at each
+/// start, and the tests start it thousands of times.
+const NO_PIE: &str = "-no-pie";
 /// lld writes this into the `.comment` section of its output.
 const LLD_SIGNATURE: &[u8] = b"Linker: LLD";
 /// The functions that a daemon calls. `[NAME]` starts those of a crate, or with `*` of any crate.
@@ -22,11 +26,14 @@ const HOT_FUNCTIONS: &str = include_str!("hot-functions.txt");
 fn main() {
     println!("cargo::rerun-if-changed=src/build.rs");
     println!("cargo::rerun-if-changed=src/hot-functions.txt");
-    if !env::var("PROFILE").is_ok_and(|profile| profile == "release") {
-        return;
-    }
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets OUT_DIR"));
     let program = out.join("empty");
+    if !env::var("PROFILE").is_ok_and(|profile| profile == "release") {
+        if link_empty_program(&program, NO_PIE).is_some() && runs(&program) {
+            println!("cargo::rustc-link-arg-bins={NO_PIE}");
+        }
+        return;
+    }
     if link_empty_program(&program, FOLD).is_none() || !is_linked_by_lld(&program) {
         return;
     }
@@ -39,10 +46,7 @@ fn main() {
         println!("cargo::rustc-link-arg-bins={layout}");
     }
 
-    let runs = || Command::new(&program).output();
-    if link_empty_program(&program, PACK_RELOCATIONS).is_some()
-        && runs().is_ok_and(|output| output.status.success())
-    {
+    if link_empty_program(&program, PACK_RELOCATIONS).is_some() && runs(&program) {
         println!("cargo::rustc-link-arg-bins={PACK_RELOCATIONS}");
     }
 }
@@ -80,6 +84,11 @@ fn linker_script() -> String {
     // The compiler marks lazy initialization and the growth of collections as unlikely too.
     let (unlikely, rest) = ("*(.text.unlikely.*)", "*(.text .text.*)");
     format!("OVERWRITE_SECTIONS {{ .text : {{\n{exact}{unlikely}\n{instances}{rest}\n}} }}\n")
+}
+
+fn runs(program: &Path) -> bool {
+    let output = Command::new(program).output();
+    output.is_ok_and(|output| output.status.success())
 }
 
 fn is_linked_by_lld(program: &Path) -> bool {
