@@ -51,12 +51,33 @@ fn cluster(hosts: u8) -> Result<Hosts> {
     Ok(hosts)
 }
 
-/// Makes one cluster of hosts whose daemons run.
+/// Hosts that form one cluster, with the first as its only manager. That needs much less CPU time, so
+/// it is the choice for tests that send commands only to the first host and keep its daemon running.
+fn cluster_with_one_manager(hosts: u8) -> Result<Hosts> {
+    let hosts = Hosts::with_engines(&Setup::swarmr(hosts, env!("CARGO_BIN_EXE_swarmr")))?;
+    hosts.each(|host| host.start_daemon(&[]))?;
+    form_with_one_manager(&hosts)?;
+    Ok(hosts)
+}
+
+/// Makes one cluster of hosts whose daemons run, all of them managers.
 fn form(hosts: &Hosts) -> Result<()> {
     let mut hosts = hosts.iter();
     let first = hosts.next().context("no host")?;
     init(first)?;
-    hosts.try_for_each(|host| join(first, host))
+    hosts.try_for_each(|host| join_as(first, host, "manager"))
+}
+
+/// Makes one cluster of hosts whose daemons run. The first is the manager, and the others are workers.
+fn form_with_one_manager(hosts: &Hosts) -> Result<()> {
+    let manager = &hosts[0];
+    init(manager)?;
+    for host in hosts.iter().skip(1) {
+        join_as(manager, host, "worker")?;
+    }
+    eventually("all nodes are ready", PATIENCE, || {
+        manager.swarmr_api()?.at_rest(hosts.iter().count(), 1)
+    })
 }
 
 /// Makes a cluster of one.
@@ -64,11 +85,6 @@ fn init(first: &Host) -> Result<()> {
     let address = first.address().to_string();
     let words = ["swarm", "init", "--advertise-addr", &address];
     first.docker_on_swarmr(&words)?.ok().map(drop)
-}
-
-/// Makes a host a manager of the first one's cluster.
-fn join(first: &Host, host: &Host) -> Result<()> {
-    join_as(first, host, "manager")
 }
 
 /// Makes a host a manager or a worker of the first one's cluster.
@@ -111,6 +127,25 @@ fn running(hosts: &Hosts, service: &str, count: usize) -> Result<Vec<usize>> {
     )
 }
 
+/// Waits until the cluster has recorded that `count` tasks of `service` run. The engines show this
+/// earlier, and until then an update or a drain does not count a task as serving and may stop it first.
+fn recorded_as_running(manager: &Host, service: &str, count: usize) -> Result<()> {
+    let api = manager.swarmr_api()?;
+    let service_id = &api.get(&format!("/services/{service}"))?["ID"];
+    let what = format!("{count} tasks of {service} are recorded as running");
+    eventually(&what, PATIENCE, || {
+        let tasks = api.get("/tasks")?;
+        let tasks = tasks.as_array().context("no list of tasks")?;
+        let states: Vec<_> = tasks
+            .iter()
+            .filter(|task| task["ServiceID"] == *service_id && task["DesiredState"] == "running")
+            .map(|task| &task["Status"]["State"])
+            .collect();
+        ensure!(states == vec!["running"; count], "{states:?}");
+        Ok(())
+    })
+}
+
 /// Where the service's port is published, on those hosts that are wanted.
 fn published(hosts: &Hosts, wanted: impl Fn(&Host) -> bool) -> Vec<SocketAddr> {
     let wanted = hosts.iter().filter(|host| wanted(host));
@@ -124,6 +159,7 @@ fn serve(hosts: &Hosts, replicas: usize) -> Result<()> {
     hosts[0].create_web(replicas)?;
     running(hosts, "web", replicas)?;
     Apps::new(hosts.iter(), 80).wait(replicas, PATIENCE)?;
+    recorded_as_running(&hosts[0], "web", replicas)?;
     ports_answer(hosts)
 }
 

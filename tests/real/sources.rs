@@ -7,7 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Host, Hosts, IMAGE_TOOLS, IMAGE_WEB_1, eventually};
 
-use super::{PATIENCE, cluster, running};
+use super::{PATIENCE, cluster_with_one_manager, running};
 
 /// Published ports of the service on its own network, and of the one on the ingress network.
 const PORTS: [u16; 2] = [8080, 8081];
@@ -18,7 +18,7 @@ const HEADER: u16 = 8083;
 
 #[test]
 fn servers_see_who_calls_them() {
-    let hosts = cluster(2).unwrap();
+    let hosts = cluster_with_one_manager(2).unwrap();
     seen(&hosts).unwrap();
 }
 

@@ -3,11 +3,11 @@
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Host, Hosts, IMAGE_TOOLS, eventually};
 
-use super::{PATIENCE, cluster, running};
+use super::{PATIENCE, cluster_with_one_manager, running};
 
 #[test]
 fn web_ui_shows_the_logs_of_a_remote_task_and_stops_its_service() {
-    let hosts = cluster(2).unwrap();
+    let hosts = cluster_with_one_manager(2).unwrap();
     hosts.explain(show_logs_and_stop(&hosts)).unwrap();
 }
 

@@ -12,7 +12,7 @@ use std::time::Instant;
 use anyhow::{Result, ensure};
 use testhosts::{Hosts, Output, Setup};
 
-use super::{init, join_as};
+use super::{cluster_with_one_manager, form_with_one_manager};
 
 /// Timeout of one case.
 const LIMIT_SECONDS: &str = "1200";
@@ -47,19 +47,10 @@ fn published_charts_keep_their_data() {
 #[test]
 #[ignore = "needs charts: run scripts/test-kubernetes-clients"]
 fn published_charts_install_on_the_fake_engine() {
-    let hosts = Hosts::new(&setup()).unwrap();
+    let hosts = Hosts::new(&Setup::swarmr(3, env!("CARGO_BIN_EXE_swarmr"))).unwrap();
     hosts.each(|host| host.start_daemon_alone(&[])).unwrap();
-    for (index, host) in hosts.iter().enumerate() {
-        match index {
-            0 => init(host).unwrap(),
-            _ => join_as(&hosts[0], host, "worker").unwrap(),
-        }
-    }
+    form_with_one_manager(&hosts).unwrap();
     hosts.explain(run(&hosts, &["charts"])).unwrap();
-}
-
-fn setup() -> Setup {
-    Setup::swarmr(3, env!("CARGO_BIN_EXE_swarmr"))
 }
 
 fn root() -> &'static Path {
@@ -71,12 +62,7 @@ fn directory() -> PathBuf {
 }
 
 fn on_engines(cases: &[&str]) -> Result<()> {
-    let hosts = Hosts::with_engines(&setup())?;
-    hosts.each(|host| host.start_daemon(&[]))?;
-    init(&hosts[0])?;
-    for host in hosts.iter().skip(1) {
-        join_as(&hosts[0], host, "worker")?;
-    }
+    let hosts = cluster_with_one_manager(3)?;
     hosts.explain(run(&hosts, cases))
 }
 

@@ -4,14 +4,14 @@ use anyhow::{Result, ensure};
 use testhosts::{Host, Hosts, IMAGE_TOOLS, IMAGE_WEB_2, eventually};
 
 use super::{all_answer, create_web, curl, swarmr};
-use crate::real::{PATIENCE, cluster, running, shorten_conntrack_timeout};
+use crate::real::{PATIENCE, cluster_with_one_manager, running, shorten_conntrack_timeout};
 
 const URL: &str = "http://web.test";
 const UPDATE: &str = "service update --detach --no-resolve-image";
 
 #[test]
 fn requests_drive_a_canary_a_rollback_and_scaling_from_zero() {
-    let hosts = cluster(2).unwrap();
+    let hosts = cluster_with_one_manager(2).unwrap();
     shorten_conntrack_timeout(&hosts).unwrap();
     // The proxy must reach tasks that have no route out of their network.
     swarmr(&hosts[0], "network create --driver overlay --internal back").unwrap();

@@ -9,7 +9,7 @@ use anyhow::{Result, ensure};
 use testhosts::unpacked;
 
 use super::journal::Journal;
-use super::stage::Stage;
+use super::stage::{Managers, Stage};
 use super::web::stage_with_app_network;
 
 const MEMBER: &str = r#"name=$(hostname)
@@ -32,7 +32,7 @@ const HEALTH: &str = "http=2379/health,period=1s,timeout=3s,failures=2";
 
 #[test]
 fn etcd_keeps_its_data_and_its_quorum() {
-    let stage = stage_with_app_network().unwrap();
+    let stage = stage_with_app_network(Managers::Three).unwrap();
     let result = run(&stage);
     if result.is_err() {
         println!("{}", stage.scene());

@@ -6,10 +6,10 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use testhosts::eventually;
 
-use super::stage::{Container, Stage};
+use super::stage::{Container, Managers, Stage};
 use super::web::{fewest, serve, stage_with_app_network};
 use super::{Rule, jobs, show};
-use crate::real::all_answered;
+use crate::real::{all_answered, recorded_as_running};
 
 const EXTENDED_RULES: &[Rule] = &[
     ("a drain is a rolling move, stop-first", stop_first),
@@ -42,7 +42,7 @@ fn jobs_run_and_a_new_node_gets_its_share_of_tasks() {
 
 #[test]
 fn extended_job_and_drain_rules() {
-    let stage = stage_with_app_network().unwrap();
+    let stage = stage_with_app_network(Managers::One).unwrap();
     show(stage, &[jobs::EXTENDED_RULES, EXTENDED_RULES].concat());
 }
 
@@ -146,6 +146,7 @@ fn rebalance(stage: &Stage) -> Result<String> {
 fn blocked(stage: &Stage) -> Result<String> {
     stage.create("only", "--constraint node.hostname==h2 tools:latest")?;
     let before = stage.spread("only", [0, 1, 0])?;
+    recorded_as_running(&stage.hosts[0], "only", 1)?;
     let ids = stage.ids("only")?;
     stage.swarmr("node drain h2")?;
     let reason = stage.says("only", "cannot leave its node")?;

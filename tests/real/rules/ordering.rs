@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 
 use super::journal::Journal;
-use super::stage::Stage;
+use super::stage::{Managers, Stage};
 use super::web::stage_with_app_network;
 use super::{Rule, sharing, show};
 
@@ -19,7 +19,7 @@ const EXTENDED_RULES: &[Rule] = &[("surge and unavailability as percentages", pe
 #[test]
 fn tasks_are_ordered_and_namespaces_share_the_cluster() {
     show(
-        stage_with_app_network().unwrap(),
+        stage_with_app_network(Managers::One).unwrap(),
         &[RULES, sharing::RULES].concat(),
     );
 }
@@ -27,7 +27,7 @@ fn tasks_are_ordered_and_namespaces_share_the_cluster() {
 #[test]
 fn extended_ordering_and_sharing_rules() {
     show(
-        stage_with_app_network().unwrap(),
+        stage_with_app_network(Managers::One).unwrap(),
         &[EXTENDED_RULES, sharing::EXTENDED_RULES].concat(),
     );
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 
 use super::journal::Journal;
-use super::stage::{Container, Stage};
+use super::stage::{Container, Managers, Stage};
 use super::web::stage_with_app_network;
 use super::{Rule, show};
 use crate::real::bear_restarts;
@@ -26,12 +26,15 @@ const EXTENDED_RULES: &[Rule] = &[
 
 #[test]
 fn tasks_run_several_containers() {
-    show(stage_with_app_network().unwrap(), RULES);
+    show(stage_with_app_network(Managers::Three).unwrap(), RULES);
 }
 
 #[test]
 fn extended_pod_rules() {
-    show(stage_with_app_network().unwrap(), EXTENDED_RULES);
+    show(
+        stage_with_app_network(Managers::Three).unwrap(),
+        EXTENDED_RULES,
+    );
 }
 
 const ADDRESS: &str = "ip -4 -o addr show eth0 | tr -s ' ' | cut -d' ' -f4";

@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use testhosts::Host;
 
 use super::journal::Journal;
-use super::stage::{Container, Stage};
+use super::stage::{Container, Managers, Stage};
 use super::web::stage_with_app_network;
 use super::{Rule, show, task_files};
 
@@ -21,7 +21,7 @@ const EXTENDED_RULES: &[Rule] = &[("an update stops at a task that is not ready"
 #[test]
 fn probes_and_files_act_inside_containers() {
     show(
-        stage_with_app_network().unwrap(),
+        stage_with_app_network(Managers::Three).unwrap(),
         &[RULES, task_files::RULES].concat(),
     );
 }
@@ -29,7 +29,7 @@ fn probes_and_files_act_inside_containers() {
 #[test]
 fn extended_probe_and_file_rules() {
     show(
-        stage_with_app_network().unwrap(),
+        stage_with_app_network(Managers::Three).unwrap(),
         &[EXTENDED_RULES, task_files::EXTENDED_RULES].concat(),
     );
 }

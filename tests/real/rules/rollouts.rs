@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use testhosts::{Host, IMAGE_BROKEN, IMAGE_WEB_1, IMAGE_WEB_2};
 
 use super::canary::rests;
-use super::stage::Stage;
+use super::stage::{Managers, Stage};
 use super::web::{fewest, serve, stage_with_app_network};
 use super::{Rule, canary, show};
 use crate::real::{all_answered, bear_restarts, published};
@@ -33,19 +33,22 @@ const EXTENDED_RULES: &[Rule] = &[
 
 #[test]
 fn updates_go_step_by_step_and_return() {
-    show(stage().unwrap(), &[canary::RULES, RULES].concat());
+    show(
+        stage(Managers::One).unwrap(),
+        &[canary::RULES, RULES].concat(),
+    );
 }
 
 #[test]
 fn extended_update_rules() {
     show(
-        stage().unwrap(),
+        stage(Managers::Three).unwrap(),
         &[canary::EXTENDED_RULES, EXTENDED_RULES].concat(),
     );
 }
 
-fn stage() -> Result<Stage> {
-    let stage = stage_with_app_network()?;
+fn stage(managers: Managers) -> Result<Stage> {
+    let stage = stage_with_app_network(managers)?;
     bear_restarts(&stage.hosts[0])?;
     Ok(stage)
 }

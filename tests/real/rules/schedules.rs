@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use testhosts::eventually;
 
-use super::stage::Stage;
+use super::stage::{Managers, Stage};
 use super::{Rule, show};
 
 const RULES: [Rule; 3] = [
@@ -32,7 +32,7 @@ const WINDOW_SECONDS: u32 = 5;
 
 #[test]
 fn schedules_pause_and_catch_up_as_configured() {
-    show(Stage::new().unwrap(), &RULES);
+    show(Stage::new(Managers::Three).unwrap(), &RULES);
 }
 
 /// Returns a time on the hosts' clock in the engines' format. `of` is passed to `date -d`.

@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Host, IMAGE_WEB_2};
 
-use super::stage::Stage;
+use super::stage::{Managers, Stage};
 use super::{Rule, resources, show};
 
 const RULES: &[Rule] = &[
@@ -29,7 +29,7 @@ const EXTENDED_RULES: &[Rule] = &[
 #[test]
 fn tasks_go_where_they_fit() {
     show(
-        Stage::with_daemons(inventory).unwrap(),
+        Stage::with_daemons(Managers::One, inventory).unwrap(),
         &[RULES, resources::RULES].concat(),
     );
 }
@@ -37,7 +37,7 @@ fn tasks_go_where_they_fit() {
 #[test]
 fn extended_placement_rules() {
     show(
-        Stage::with_daemons(inventory).unwrap(),
+        Stage::with_daemons(Managers::One, inventory).unwrap(),
         &[EXTENDED_RULES, resources::EXTENDED_RULES].concat(),
     );
 }

@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use serde_json::Value;
 use testhosts::{Host, Hosts, Output, Setup, eventually};
 
-use crate::real::{PATIENCE, form, init, join};
+use crate::real::{PATIENCE, form, form_with_one_manager, init, join_as};
 
 /// Timeout for a command. One that takes longer is waiting for something that will not happen.
 const COMMAND_LIMIT_SECONDS: u32 = 90;
@@ -49,6 +49,15 @@ fn leads(host: &Host) -> bool {
     said.is_ok_and(|output| output.stdout.trim() == "true")
 }
 
+/// How many of the three hosts are managers.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Managers {
+    /// Only h1, which needs much less CPU time.
+    One,
+    /// For rules that stop managers or examine their state.
+    Three,
+}
+
 pub(super) struct Stage {
     pub(super) hosts: Hosts,
     /// Services that outlive the rule that created them.
@@ -56,11 +65,11 @@ pub(super) struct Stage {
 }
 
 impl Stage {
-    pub(super) fn new() -> Result<Self> {
-        Self::with_daemons(|_| Ok(Vec::new()))
+    pub(super) fn new(managers: Managers) -> Result<Self> {
+        Self::with_daemons(managers, |_| Ok(Vec::new()))
     }
 
-    /// Creates a cluster of h1 and h2. h3 can join later.
+    /// Creates a cluster of the manager h1 and the worker h2. h3 can join later.
     pub(super) fn of_two() -> Result<Self> {
         let stage = Self::on_hosts(|_| Ok(Vec::new()))?;
         init(&stage.hosts[0])?;
@@ -69,15 +78,19 @@ impl Stage {
     }
 
     pub(super) fn join(&self, host: usize) -> Result<()> {
-        join(&self.hosts[0], &self.hosts[host])
+        join_as(&self.hosts[0], &self.hosts[host], "worker")
     }
 
     /// Creates a cluster. `flags` returns the flags for a host's daemon, and may prepare the host.
     pub(super) fn with_daemons(
+        managers: Managers,
         flags: impl Fn(&Host) -> Result<Vec<&'static str>> + Sync,
     ) -> Result<Self> {
         let stage = Self::on_hosts(flags)?;
-        form(&stage.hosts)?;
+        match managers {
+            Managers::One => form_with_one_manager(&stage.hosts)?,
+            Managers::Three => form(&stage.hosts)?,
+        }
         Ok(stage)
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use testhosts::IMAGE_WEB_1;
 
-use super::stage::Stage;
+use super::stage::{Managers, Stage};
 use super::web::{serve, stage_with_app_network};
 use super::{Rule, show};
 use crate::real::all_answered;
@@ -39,12 +39,15 @@ const CHECK: &str = "--health-cmd '[ -e /tmp/well ]' --health-interval 200ms \
 
 #[test]
 fn tasks_start_end_and_start_again() {
-    show(stage_with_app_network().unwrap(), RULES);
+    show(stage_with_app_network(Managers::One).unwrap(), RULES);
 }
 
 #[test]
 fn extended_start_and_restart_rules() {
-    show(stage_with_app_network().unwrap(), EXTENDED_RULES);
+    show(
+        stage_with_app_network(Managers::One).unwrap(),
+        EXTENDED_RULES,
+    );
 }
 
 /// Checks that none of a service's containers has started, although they may have been created.

@@ -7,12 +7,12 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, ensure};
 use testhosts::{Apps, IMAGE_WEB_1, Probe};
 
-use super::stage::Stage;
-use crate::real::{RATE, ports_answer, published};
+use super::stage::{Managers, Stage};
+use crate::real::{RATE, ports_answer, published, recorded_as_running};
 
 /// Creates a cluster with the service's network.
-pub(super) fn stage_with_app_network() -> Result<Stage> {
-    let stage = Stage::new()?;
+pub(super) fn stage_with_app_network(managers: Managers) -> Result<Stage> {
+    let stage = Stage::new(managers)?;
     stage.swarmr("network create --driver overlay app")?;
     Ok(stage)
 }
@@ -32,6 +32,7 @@ pub(super) fn serve(stage: &Stage, replicas: usize, flags: &str) -> Result<Probe
         ensure!(accepting == replicas, "{accepting} do");
         Ok(())
     })?;
+    recorded_as_running(&stage.hosts[0], "web", replicas)?;
     ports_answer(&stage.hosts)?;
     let targets = published(&stage.hosts, |_| true);
     Probe::start(stage.hosts.client(), targets, RATE)
@@ -51,6 +52,7 @@ pub(super) fn fewest<T>(
         ensure!(accepting == all, "{accepting} are");
         Ok(())
     })?;
+    recorded_as_running(&stage.hosts[0], "web", all)?;
     thread::scope(|scope| {
         let over = &over;
         let counting = scope.spawn(move || {
