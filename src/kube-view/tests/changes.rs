@@ -317,7 +317,7 @@ fn config() -> ProptestConfig {
     let rounds: u32 = rounds.and_then(|it| it.parse().ok()).unwrap_or(400);
     ProptestConfig {
         // One case lists every kind after each of about 150 entries.
-        cases: (rounds / 50).clamp(1, 300),
+        cases: rounds.div_ceil(50).clamp(1, 300),
         max_shrink_iters: 0,
         failure_persistence: None,
         ..ProptestConfig::default()
