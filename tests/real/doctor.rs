@@ -12,6 +12,9 @@ use super::{PATIENCE, cluster, serve};
 const HELD: u16 = 8099;
 
 /// Pairs of a network component and a script that damages it.
+///
+/// The changes to the ruleset come last, because they start a repair. Damage that is done during a
+/// repair can be undone without being recorded.
 const DAMAGE: [(&str, &str); 5] = [
     (
         "overlay",
@@ -19,9 +22,9 @@ const DAMAGE: [(&str, &str); 5] = [
          entry=$(bridge fdb show dev $device | grep -w dst | grep -v 00:00:00:00:00:00 | head -1) && \
          bridge fdb del ${entry%% *} dev $device dst $(echo \"$entry\" | sed 's/.*dst \\([0-9.]*\\).*/\\1/') self",
     ),
-    ("rules", "nft flush map ip swarmr backends"),
-    ("firewall", "iptables -F DOCKER-USER"),
     ("tunnel", "ip link delete swr-tunnel"),
+    ("firewall", "iptables -F DOCKER-USER"),
+    ("rules", "nft flush map ip swarmr backends"),
     ("rules", "nft flush chain ip swarmr forward"),
 ];
 
