@@ -103,6 +103,13 @@ async fn a_change_that_a_crashed_leader_left_half_done_is_finished() {
         switch.start(dir.path(), id).await;
         first.add_member(member(id), PATIENCE).await.unwrap();
     }
+    // Member 4 may still be in the joint configuration of its own addition, which would be mistaken
+    // for the removal below.
+    let fourth = switch.0.lock().unwrap()[&4].clone();
+    until(&fourth, |status| {
+        !status.changing && status.members.len() == 4
+    })
+    .await;
     // With 2 and 3 down, the removal of 4 reaches 4 but cannot be committed.
     switch.kill(2);
     switch.kill(3);
@@ -111,7 +118,6 @@ async fn a_change_that_a_crashed_leader_left_half_done_is_finished() {
     let removal = tokio::spawn(async move {
         let _ = consensus.change_membership(removal, false).await;
     });
-    let fourth = switch.0.lock().unwrap()[&4].clone();
     until(&fourth, |status| status.changing).await;
     switch.kill(1);
     removal.await.unwrap();
