@@ -183,7 +183,7 @@ impl Host {
             .env("HOME", self.folder.join("home"))
             .env("LANG", "C.UTF-8")
             .env("RUST_BACKTRACE", "1");
-        // scripts/test sets this. A default here would distort the memory figures of benchmarks.
+        // scripts/test sets this. A default here would distort memory benchmarks.
         if let Some(percent) = std::env::var_os("GOGC") {
             command.env("GOGC", percent);
         }
