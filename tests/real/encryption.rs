@@ -11,14 +11,14 @@ use anyhow::{Context as _, Result, ensure};
 use socket2::{Domain, Protocol, Socket, Type};
 use testhosts::{Host, Hosts, IMAGE_TOOLS, IMAGE_WEB_1, eventually};
 
-use super::{PATIENCE, cluster_with_one_manager, running};
+use super::{PATIENCE, cluster, running};
 
 const CANARY: &str = "canary-in-the-clear";
 const ALL_PROTOCOLS: u16 = 3;
 
 #[test]
 fn containers_are_overheard_only_where_their_network_is_plain() {
-    let hosts = cluster_with_one_manager(2).unwrap();
+    let hosts = cluster(2).unwrap();
     overheard(&hosts).unwrap();
 }
 
@@ -109,8 +109,8 @@ impl Capture {
 fn listen(mut socket: Socket, ends: [Ipv4Addr; 2], stopped: &AtomicBool) -> Vec<Vec<u8>> {
     let mut packets = Vec::new();
     let mut buffer = vec![0; 1 << 16];
-    // After the stop, drain the queued packets without waiting for more, because nodes are never idle
-    // for long.
+    // After the stop, drain the queued packets without waiting for more, because managers are never
+    // idle for long.
     loop {
         let ends_now = stopped.load(Ordering::Relaxed);
         if ends_now && socket.set_nonblocking(true).is_err() {
