@@ -130,3 +130,47 @@ fn tasks_return_with_their_engine_and_their_image() -> Result<()> {
     };
     hosts.explain(checks())
 }
+
+#[test]
+fn a_daemon_that_starts_before_its_engine_keeps_its_tasks() -> Result<()> {
+    let hosts = Hosts::with_engines(&Setup::swarmr(1, env!("CARGO_BIN_EXE_swarmr")))?;
+    let host = &hosts[0];
+    host.start_daemon(&[])?;
+    form(&hosts)?;
+    let inspect = |format: &str| {
+        host.swarmr(&["node", "inspect", "self", "--format", format])?
+            .ok()
+    };
+    let engine_facts = "{{json .Description.Platform}} {{json .Description.Resources}}";
+    let checks = || {
+        let flags = "--reserve-memory 8M --constraint node.platform.os==linux";
+        create(host, "web", flags, IMAGE_TOOLS)?;
+        reaches(host, "web", &["Running"])?;
+        let containers = host.service_containers("web")?;
+        let facts = inspect(engine_facts)?;
+
+        host.stop_daemon()?;
+        host.stop_engine()?;
+        // The new name shows when the leader has recorded the new daemon's description.
+        host.sh("hostname renamed")?.ok()?;
+        host.start_daemon(&[])?;
+        eventually("the node is described again", PATIENCE, || {
+            let hostname = inspect("{{.Description.Hostname}}")?;
+            ensure!(hostname == "renamed", "its name is {hostname}");
+            Ok(())
+        })?;
+        let facts_now = inspect(engine_facts)?;
+        ensure!(facts_now == facts, "{facts} became {facts_now}");
+
+        host.start_engine()?;
+        create(host, "second", flags, IMAGE_TOOLS)?;
+        reaches(host, "second", &["Running"])?;
+        reaches(host, "web", &["Running"])?;
+        ensure!(
+            host.service_containers("web")? == containers,
+            "the container was replaced"
+        );
+        Ok(())
+    };
+    hosts.explain(checks())
+}

@@ -230,6 +230,7 @@ impl Liveness {
         };
         if let Some((addr, description)) = known.news.take() {
             observation.addr = addr.filter(|addr| *addr != node.addr);
+            let description = with_engine_facts(description, &node.description);
             observation.description = (description != node.description).then_some(description);
         }
         known.missed_since = absence.and(known.missed_since.or_else(|| Some(Instant::now())));
@@ -275,6 +276,29 @@ impl Liveness {
             given_up: false,
             down_since: None,
         })
+    }
+}
+
+/// Completes the description of a daemon that has not reached its engine since it started. Without
+/// the recorded platform, resources and labels, the planner would evict the node's running tasks.
+fn with_engine_facts(reported: NodeDescription, recorded: &NodeDescription) -> NodeDescription {
+    let has_reached_engine = !reported.os.is_empty() || reported.nano_cpus != 0;
+    if has_reached_engine {
+        return reported;
+    }
+    let recorded = recorded.clone();
+    NodeDescription {
+        architecture: recorded.architecture,
+        os: recorded.os,
+        nano_cpus: recorded.nano_cpus,
+        memory_bytes: recorded.memory_bytes,
+        engine_version: recorded.engine_version,
+        engine_labels: recorded.engine_labels,
+        plugins: recorded.plugins,
+        generic_resources: recorded.generic_resources,
+        devices: recorded.devices,
+        engine_dns: recorded.engine_dns,
+        ..reported
     }
 }
 
@@ -340,6 +364,25 @@ mod tests {
         let without_it = Instant::now();
         liveness.check(&State::default(), |_| String::new());
         assert!(liveness.known(NodeId::from_bits(1)).heard >= without_it);
+    }
+
+    #[test]
+    fn engine_facts_change_only_when_the_engine_reports_them() {
+        let with_cpus = |nano_cpus| NodeDescription {
+            os: "linux".to_owned(),
+            nano_cpus,
+            ..NodeDescription::default()
+        };
+        let restarted = NodeDescription {
+            start: 2,
+            ..NodeDescription::default()
+        };
+        let expected = NodeDescription {
+            start: 2,
+            ..with_cpus(4)
+        };
+        assert_eq!(with_engine_facts(restarted, &with_cpus(4)), expected);
+        assert_eq!(with_engine_facts(with_cpus(2), &with_cpus(4)), with_cpus(2));
     }
 
     #[test]
