@@ -15,6 +15,9 @@ use swarmr_state::objects::host_network::HostNetwork;
 use swarmr_state::objects::level::Release;
 use swarmr_state::objects::node::NodeDescription;
 
+/// The number of consecutive failures after which the engine reports a container as unhealthy.
+const DEFAULT_HEALTH_RETRIES: i64 = 3;
+
 pub(crate) fn view(found: ContainerInspectResponse) -> ContainerView {
     let state = found.state.unwrap_or_default();
     let networks = found
@@ -30,6 +33,8 @@ pub(crate) fn view(found: ContainerInspectResponse) -> ContainerView {
             Some((name, address.or(wanted)?.parse().ok()?))
         })
         .collect();
+    let check = found.config.as_ref().and_then(|it| it.healthcheck.as_ref());
+    let retries = check.and_then(|check| check.retries).filter(|it| *it > 0);
     ContainerView {
         id: found.id.unwrap_or_default(),
         name: bare_name(found.name.unwrap_or_default()),
@@ -40,7 +45,7 @@ pub(crate) fn view(found: ContainerInspectResponse) -> ContainerView {
             .into_iter()
             .collect(),
         pid: state.pid.unwrap_or_default(),
-        phase: phase(state),
+        phase: phase(state, retries.unwrap_or(DEFAULT_HEALTH_RETRIES)),
         addresses,
     }
 }
@@ -52,11 +57,13 @@ pub(crate) fn bare_name(name: String) -> String {
     }
 }
 
-fn phase(state: ContainerState) -> Phase {
+fn phase(state: ContainerState, health_retries: i64) -> Phase {
     use ContainerStateStatusEnum::{CREATED, EMPTY, PAUSED, RESTARTING, RUNNING, STOPPING};
     match state.status {
         None | Some(EMPTY | CREATED) => Phase::Created,
-        Some(RUNNING | PAUSED | RESTARTING | STOPPING) => Phase::Running(health(&state)),
+        Some(RUNNING | PAUSED | RESTARTING | STOPPING) => {
+            Phase::Running(health(&state, health_retries))
+        }
         Some(_) => Phase::Exited {
             code: state.exit_code.unwrap_or_default(),
             out_of_memory: state.oom_killed.unwrap_or_default(),
@@ -65,11 +72,17 @@ fn phase(state: ContainerState) -> Phase {
     }
 }
 
-fn health(state: &ContainerState) -> Health {
+fn health(state: &ContainerState, retries: i64) -> Health {
+    let failures = state.health.as_ref().and_then(|it| it.failing_streak);
     match state.health.as_ref().and_then(|health| health.status) {
         None | Some(HealthStatusEnum::EMPTY | HealthStatusEnum::NONE) => Health::Unchecked,
         Some(HealthStatusEnum::STARTING) => Health::Starting,
         Some(HealthStatusEnum::HEALTHY) => Health::Healthy,
+        // The engine reports a container as unhealthy from when it is paused until its next check
+        // passes, although none has failed.
+        Some(HealthStatusEnum::UNHEALTHY) if failures.is_some_and(|it| it < retries) => {
+            Health::Starting
+        }
         Some(HealthStatusEnum::UNHEALTHY) => Health::Unhealthy,
     }
 }
@@ -168,4 +181,31 @@ fn resource(inner: GenericResourcesInner) -> Option<GenericResource> {
         )
     });
     counted.or(named)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_container_is_unhealthy_only_after_enough_failed_checks() {
+        for (status, retries, failures, expected) in [
+            ("paused", 0, 0, Health::Starting),
+            ("running", 0, 2, Health::Starting),
+            ("running", 0, 3, Health::Unhealthy),
+            ("paused", 1, 1, Health::Unhealthy),
+        ] {
+            let inspected = json!({
+                "Config": {"Healthcheck": {"Retries": retries}},
+                "State": {
+                    "Status": status,
+                    "Health": {"Status": "unhealthy", "FailingStreak": failures},
+                },
+            });
+            let found = view(serde_json::from_value(inspected.clone()).unwrap());
+            assert_eq!(found.phase, Phase::Running(expected), "{inspected}");
+        }
+    }
 }

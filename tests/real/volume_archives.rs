@@ -29,6 +29,20 @@ fn a_paused_backup_keeps_the_task_and_a_restore_brings_its_data_back() -> Result
         host.sh("set -o pipefail; swarmr volume backup data --pause | (sleep 2; cat > /var/lib/data.tar)")?
             .ok()?;
         ensure!(host.sh("tar -xOf /var/lib/data.tar ./row")?.ok()? == "first");
+        // The engine shows a paused container as unhealthy to the restarted daemon.
+        host.stop_daemon()?;
+        host.docker(&["pause", &before[0]])?.ok()?;
+        host.start_daemon(&[])?;
+        host.swarmr(&[
+            "service",
+            "create",
+            "--quiet",
+            "--name",
+            "witness",
+            IMAGE_TOOLS,
+        ])?
+        .ok()?;
+        host.docker(&["unpause", &before[0]])?.ok()?;
         in_task(host, "sleep 1; echo later > /data/row")?;
         ensure!(
             host.service_containers("db")? == before,
