@@ -96,9 +96,11 @@ Self::WriteDocuments(write) => match write.changes.as_slice() {
 [] => false,
 },
             Self::Conditional { op, .. } => op.takes_room(),
-            Self::SteerService { steer, .. } => {
-                !matches!(steer, ServiceAction::Pause | ServiceAction::Stop)
-            }
+            // What can be stopped must be able to start again, for example after a backup.
+            Self::SteerService { steer, .. } => !matches!(
+                steer,
+                ServiceAction::Pause | ServiceAction::Stop | ServiceAction::Start
+            ),
             Self::InitCluster(_)
             | Self::UpdateCluster { .. }
             | Self::AddNode(_)

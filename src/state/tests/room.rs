@@ -101,11 +101,15 @@ fn operations_that_free_space_are_not_blocked() {
         spec: Box::default(),
         login: None,
     };
-    for op in [create, steer(ServiceAction::Start)] {
+    for op in [create, steer(ServiceAction::Resume)] {
         assert!(op.takes_room(), "{op:?}");
     }
     let remove = Op::RemoveService { id: service(1) };
     for op in [remove, steer(ServiceAction::Stop), Op::Plan(Vec::new())] {
         assert!(!op.takes_room(), "{op:?}");
     }
+    assert!(
+        !steer(ServiceAction::Start).takes_room(),
+        "a backup must be able to start what it has stopped"
+    );
 }
