@@ -26,6 +26,7 @@ use swarmr_kube_model::selector::Filter;
 use swarmr_kube_model::{Kind, Resource};
 use swarmr_state::{State, Task};
 
+pub use self::cluster::storage::{RECLAIM_POLICY, is_retained};
 use self::delta::Delta;
 use self::json::text;
 pub use self::table::table;

@@ -2,6 +2,7 @@
 
 use swarmr_docker_api::delete_volume_copies;
 use swarmr_kube_model::Kind;
+use swarmr_kube_view::{RECLAIM_POLICY, is_retained};
 use swarmr_spec::Nanos;
 use swarmr_spec::kubernetes::claim_volume;
 use swarmr_state::objects::volume::{BindProgress, VolumeAction};
@@ -35,6 +36,7 @@ pub(super) fn reconcile(pass: &mut Pass<'_>) {
             pass.delete(claim, None);
         }
     }
+    record_retention(pass);
     let claims = state.deleting_documents();
     for claim in claims.filter(|it| it.key.resource == resource.key()) {
         if !has_finalizer(&claim.json(), PROTECTION) {
@@ -46,6 +48,8 @@ pub(super) fn reconcile(pass: &mut Pass<'_>) {
             pass.explain(claim, &why);
         } else if state.volume_tasks(&volume).any(|(it, _)| !it.has_ended()) {
             continue;
+        } else if is_retained(state, &claim.json()) {
+            pass.edit(claim, |it| remove_finalizer(it, PROTECTION));
         } else if state.volume_copies(&volume).next().is_some() {
             pass.unused_claims.push(claim.clone());
         } else if let Some(binding) = state.volume_binding(&volume) {
@@ -59,6 +63,24 @@ pub(super) fn reconcile(pass: &mut Pass<'_>) {
                 .push(change(state, volume, VolumeAction::Release));
         } else {
             pass.edit(claim, |it| remove_finalizer(it, PROTECTION));
+        }
+    }
+}
+
+/// Annotates the claims whose class retains their volumes. `kubectl delete -f` removes a class
+/// together with its claims, so the class may be gone when a claim's pods have ended.
+fn record_retention(pass: &mut Pass<'_>) {
+    let state = pass.state;
+    let mut classes = state.documents(Kind::StorageClass.key(), None);
+    if !classes.any(|class| class.json()["reclaimPolicy"] == "Retain") {
+        return;
+    }
+    for claim in state.documents(Kind::PersistentVolumeClaim.key(), None) {
+        let object = claim.json();
+        let is_recorded = object["metadata"]["annotations"][RECLAIM_POLICY] == "Retain";
+        if !is_recorded && is_retained(state, &object) {
+            let path = ["metadata", "annotations", RECLAIM_POLICY];
+            pass.edit(claim, |it| set(it, &path, "Retain".into()));
         }
     }
 }

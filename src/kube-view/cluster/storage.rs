@@ -14,6 +14,17 @@ use crate::json::{self, compact, computed, derived_uid};
 
 const CLAIMS: Kind = Kind::PersistentVolumeClaim;
 
+/// The annotation that keeps a claim's policy `Retain` in force after its StorageClass is deleted.
+pub const RECLAIM_POLICY: &str = "swarmr.io/reclaim-policy";
+
+/// Returns whether a claim's volume outlives the claim.
+pub fn is_retained(state: &State, claim: &Value) -> bool {
+    let class = claim["spec"]["storageClassName"].as_str();
+    let class = class.and_then(|it| json::document(state, Kind::StorageClass, "", it));
+    claim["metadata"]["annotations"][RECLAIM_POLICY] == "Retain"
+        || class.is_some_and(|it| it.json()["reclaimPolicy"] == "Retain")
+}
+
 /// Returns the name of the PersistentVolume of the claim with that UID.
 pub(crate) fn volume_name(claim_uid: &str) -> String {
     format!("pvc-{claim_uid}")
@@ -83,15 +94,12 @@ pub(crate) fn volume(state: &State, name: &str) -> Option<Value> {
         let on_host = json!({"key": "kubernetes.io/hostname", "operator": "In", "values": [host]});
         json!({"required": {"nodeSelectorTerms": [{"matchExpressions": [on_host]}]}})
     });
-    let class = claim["spec"]["storageClassName"].as_str();
-    let class = class.and_then(|it| json::document(state, Kind::StorageClass, "", it));
-    let is_retained = class.is_some_and(|it| it.json()["reclaimPolicy"] == "Retain");
     let spec = json!({
         "capacity": claim["spec"]["resources"]["requests"],
         "accessModes": claim["spec"]["accessModes"],
         "storageClassName": claim["spec"]["storageClassName"],
         "volumeMode": "Filesystem",
-        "persistentVolumeReclaimPolicy": if is_retained { "Retain" } else { "Delete" },
+        "persistentVolumeReclaimPolicy": if is_retained(state, &claim) { "Retain" } else { "Delete" },
         "csi": {"driver": PROVISIONER, "volumeHandle": location.native_name},
         "nodeAffinity": affinity,
         "claimRef": {
