@@ -79,7 +79,7 @@ kinds! {
     DRAIN_BLOCKED    "drain-blocked"    Warning  120    60
         "A draining node still has tasks, because no other node can run them or a disruption budget keeps them there."
     VOLUME_LOST      "volume-lost"      Critical 0      0
-        "A bound volume has disappeared from its node, or its node was removed."
+        "A bound volume has disappeared from its node, its node was removed, or a restored state binds an outdated copy."
     VOLUME_LEFT_BEHIND "volume-left-behind" Warning 0   0
         "A replica moved to another node and started without the data of its local volume."
     NETWORK_FULL     "network-full"     Warning  60     600

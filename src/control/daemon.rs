@@ -1,6 +1,6 @@
 //! The daemon's interface for front ends. It is a trait, so that they depend on neither the manager nor Raft.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -193,6 +193,16 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
     /// Removes a volume from a node, with the containers of terminated tasks that mount it. Succeeds
     /// if the volume does not exist.
     async fn remove_volume(&self, _node: NodeId, _name: &str) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Returns this node's volumes that must not be removed, each with what uses it.
+    fn protected_volumes(&self) -> BTreeMap<String, String> {
+        BTreeMap::new()
+    }
+
+    /// Checks that the scheduler would run a volume's tasks on `to` after a move.
+    fn check_move(&self, _state: &State, _name: &str, _to: NodeId) -> Result<(), Rejected> {
         Ok(())
     }
 

@@ -29,6 +29,7 @@ pub use explain::filter_failures::{FilterFailure, Verdict};
 pub use explain::fixes::Fix;
 pub use explain::report::{Explanation, WaitingTasks, explain};
 pub use explain::suggestions::Suggestion;
+pub use explain::volume_move::check_move;
 pub use reconcile::wait::{Stage, Wait};
 pub use work_queue::{Plan, WorkQueue};
 

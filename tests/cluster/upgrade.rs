@@ -32,7 +32,7 @@ pub(crate) const ORDERS: [[usize; 3]; 6] = [
     [2, 0, 1],
 ];
 const WORKER: usize = 3;
-/// A command that needs `NEW_FEATURE_LEVEL`. Replace it when this release gets a new level.
+/// A command that needs `NEW_FEATURE_LEVEL`. Replace it when a new level adds a command.
 const NEW_FEATURE: &str = "network create -d macvlan --scope swarm lan";
 const NEW_FEATURE_LEVEL: ClusterVersion = ClusterVersion::THIRD;
 /// A command that succeeds only if the object that `NEW_FEATURE` created exists.
@@ -158,10 +158,7 @@ fn managers_go_to_this_release_and_back_in_every_order_and_nothing_is_lost() {
     let former = former();
     let former_level = former_level();
     let raises_level = former_level < ClusterVersion::NEWEST;
-    assert!(
-        !raises_level || former_level < NEW_FEATURE_LEVEL,
-        "set NEW_FEATURE to a command that needs a level above {former_level}"
-    );
+    let lacks_feature = former_level < NEW_FEATURE_LEVEL;
 
     let local = Local::new(&former, 4).unwrap();
     local.form(3).unwrap();
@@ -177,14 +174,16 @@ fn managers_go_to_this_release_and_back_in_every_order_and_nothing_is_lost() {
 
     let written = with_writes(&local, || {
         replace(&local, 0, this());
-        if raises_level {
+        if lacks_feature {
             // New features wait for the other managers, so a downgrade remains possible.
             let refusal = ["older swarmr runs on manager", "upgrade it there"];
             command(NEW_FEATURE, 4, &refusal).judge(&local[0]).unwrap();
-            run(&local[0], "update --hold-level");
         } else {
-            // A mixed cluster has every feature, and downgrades need no hold.
             run(&local[0], NEW_FEATURE);
+        }
+        // Between releases of the same level, downgrades need no hold.
+        if raises_level {
+            run(&local[0], "update --hold-level");
         }
         for order in ORDERS {
             replace_all(&local, order, this());
@@ -196,8 +195,13 @@ fn managers_go_to_this_release_and_back_in_every_order_and_nothing_is_lost() {
     });
     assert!(written.len() > 50, "only {} writes", written.len());
 
-    if raises_level {
+    for node in local.iter() {
+        assert_eq!(stored_level(&node.state_dir()).unwrap(), former_level);
+    }
+    if lacks_feature {
         release_hold(&local);
+    } else if raises_level {
+        run(&local[1], "update --hold-level=false");
     }
     wait_for_newest_level(&local);
     settled(&managers(&local), 4).unwrap();

@@ -189,3 +189,21 @@ fn an_interrupted_backup_is_incomplete_and_leaves_the_task_running() {
         "the response looks complete"
     );
 }
+
+#[test]
+fn a_volume_cannot_be_removed_during_its_backup_without_failing_it() {
+    let scene = Scene::new();
+    scene.add_large_file();
+    run(&scene.local[0], "service rm db");
+    let mut stream = scene.stalled_backup("");
+    scene.expect("volume rm data", 4, "a backup is reading volume data");
+
+    // A client of the engine itself can still remove it.
+    fs::remove_dir_all(volume(&scene.local[1], "data")).unwrap();
+    let mut rest = Vec::new();
+    stream.read_to_end(&mut rest).unwrap();
+    assert!(
+        !rest.ends_with(b"\r\n0\r\n\r\n"),
+        "the response looks complete"
+    );
+}

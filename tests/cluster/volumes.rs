@@ -7,7 +7,7 @@ use anyhow::ensure;
 use serde_json::Value;
 use testhosts::{Local, LocalNode, eventually};
 
-use super::look::{SOON, cluster, converged, id, leader, run, text};
+use super::look::{SOON, cluster, converged, ever_created, id, leader, run, text};
 
 const CREATE: &str =
     "service create -d --name db --update-monitor 100ms --mount src=rows,dst=/data db:1";
@@ -226,4 +226,96 @@ fn a_move_survives_the_death_of_either_node_and_of_the_leader() {
         );
         (source, target) = (target, source);
     }
+}
+
+/// Waits until `status` mentions `text`.
+fn status_shows(manager: &LocalNode, text: &str) {
+    eventually(&format!("the status shows {text:?}"), SOON, || {
+        let status = manager.swarmr(&["status"])?.stdout;
+        ensure!(status.contains(text), "{status}");
+        Ok(())
+    })
+    .unwrap();
+}
+
+#[test]
+fn a_restored_cluster_follows_a_move_that_came_after_its_backup() {
+    let local = two_named_nodes();
+    let (manager, worker) = (&local[0], &local[1]);
+    database_on(&local, 0);
+    let files = tempfile::tempdir().unwrap();
+    let (key, backup) = (files.path().join("key"), files.path().join("backup"));
+    fs::write(&key, run(manager, "backup key")).unwrap();
+    let arguments = format!("--key-file {} {}", key.display(), backup.display());
+    run(manager, &format!("backup create {arguments}"));
+    run(manager, "volume move --quiet rows n2");
+    fs::write(directory(worker).join("row"), "newer").unwrap();
+    let created_on_old_copy = ever_created(manager).unwrap();
+
+    manager.kill().unwrap();
+    for part in ["node", "tls", "raft", "agent"] {
+        fs::remove_dir_all(manager.state_dir().join(part)).unwrap();
+    }
+    manager.start().unwrap();
+    let address = manager.address();
+    run(
+        manager,
+        &format!("restore --advertise-addr {address} --listen-addr {address} {arguments}"),
+    );
+    eventually("db runs on the newer copy", SOON, || {
+        let tasks = converged(manager, "db", 1)?;
+        ensure!(text(&tasks[0], "/NodeID") == id(worker)?, "{tasks:?}");
+        Ok(())
+    })
+    .unwrap();
+    assert_eq!(inspect(manager).unwrap()["NodeID"], id(worker).unwrap());
+    assert_eq!(fs::read(directory(worker).join("row")).unwrap(), b"newer");
+    assert_eq!(ever_created(manager).unwrap(), created_on_old_copy);
+}
+
+#[test]
+fn a_move_overwrites_the_source_of_a_move_but_not_released_data() {
+    let local = two_named_nodes();
+    let (manager, worker) = (&local[0], &local[1]);
+    database_on(&local, 1);
+    run(manager, "volume move --quiet rows n1");
+    fs::write(directory(manager).join("row"), "years of rows").unwrap();
+    run(manager, "volume move --quiet rows n2");
+    run(manager, "volume rm --node n1 rows");
+
+    run(manager, "service stop db");
+    eventually("the volume is released", SOON, || {
+        manager.swarmr(&["volume", "release", "rows"])?.ok()
+    })
+    .unwrap();
+    run(manager, "service start db");
+    status_shows(manager, "node n2 keeps a released copy");
+    for command in ["volume move rows n2", "node drain --move-volumes n1"] {
+        let refusal = stderr(manager, command, 4);
+        assert!(refusal.contains("has a released copy"), "{refusal}");
+    }
+    let row = fs::read(directory(worker).join("row")).unwrap();
+    assert_eq!(row, b"years of rows");
+}
+
+#[test]
+fn a_move_is_refused_if_the_scheduler_would_not_place_the_task() {
+    let local = two_named_nodes();
+    let manager = &local[0];
+    run(manager, "volume bind rows-1 n1");
+    run(
+        manager,
+        "service create -d --name db --replicas 2 --replicas-max-per-node 1 \
+         --mount src=rows-{{.Task.Slot}},dst=/data db:1",
+    );
+    let ids = || -> Vec<String> {
+        let tasks = converged(manager, "db", 2).unwrap();
+        tasks.iter().map(|task| text(task, "/ID")).collect()
+    };
+    let before = ids();
+    for command in ["volume move rows-1 n2", "volume move rows-1"] {
+        let refusal = stderr(manager, command, 4);
+        assert!(refusal.contains("could not run on node n2"), "{refusal}");
+    }
+    assert_eq!(ids(), before);
 }

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use golden::{Form, Group};
 use serde_json::json;
 use swarmr::plan::WorkQueue;
-use swarmr::spec::{Nanos, NodeId, ServiceId, Timestamp};
+use swarmr::spec::{Nanos, NodeId, Role, ServiceId, Timestamp};
 use swarmr::state::assignment::Stamp;
-use swarmr::state::command::{NodeObservation, RaiseLevel, TaskReport};
+use swarmr::state::command::{NodeObservation, RaiseLevel, Recovery, TaskReport};
 use swarmr::state::level::{ClusterVersion, Release};
 use swarmr::state::node::NodeState;
 use swarmr::state::task::{Displaced, Replacement, TaskState, Waiting};
@@ -16,8 +16,9 @@ use swarmr::state::volume::{
     VolumeWait,
 };
 use swarmr::state::{Change, Command, Op, Reply, State, Task};
+use swarmr_state::objects::volume::CopyRecord;
 
-use super::samples::{description, node, spec, story, task};
+use super::samples::{add_node, description, node, spec, story, task};
 use super::{hold, hold_all};
 
 pub(super) fn transfer_report() -> TransferReport {
@@ -146,6 +147,7 @@ impl Cluster {
                 driver: "local".to_owned(),
                 shared: false,
                 host_path: None,
+                record: None,
             };
             description.volumes = Some(if number < 3 { vec![rows] } else { Vec::new() });
             (node(number), description)
@@ -233,4 +235,58 @@ fn volume_state_is_written_as_its_releases_understand_it() {
         &actions,
     );
     group.finish();
+}
+
+#[test]
+fn volume_records_are_written_as_their_releases_understand_them() {
+    let mut cluster = Cluster::before_the_upgrade();
+    cluster.upgrade();
+    let id = cluster.state.find_service("db").unwrap().id;
+    cluster.apply(Op::RemoveService { id });
+    cluster.apply(operations().remove(0));
+
+    let mut manager = add_node(1, Role::Manager);
+    manager.description.release = Some(Release {
+        level: ClusterVersion::FOURTH,
+        version: "1.4.0".to_owned(),
+    });
+    cluster.apply(Op::Recover(Box::new(Recovery {
+        node: manager,
+        raft_id: 77,
+    })));
+    let state = cluster.state;
+    assert_eq!(state.volume_move("rows"), None, "it may have finished");
+    assert_eq!(state.volume_binding("rows").unwrap().recovery, Some(77));
+
+    let mut group = Group::open("volume-records", Form::Named);
+    let assignment = state
+        .assignment(node(3), Stamp::default(), &BTreeSet::new())
+        .unwrap();
+    assert!(assignment.volumes[0].is_outdated);
+    hold(&mut group, "assigned", &assignment.volumes);
+    let records = [
+        CopyRecord::Current { bound_at: 5 },
+        CopyRecord::Sending {
+            move_id: 6,
+            recovery: Some(77),
+        },
+        CopyRecord::Moved,
+        CopyRecord::Released,
+        CopyRecord::Partial,
+    ];
+    hold_all(
+        &mut group,
+        ("state/objects/volume/record.rs", "CopyRecord"),
+        &records,
+    );
+    group.finish();
+
+    let mut files = Group::open("volume-record-files", Form::Json);
+    for (number, record) in records.iter().enumerate() {
+        let again =
+            |bytes: &[u8]| serde_json::to_vec(&serde_json::from_slice::<CopyRecord>(bytes)?);
+        let written = serde_json::to_vec(record).unwrap();
+        files.hold(&format!("record-{number}"), written, again);
+    }
+    files.finish();
 }

@@ -2,9 +2,9 @@
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
-use testhosts::IMAGE_TOOLS;
+use testhosts::{IMAGE_TOOLS, eventually};
 
-use super::cluster;
+use super::{PATIENCE, cluster};
 
 #[test]
 fn named_volumes_are_pruned_only_on_request() -> Result<()> {
@@ -40,7 +40,27 @@ fn named_volumes_are_pruned_only_on_request() -> Result<()> {
         let all = "%7B%22all%22:%7B%22true%22:true%7D,%22label!%22:%7B%22keep%22:true%7D%7D";
         ensure!(prune(all)? == json!(["named"]));
         ensure!(host.docker(&["volume", "ls", "-q"])?.ok()? == "labelled\nused");
-        Ok(())
+
+        // No container refers to the volume of a service without replicas.
+        let create = format!(
+            "service create -d --name db --replicas 0 --mount src=rows,dst=/v {IMAGE_TOOLS}"
+        );
+        host.sh(&format!("swarmr {create} && swarmr volume bind rows self"))?
+            .ok()?;
+        host.docker(&["volume", "create", "rows"])?.ok()?;
+        let record = host.folder().join("engine/volumes/rows/swarmr.json");
+        eventually("the node knows of the binding", PATIENCE, || {
+            ensure!(record.exists(), "the copy has no record");
+            Ok(())
+        })?;
+        ensure!(prune(all)? == json!([]));
+        let refused = host.docker_on_swarmr(&["volume", "rm", "--force", "rows"])?;
+        ensure!(refused.stderr.contains("in use by service db"), "{refused}");
+        host.swarmr(&["service", "rm", "db"])?.ok()?;
+        eventually("the volume can be removed", PATIENCE, || {
+            host.docker_on_swarmr(&["volume", "rm", "rows"])?.ok()
+        })
+        .map(drop)
     };
     hosts.explain(steps())
 }

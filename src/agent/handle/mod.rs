@@ -120,6 +120,8 @@ impl Agent {
                 .as_ref()
                 .is_none_or(|known| known.stamp <= assignment.stamp)
             {
+                self.volumes
+                    .assign_copies(assignment.level, &assignment.volumes);
                 self.volumes.assign(&assignment.volume_transfers);
             }
             let newer = known

@@ -141,6 +141,17 @@ impl Agent {
         let gossip = watch::Sender::new(Arc::default());
         let paths = watch::Sender::new(Arc::default());
         let heard = (gossip.subscribe(), paths.subscribe());
+        let runtime: Arc<dyn Runtime> = Arc::new(Bounded::new(runtime, config.deadlines));
+        let volumes = Arc::new(Volumes::new(
+            config.node,
+            (runtime.clone(), statuses.clone()),
+            config.pool.clone(),
+            config.state_dir.join("agent"),
+            work.stop.clone(),
+        ));
+        if let Some(known) = &known {
+            volumes.assign_copies(known.level, &known.volumes);
+        }
         let parts = Parts::new(
             &config,
             runtime,
@@ -148,7 +159,12 @@ impl Agent {
             &assignment,
             &statuses,
             heard,
-            (store.clone(), keys, fence.clone()),
+            Resources {
+                store: store.clone(),
+                keys,
+                fence: fence.clone(),
+                volumes: volumes.clone(),
+            },
         );
         let (outputs, drift_checker) = (parts.outputs(), parts.drift_checker(&assignment));
         storing.tasks.spawn(store::keep(
@@ -171,13 +187,6 @@ impl Agent {
             config.state_dir.clone(),
         ));
         work.tasks.spawn(meter.clone().run(work.stop.clone()));
-        let volumes = Arc::new(Volumes::new(
-            config.node,
-            (parts.supervisor.shared.runtime.clone(), statuses.clone()),
-            config.pool.clone(),
-            config.state_dir.join("agent"),
-            work.stop.clone(),
-        ));
         work.tasks
             .spawn(volumes.clone().report(outputs.machine.clone()));
         work.tasks.spawn(volumes.clone().receive_transfers());
@@ -206,6 +215,14 @@ impl Agent {
     }
 }
 
+/// What the agent creates before its components, which share it.
+struct Resources {
+    store: Store,
+    keys: Arc<TunnelKeys>,
+    fence: Arc<Fence>,
+    volumes: Arc<Volumes>,
+}
+
 /// The agent's components, before they are spawned.
 struct Parts {
     supervisor: Supervisor,
@@ -228,9 +245,14 @@ impl Parts {
             watch::Receiver<Arc<GossipHealth>>,
             watch::Receiver<Arc<Paths>>,
         ),
-        (store, keys, fence): (Store, Arc<TunnelKeys>, Arc<Fence>),
+        resources: Resources,
     ) -> Self {
-        let runtime: Arc<dyn Runtime> = Arc::new(Bounded::new(runtime, config.deadlines));
+        let Resources {
+            store,
+            keys,
+            fence,
+            volumes,
+        } = resources;
         let (sender, updates) = mpsc::channel::<EngineUpdate>(ENGINE_QUEUE);
         let progress = watch::Sender::new(Progress::default());
         let (proxy, routes) = proxy::connect(config.proxy.clone(), progress.subscribe());
@@ -296,6 +318,7 @@ impl Parts {
                 sockets: config.sockets.clone(),
                 listen_within: config.deadlines.listen,
                 fence,
+                volumes,
             },
             assignment: assignment.subscribe(),
             kept: assignment.borrow().as_ref().map(|kept| kept.stamp),

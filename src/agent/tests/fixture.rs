@@ -330,6 +330,7 @@ impl Fixture {
             level: self.level,
             host_access: false,
             volume_transfers: Vec::new(),
+            volumes: Vec::new(),
             node_addresses: Vec::new(),
             local_networks: Vec::new(),
             attachments: None,

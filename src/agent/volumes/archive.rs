@@ -1,6 +1,8 @@
 //! The node's side of backups and restores. A manager drives them; see [`ArchiveMessage`].
 
+use std::fs::File;
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -12,12 +14,13 @@ use swarmr_protocol::volume::{
     ARCHIVE_CHUNK_BYTES, ArchiveError, ArchiveMessage, Quiesce, VolumeUser,
 };
 use swarmr_runtime::EngineVolume;
+use swarmr_state::objects::volume::CopyRecord;
 use swarmr_volume::Error;
 use swarmr_volume::archive::Staged;
 use tokio::io::{ReadHalf, WriteHalf};
 
 use super::blocking::{self, Waiter};
-use super::{Claim, Volumes, data_directory};
+use super::{Claim, Purpose, Volumes, data_directory};
 
 fn archive_error(error: Error) -> ArchiveError {
     match error {
@@ -91,15 +94,31 @@ impl Volumes {
         }
     }
 
+    fn claim_for_archive(&self, name: &str, purpose: Purpose) -> Result<Claim, ArchiveError> {
+        let claim = self.claims.claim(name, purpose);
+        claim.map_err(ArchiveError::Conflict)
+    }
+
     async fn back_up(
         &self,
         name: &str,
         quiesce: Quiesce,
         manager: &Manager,
     ) -> Result<(), ArchiveError> {
+        let _claim = self.claim_for_archive(name, Purpose::Backup)?;
+        let _hold = match quiesce {
+            Quiesce::Stop => Some(self.claim_for_archive(name, Purpose::HoldTasks)?),
+            Quiesce::No | Quiesce::Pause => None,
+        };
         let volume = self.runtime.inspect_volume(name).await?;
         let missing = || ArchiveError::NotFound(format!("no such volume: {name}"));
-        let root = data_directory(&volume.ok_or_else(missing)?).map_err(ArchiveError::Conflict)?;
+        let volume = volume.ok_or_else(missing)?;
+        let root = data_directory(&volume).map_err(ArchiveError::Conflict)?;
+        if self.update_record(&volume).await == Ok(Some(CopyRecord::Partial)) {
+            return Err(ArchiveError::Conflict(format!(
+                "its copy of volume {name} is incomplete, because a move did not finish"
+            )));
+        }
         let running = self
             .running_users(name)
             .await
@@ -133,6 +152,7 @@ impl Volumes {
         manager: &Manager,
     ) -> Result<(), ArchiveError> {
         self.check_quiet(name, allowed).await?;
+        let directory = File::open(&root)?;
         let writer = manager.writer.clone().lock_owned().await;
         let last = blocking::run(move |waiter| {
             let last = Bytes::new();
@@ -144,6 +164,12 @@ impl Volumes {
             swarmr_volume::archive::write(&root, &mut output).map(|()| output.last)
         });
         let last = last.await.map_err(archive_error)?;
+        // Claims do not bind the engine's own clients, and the archive skips files that disappear.
+        if directory.metadata()?.nlink() == 0 {
+            return Err(ArchiveError::Conflict(format!(
+                "volume {name} was removed during the backup"
+            )));
+        }
         self.check_quiet(name, allowed).await?;
         Ok(manager.send(&ArchiveMessage::Data(last)).await?)
     }
@@ -175,7 +201,7 @@ impl Volumes {
         (stop, force): (bool, bool),
         manager: &Manager,
     ) -> Result<(), ArchiveError> {
-        let claim = Arc::new(self.claim(name).map_err(ArchiveError::Conflict)?);
+        let claim = Arc::new(self.claim_for_archive(name, Purpose::Write)?);
         let running = self
             .running_users(name)
             .await
@@ -257,11 +283,13 @@ impl Volumes {
         });
         let staged = Arc::new(staged.await.map_err(archive_error)?);
         let committed = async {
+            let hold = self.claim_for_archive(name, Purpose::HoldTasks)?;
             manager.synchronize(&[]).await?;
             self.check_unused(name)
                 .await
                 .map_err(ArchiveError::Conflict)?;
             self.commit(staged.clone(), name, force).await?;
+            drop(hold);
             // Let the manager restart the services while the volume's previous files are still
             // being removed.
             Ok(manager.send(&ArchiveMessage::Proceed).await?)
@@ -286,7 +314,15 @@ impl Volumes {
         let existing = self.replaceable(name, force).await?;
         let exchange = |root: PathBuf| blocking::run(move |_| staged.commit(&root));
         if let Some(root) = existing {
-            return exchange(root).await.map_err(archive_error);
+            let volume = EngineVolume {
+                mountpoint: root.clone(),
+                ..EngineVolume::local(name)
+            };
+            exchange(root).await.map_err(archive_error)?;
+            return self
+                .forget_record(&volume)
+                .await
+                .map_err(ArchiveError::Failed);
         }
         let created = self
             .runtime

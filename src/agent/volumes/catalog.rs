@@ -15,7 +15,7 @@ use swarmr_state::objects::volume::{NODE_VOLUMES_MAX, NodeVolume};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
 
-use super::Volumes;
+use super::{Purpose, Volumes};
 use crate::backoff::Backoff;
 
 /// Interval between volume listings when no event arrives, in case an event was lost.
@@ -33,6 +33,10 @@ static MEASURING: Semaphore = Semaphore::const_new(2);
 /// Returns the engine's named volumes in the form used in a node's description, at most
 /// `NODE_VOLUMES_MAX` of them.
 pub async fn described_volumes(runtime: &dyn Runtime) -> Result<Vec<NodeVolume>, RuntimeError> {
+    Ok(reportable(runtime).await?.iter().map(describe).collect())
+}
+
+async fn reportable(runtime: &dyn Runtime) -> Result<Vec<EngineVolume>, RuntimeError> {
     let mut volumes = named(runtime).await?;
     if volumes.len() > NODE_VOLUMES_MAX {
         // There are too many volumes to list, so prefer those that expose the host, which
@@ -50,13 +54,17 @@ pub async fn described_volumes(runtime: &dyn Runtime) -> Result<Vec<NodeVolume>,
         volumes = ranked.into_iter().take(NODE_VOLUMES_MAX).cloned().collect();
         volumes.sort_by(|a, b| a.name.cmp(&b.name));
     }
-    let described = volumes.into_iter().map(|volume| NodeVolume {
+    Ok(volumes)
+}
+
+fn describe(volume: &EngineVolume) -> NodeVolume {
+    NodeVolume {
+        name: volume.name.clone(),
+        driver: volume.driver.clone(),
         shared: is_network_storage(&volume.driver, &volume.options),
         host_path: host_path(&volume.driver, &volume.options).map(str::to_owned),
-        name: volume.name,
-        driver: volume.driver,
-    });
-    Ok(described.collect())
+        record: None,
+    }
 }
 
 async fn named(runtime: &dyn Runtime) -> Result<Vec<EngineVolume>, RuntimeError> {
@@ -96,8 +104,11 @@ impl Volumes {
         let mut events = self.runtime.watch_volumes().await?.fuse();
         loop {
             let listing = self.listing.lock().await;
-            let volumes = Some(described_volumes(&*self.runtime).await?);
+            let listed = reportable(&*self.runtime).await?;
             drop(listing);
+            let mut described: Vec<NodeVolume> = listed.iter().map(describe).collect();
+            self.add_records(&listed, &mut described).await;
+            let volumes = Some(described);
             machine.send_if_modified(|machine| {
                 let is_changed = machine.volumes != volumes;
                 machine.volumes = volumes;
@@ -105,8 +116,11 @@ impl Volumes {
             });
             backoff.reset();
             sleep(PAUSE).await;
-            if timeout(REFRESH_EVERY, events.next()).await == Ok(None) {
-                return Ok(());
+            tokio::select! {
+                () = self.records_changed.notified() => {}
+                event = timeout(REFRESH_EVERY, events.next()) => if event == Ok(None) {
+                    return Ok(());
+                },
             }
             while events.next().now_or_never().flatten().is_some() {}
         }
@@ -137,7 +151,8 @@ impl Volumes {
     /// not exist.
     pub async fn remove(&self, name: &str) -> Result<(), RuntimeError> {
         self.check_not_moving(name).map_err(RuntimeError::Refused)?;
-        let _claim = self.claim(name).map_err(RuntimeError::Refused)?;
+        let claim = self.claims.claim(name, Purpose::Write);
+        let _claim = claim.map_err(RuntimeError::Refused)?;
         let users = self.users(name).await?;
         let has_ended = |user: &VolumeUser| {
             let record = user.task.and_then(|task| self.statuses.record_of(task));

@@ -3,14 +3,17 @@
 //! `catalog` lists, reports and removes them. To move a volume, `receive` on the target node pulls
 //! the data from `send` on the source node: in a live pass while the tasks run, and a final pass
 //! after they have stopped. Each pass consists of one or more rounds of incremental copying.
-//! `archive` serves backups and restores. The file operations are in the `volume` crate, which
-//! `blocking` connects to async streams.
+//! `archive` serves backups and restores. `records` decides whether a copy may be used or
+//! overwritten, and `claims` keeps conflicting operations apart. The file operations are in the
+//! `volume` crate, which `blocking` connects to async streams.
 
 mod archive;
 mod blocking;
 mod catalog;
+mod claims;
 mod pause;
 mod receive;
+mod records;
 mod send;
 #[cfg(test)]
 mod tests;
@@ -25,10 +28,12 @@ use swarmr_protocol::volume::VolumeUser;
 use swarmr_runtime::{EngineVolume, Phase, Runtime};
 use swarmr_spec::NodeId;
 use swarmr_state::objects::volume::{AssignedTransfer, TransferReport};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
+use self::claims::{Claim, Claims, Purpose};
 use self::pause::Pauser;
+use self::records::AssignedVolumes;
 use crate::task::status_table::TaskStatusTable;
 
 pub use catalog::described_volumes;
@@ -56,26 +61,17 @@ pub struct Volumes {
     reports: watch::Sender<BTreeMap<String, TransferReport>>,
     sources: send::Sources,
     live_passes: Semaphore,
-    /// The volumes that a transfer or a restore is writing to.
-    claimed: Arc<Mutex<BTreeSet<String>>>,
+    claims: Claims,
+    assigned: Mutex<AssignedVolumes>,
+    /// Held while a copy's record is read and updated.
+    recording: tokio::sync::Mutex<()>,
+    /// Wakes the listing when a record has changed, or should change.
+    records_changed: Notify,
     /// Held while listing the engine's volumes and while committing a restore, so that a restored
     /// volume is not reported before its data is in place.
     listing: tokio::sync::Mutex<()>,
     pauser: Pauser,
     stop: CancellationToken,
-}
-
-/// A guard for exclusive write access to a volume, held by the thread that writes.
-#[derive(Debug)]
-struct Claim {
-    claimed: Arc<Mutex<BTreeSet<String>>>,
-    name: String,
-}
-
-impl Drop for Claim {
-    fn drop(&mut self) {
-        lock(&self.claimed).remove(&self.name);
-    }
 }
 
 impl Volumes {
@@ -98,7 +94,10 @@ impl Volumes {
             reports: watch::Sender::default(),
             sources: send::Sources::default(),
             live_passes: Semaphore::new(LIVE_PASSES),
-            claimed: Arc::default(),
+            claims: Claims::default(),
+            assigned: Mutex::default(),
+            recording: tokio::sync::Mutex::default(),
+            records_changed: Notify::new(),
             listing: tokio::sync::Mutex::default(),
             stop,
         }
@@ -144,16 +143,14 @@ impl Volumes {
         }
     }
 
-    fn claim(&self, name: &str) -> Result<Claim, String> {
-        match lock(&self.claimed).insert(name.to_owned()) {
-            true => Ok(Claim {
-                claimed: self.claimed.clone(),
-                name: name.to_owned(),
-            }),
-            false => Err(format!(
-                "a restore or an earlier transfer is still writing to volume {name}"
-            )),
+    /// Returns the volumes that must not be removed from the engine, each with what uses it.
+    pub fn protected(&self) -> BTreeMap<String, String> {
+        let mut protected = self.claims.users();
+        for transfer in self.transfers.borrow().iter() {
+            protected.insert(transfer.volume.clone(), "a move".to_owned());
         }
+        protected.extend(lock(&self.assigned).owners());
+        protected
     }
 
     /// The running containers that mount a volume, and the other containers of their tasks. Those

@@ -19,7 +19,7 @@ use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::{TransferKey, Volumes, blocking, data_directory, find};
+use super::{Purpose, TransferKey, Volumes, blocking, data_directory, find};
 use crate::backoff::Backoff;
 
 const DIAL_WITHIN: Duration = Duration::from_secs(3);
@@ -238,7 +238,7 @@ impl PassRunner {
         // releases its claim before the index, so waiting for the index also waits for that claim.
         let mut target = target.clone().lock_owned().await;
         let busy = |reason| Failure::Transient(on_target(reason));
-        let claim = volumes.claim(name).map_err(busy)?;
+        let claim = volumes.claims.claim(name, Purpose::Write).map_err(busy)?;
         volumes.check_unused(name).await.map_err(busy)?;
         let (stream, desired) = self.request().await?;
         let root = self.prepare(&desired).await?;
@@ -305,7 +305,7 @@ impl PassRunner {
         }
     }
 
-    /// Creates the volume unless it exists, and returns its directory.
+    /// Creates the volume unless it exists, marks it as incomplete, and returns its directory.
     async fn prepare(&self, desired: &EngineVolume) -> Result<PathBuf, Failure> {
         // Refuse mount options: with them, the source node could make this node write to any path
         // of its host.
@@ -318,7 +318,13 @@ impl PassRunner {
             Some(existing) => existing,
             None => runtime.create_volume(desired).await?,
         };
-        data_directory(&volume).map_err(|reason| Failure::Permanent(on_target(reason)))
+        let refused = |reason: String| Failure::Permanent(on_target(reason));
+        let root = data_directory(&volume).map_err(refused)?;
+        self.volumes
+            .begin_overwrite(&volume)
+            .await
+            .map_err(refused)?;
+        Ok(root)
     }
 }
 

@@ -120,6 +120,9 @@ impl Volumes {
         if requested.pass == Pass::Final {
             let unused = self.check_unused(name).await;
             unused.map_err(TransferRefusal::transient)?;
+            // The move may finish without this node learning of it, so record the possibility now.
+            let recorded = self.update_record(&volume).await;
+            recorded.map_err(TransferRefusal::permanent)?;
         }
         Ok((volume, root))
     }

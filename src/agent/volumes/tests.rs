@@ -11,7 +11,10 @@ use swarmr_runtime::LABEL_TASK;
 use swarmr_runtime::container::{DesiredContainer, Networking};
 use swarmr_runtime::fake::FakeRuntime;
 use swarmr_spec::{ClusterId, ContainerSpec, TaskId, Timestamp, parse};
-use swarmr_state::objects::volume::{Pass, TransferStatus};
+use swarmr_state::ClusterVersion;
+use swarmr_state::objects::volume::{
+    AssignedVolume, BindCause, BindProgress, Binding, CopyRecord, Pass, TransferStatus,
+};
 use tokio::time::timeout;
 
 use super::*;
@@ -313,4 +316,76 @@ async fn all_containers_of_a_task_use_the_volumes_that_its_sandbox_holds() {
     let users = node.volumes.running_users("data").await.unwrap();
     let users = users.iter().map(|user| (&*user.name, user.task));
     assert!(users.eq([("sandbox", Some(task)), ("main", Some(task))]));
+}
+
+/// Tells `node` that a user has bound the volume to `bound`.
+fn bind(node: &Node, bound: &Node) {
+    let volume = AssignedVolume {
+        name: "data".to_owned(),
+        binding: Some(Binding {
+            node: bound.volumes.node,
+            hostname: String::new(),
+            cause: BindCause::User,
+            since: 1,
+            progress: BindProgress::Listed,
+            recovery: None,
+        }),
+        is_outdated: node.volumes.node != bound.volumes.node,
+        stopping_move: None,
+        completed_move: None,
+        owner: None,
+    };
+    node.volumes
+        .assign_copies(ClusterVersion::FOURTH, &[volume]);
+}
+
+async fn check_mounts(node: &Node) -> Result<(), String> {
+    let mounts = container("task").spec.mounts;
+    node.volumes.check_mounts(&mounts).await
+}
+
+#[tokio::test]
+async fn a_target_keeps_data_that_no_other_copy_has() {
+    let [source, target] = nodes();
+    for (node, text) in [(&source, "empty start"), (&target, "years of rows")] {
+        let root = node.create(&EngineVolume::local("data")).await;
+        fs::write(root.join("file"), text).unwrap();
+        bind(node, &source);
+    }
+    assign(&source, &target, Some(Pass::Live));
+    let status = target.reports(Pass::Live, "is not overwritten").await;
+    assert!(matches!(status, TransferStatus::Failed(_)), "{status:?}");
+    assert_eq!(target.read().await, "years of rows");
+}
+
+#[tokio::test]
+async fn no_task_starts_on_the_copy_of_an_unfinished_move() {
+    let [source, target] = nodes();
+    source.create(&EngineVolume::local("data")).await;
+    bind(&source, &source);
+    bind(&target, &source);
+    assign(&source, &target, Some(Pass::Live));
+    target.reports(Pass::Live, "Done").await;
+    target.volumes.assign(&[]);
+
+    bind(&target, &target);
+    let volume = target.data().await.unwrap();
+    let record = target.volumes.update_record(&volume).await;
+    assert_eq!(record, Ok(Some(CopyRecord::Partial)));
+    let reason = check_mounts(&target).await.unwrap_err();
+    assert!(reason.contains("is incomplete"), "{reason}");
+}
+
+#[tokio::test]
+async fn a_task_waits_while_its_volume_is_missing_or_held() {
+    let [node] = nodes();
+    bind(&node, &node);
+    let reason = check_mounts(&node).await.unwrap_err();
+    assert!(reason.contains("has disappeared"), "{reason}");
+    node.create(&EngineVolume::local("data")).await;
+    let hold = node.volumes.claims.claim("data", Purpose::HoldTasks);
+    let reason = check_mounts(&node).await.unwrap_err();
+    assert!(reason.contains("backup or restore"), "{reason}");
+    drop(hold);
+    assert_eq!(check_mounts(&node).await, Ok(()));
 }

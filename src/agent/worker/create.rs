@@ -7,11 +7,12 @@ use swarmr_runtime::container::DesiredContainer;
 use swarmr_runtime::{ContainerView, Phase, RuntimeError};
 use swarmr_state::objects::node::NodeDescription;
 use swarmr_state::objects::task::ContainerStatus;
+use tokio::time::Instant;
 
-use super::Worker;
 use super::container::{desired_container, fields};
 use super::image::Image;
 use super::sockets::SocketError;
+use super::{VOLUME_RETRY, Worker};
 use crate::task::config::TaskConfig;
 use crate::task::files::{FileError, container_files};
 use crate::task::step::ObservedState;
@@ -34,6 +35,9 @@ impl Worker {
             Ok(want) => want,
             Err(error) => return self.fail(error.to_string()),
         };
+        if !self.volumes_are_ready(&want).await {
+            return;
+        }
         let confinement = match want.spec.files().next().is_some() {
             true => self.shared.runtime.confinement().await,
             false => Ok(Confinement::default()),
@@ -69,6 +73,17 @@ impl Worker {
             Creation::Refused(error) => self.fail(error),
             Creation::Failed => {}
         }
+    }
+
+    /// Returns whether the container may use its volumes now. If not, reports why and waits a moment.
+    pub(super) async fn volumes_are_ready(&mut self, want: &DesiredContainer) -> bool {
+        let checked = self.shared.volumes.check_mounts(&want.spec.mounts).await;
+        let Err(reason) = checked else {
+            return true;
+        };
+        self.explain(reason);
+        self.changed(Some(Instant::now() + VOLUME_RETRY)).await;
+        false
     }
 
     /// Gives a container its API socket, if it mounts one, and has the engine create it.

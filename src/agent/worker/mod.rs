@@ -52,9 +52,12 @@ use crate::task::status_table::TaskStatusTable;
 use crate::task::step::{
     Init, NetworksReady, ObservedState, StatusUpdate, Step, StepInput, TaskRecord, step,
 };
+use crate::volumes::Volumes;
 
 /// Initial and maximum backoff after a transient failure.
 const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+/// Interval between checks of a volume that a task waits for.
+const VOLUME_RETRY: Duration = Duration::from_secs(1);
 /// How many times a create or start may time out before the task fails.
 const TIMEOUTS: u32 = 3;
 /// The state that all workers of a node share.
@@ -81,6 +84,7 @@ pub(crate) struct Shared {
     /// How long an application may take to listen on its published and routed ports.
     pub(crate) listen_within: Duration,
     pub(crate) fence: Arc<Fence>,
+    pub(crate) volumes: Arc<Volumes>,
     /// Peer-to-peer image distribution, or `None` if images come only from registries.
     pub(crate) images: Option<Arc<Images>>,
     pub(crate) keyring: Arc<CredentialCache>,

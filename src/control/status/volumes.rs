@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use swarmr_api_types::status::StatusReport;
 use swarmr_api_types::volume::progress;
 use swarmr_spec::NodeId;
-use swarmr_state::objects::volume::{Affinity, BindCause, Volume, VolumeProblem};
+use swarmr_state::objects::volume::{Affinity, BindCause, CopyRecord, Volume, VolumeProblem};
 use swarmr_state::{Service, State};
 
 use super::MAX_PROBLEMS;
@@ -28,7 +28,9 @@ pub(super) fn describe_volumes(state: &State, report: &mut StatusReport) {
     }
     let mut outdated = Vec::new();
     for volume in state.volumes() {
-        describe_loss(state, volume, report);
+        if !describe_stale_binding(state, volume, report) {
+            describe_loss(state, volume, report);
+        }
         describe_upgrade(state, volume, report);
         if state.volume_move(&volume.name).is_none() {
             let copies = state
@@ -39,13 +41,59 @@ pub(super) fn describe_volumes(state: &State, report: &mut StatusReport) {
     }
     for (name, node) in outdated.into_iter().take(MAX_PROBLEMS) {
         let host = state.volume_host(name, node);
-        report.warnings.push(format!(
-            "node {host} keeps an outdated copy of volume {name}: swarmr volume rm --node {host} {name} deletes it"
-        ));
+        let removal = format!("swarmr volume rm --node {host} {name} deletes it");
+        let warning = match state.copy_record(name, node) {
+            // The node does not know yet that its copy is outdated, or knows that it is not.
+            Some(CopyRecord::Current { .. } | CopyRecord::Sending { .. }) => continue,
+            Some(CopyRecord::Released) => format!(
+                "node {host} keeps a released copy of volume {name}, which may hold data that no other copy \
+                 has: swarmr volume backup --node {host} {name} saves it"
+            ),
+            Some(CopyRecord::Partial) => {
+                format!("node {host} keeps an incomplete copy of volume {name}: {removal}")
+            }
+            Some(CopyRecord::Moved) | None => {
+                format!("node {host} keeps an outdated copy of volume {name}: {removal}")
+            }
+        };
+        report.warnings.push(warning);
     }
     for service in state.services().filter(|it| it.spec.has_named_volumes()) {
         describe_left_behind(state, service, report);
     }
+}
+
+/// Reports a binding of a restored state that the nodes contradict. Returns whether there is one.
+fn describe_stale_binding(state: &State, volume: &Volume, report: &mut StatusReport) -> bool {
+    let name = &volume.name;
+    let Some(binding) = &volume.binding else {
+        return false;
+    };
+    let bound = state.volume_host(name, binding.node);
+    let (what, next) = if let Some(newer) = state.newer_copy(name) {
+        let newer = state.volume_host(name, newer);
+        (
+            format!(
+                "the restored state binds volume {name} to node {bound}, but it was later bound to node {newer}"
+            ),
+            format!(
+                "run swarmr volume bind {name} {newer} to use the later copy, or name {bound} to keep the earlier one"
+            ),
+        )
+    } else if state.is_binding_stale(name) {
+        (
+            format!(
+                "the restored state binds volume {name} to node {bound}, whose copy may be outdated"
+            ),
+            format!(
+                "bring back the node that used the volume last, or select a copy with swarmr volume bind {name} NODE"
+            ),
+        )
+    } else {
+        return false;
+    };
+    report.problem(VOLUME_LOST, (name, None), what, next);
+    true
 }
 
 fn describe_loss(state: &State, volume: &Volume, report: &mut StatusReport) {

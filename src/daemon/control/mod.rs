@@ -4,7 +4,7 @@ mod consensus;
 mod metrics;
 mod nodes;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -305,6 +305,16 @@ impl Control for Daemon {
     async fn remove_volume(&self, node: NodeId, name: &str) -> Result<(), String> {
         let here = self.here()?;
         nodes::remove_volume(&here, &self.local_state(), node, name).await
+    }
+
+    fn protected_volumes(&self) -> BTreeMap<String, String> {
+        let here = self.here();
+        here.map(|node| node.agent.volume_service().protected())
+            .unwrap_or_default()
+    }
+
+    fn check_move(&self, state: &State, name: &str, to: NodeId) -> Result<(), Rejected> {
+        swarmr_plan::check_move(state, name, to, self.cluster_time(state))
     }
 
     async fn reach_volumes(&self, node: NodeId) -> Result<Pipe, String> {

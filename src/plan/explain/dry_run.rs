@@ -23,7 +23,7 @@ const STEPS_MAX: usize = 5_000;
 const ROUNDS_MAX: usize = 20_000;
 /// Number of task visits after which the result is truncated. Each run of the planner visits all of
 /// the service's tasks, so the steps alone would allow minutes of work for a large service.
-const VISITS_MAX: usize = 10_000_000;
+pub(super) const VISITS_MAX: usize = 10_000_000;
 
 /// The steps of a dry run, in order.
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -85,16 +85,7 @@ fn simulate(
     now: Timestamp,
     visits_left: usize,
 ) -> Result<DryRun, Rejected> {
-    let begin = now.max(state.clock());
-    let mut simulation = Simulation {
-        state: state.clone(),
-        service,
-        begin,
-        now: begin,
-        visits_left,
-        victims: Vec::new(),
-        outcome: DryRun::default(),
-    };
+    let mut simulation = Simulation::new(state, service, now, visits_left);
     if let Reply::Rejected(why) = simulation.apply(op) {
         return Err(why);
     }
@@ -116,9 +107,10 @@ fn simulate(
     Ok(simulation.end())
 }
 
-struct Simulation {
-    state: State,
-    service: ServiceId,
+pub(super) struct Simulation {
+    pub(super) state: State,
+    /// The service that [`Self::plan`] and [`Self::act`] work on.
+    pub(super) service: ServiceId,
     begin: Timestamp,
     now: Timestamp,
     visits_left: usize,
@@ -128,6 +120,19 @@ struct Simulation {
 }
 
 impl Simulation {
+    pub(super) fn new(state: &State, service: ServiceId, now: Timestamp, visits: usize) -> Self {
+        let begin = now.max(state.clock());
+        Self {
+            state: state.clone(),
+            service,
+            begin,
+            now: begin,
+            visits_left: visits,
+            victims: Vec::new(),
+            outcome: DryRun::default(),
+        }
+    }
+
     fn is_exhausted(&self) -> bool {
         self.outcome.steps.len() >= STEPS_MAX || self.visits_left == 0
     }
@@ -137,14 +142,14 @@ impl Simulation {
         service.is_some_and(|service| service.spec.schedule().is_some())
     }
 
-    fn apply(&mut self, op: Op) -> Reply {
+    pub(super) fn apply(&mut self, op: Op) -> Reply {
         let index = self.state.index() + 1;
         let at = self.state.to_steady_time(self.now);
         self.state.apply(index, Command::new(at, op))
     }
 
     /// Runs the planner until it has no more changes, and returns its next wake time.
-    fn plan(&mut self) -> Option<Timestamp> {
+    pub(super) fn plan(&mut self) -> Option<Timestamp> {
         loop {
             let visits = self.state.tasks_of(self.service).count();
             self.visits_left = self.visits_left.saturating_sub(visits);
@@ -169,7 +174,7 @@ impl Simulation {
 
     /// Advances every container of the service towards its desired state. Returns whether any
     /// changed.
-    fn act(&mut self) -> bool {
+    pub(super) fn act(&mut self) -> bool {
         let mut reports = Vec::new();
         let mut tasks: Vec<_> = self.state.tasks_of(self.service).collect();
         tasks.sort_by_key(|task| (task.slot, task.meta.created_at));

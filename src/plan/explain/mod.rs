@@ -6,3 +6,4 @@ pub(crate) mod fixes;
 mod limits;
 pub(crate) mod report;
 pub(crate) mod suggestions;
+pub(crate) mod volume_move;

@@ -133,6 +133,7 @@ impl State {
         }
         if key.resource == CLAIMS {
             self.touch_waiting(index);
+            self.touched.everything(index);
         }
         let Some(content) = content else {
             self.documents.remove(&key, index);

@@ -22,6 +22,7 @@ impl State {
         }
         // A manager that does not support the level may have joined since the leader checked.
         check_unchanged(self.nodes.values(), raise.seen)?;
+        let previous = cluster.level;
         Arc::make_mut(cluster).raise_level(raise.level, at);
         for (id, description) in raise.nodes {
             if let Some(node) = self.nodes.get_mut(&id) {
@@ -30,7 +31,7 @@ impl State {
             self.index_node(id);
         }
         self.rebuild_volume_index();
-        if raise.level >= ClusterVersion::THIRD {
+        if previous < ClusterVersion::THIRD && raise.level >= ClusterVersion::THIRD {
             let ids: Vec<NodeId> = self.nodes.keys().copied().collect();
             for id in ids {
                 self.adopt_data_path_addr(id);

@@ -7,6 +7,7 @@ use swarmr_spec::namespace::short_name;
 use crate::State;
 use crate::command::{Op, ServiceAction, ServiceChange};
 use crate::objects::document::{CLAIMS, DocumentKey};
+use crate::objects::level::ClusterVersion;
 use crate::objects::rejected::{Kind, Rejected};
 use crate::objects::volume::VolumeAction;
 
@@ -87,6 +88,13 @@ impl State {
             }
             Op::RemoveNetworkPolicy { name } if is_policy(name) => {
                 (Kind::NetworkPolicy, name, "delete")
+            }
+            // A claim does not own the copies that its volume has left behind.
+            Op::ChangeVolume {
+                name,
+                action: VolumeAction::Remove { node: Some(node) },
+            } if self.level() >= ClusterVersion::FOURTH && self.is_outdated_copy(name, *node) => {
+                return Ok(());
             }
             Op::ChangeVolume {
                 name,

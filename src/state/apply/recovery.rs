@@ -8,6 +8,7 @@ use super::{Applied, not_found};
 use crate::State;
 use crate::command::{Recovery, Reply};
 use crate::objects::cluster::FormerManager;
+use crate::objects::level::ClusterVersion;
 use crate::objects::rejected::{Kind, Rejected};
 
 impl State {
@@ -56,6 +57,9 @@ impl State {
         }
         self.index_node(me);
         self.rebuild_volume_index();
+        if self.level() >= ClusterVersion::FOURTH {
+            self.recover_volumes(index, at, raft_id);
+        }
         self.activate_routes(index, at);
         // Sign-outs and password changes may be among the lost entries.
         self.sessions.clear();

@@ -29,7 +29,7 @@ mod spec_counts;
 mod splice;
 mod tasks;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
@@ -46,7 +46,7 @@ use crate::objects::node::Node;
 use crate::objects::standalone::NodeAttachments;
 use crate::objects::task::Task;
 use crate::objects::tunnel::AssignedTunnel;
-use crate::objects::volume::AssignedTransfer;
+use crate::objects::volume::{AssignedTransfer, AssignedVolume};
 use network_tables::NetworkTables;
 use spec_counts::SpecCounts;
 use tasks::is_over;
@@ -127,6 +127,9 @@ pub struct Assignment {
     /// The volumes that this node sends or receives.
     #[serde(default, skip_serializing_if = "is_default")]
     pub volume_transfers: Vec<AssignedTransfer>,
+    /// This node's copies of bound volumes and of claims. Empty below format level 4.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub volumes: Vec<AssignedVolume>,
     /// The HTTP routes that this node serves.
     #[serde(default, skip_serializing_if = "is_default")]
     pub routing: AssignedRouting,
@@ -161,13 +164,14 @@ pub struct ManagerAddr {
     pub addr: String,
 }
 
-/// The small parts of an assignment that are the same for all nodes, and take a scan of the nodes
-/// to compute.
+/// The small parts of assignments that take a scan of the cluster, and are therefore computed once
+/// for all nodes.
 #[derive(Debug, Default)]
 struct ClusterSettings {
     managers: Vec<ManagerAddr>,
     trust: AssignedTrust,
     kubernetes_api: Vec<SocketAddr>,
+    volumes: BTreeMap<NodeId, Vec<AssignedVolume>>,
 }
 
 impl Assignment {
@@ -259,6 +263,7 @@ impl State {
             managers: self.manager_addrs(),
             trust: self.cluster().map(|it| it.trust(self)).unwrap_or_default(),
             kubernetes_api: listeners.map(|it| it.1).collect(),
+            volumes: self.assigned_volumes(),
         }
     }
 
@@ -283,6 +288,7 @@ impl State {
             local_networks: self.assigned_local_networks(node, specs),
             attachments: self.attachments.get(&node).cloned(),
             volume_transfers: self.assigned_transfers(node),
+            volumes: shared.volumes.get(&node).cloned().unwrap_or_default(),
             routing: AssignedRouting {
                 settings: self.routing_settings(this),
                 ..AssignedRouting::default()

@@ -32,8 +32,10 @@ impl ClusterVersion {
     /// routes, users, webhook formats, tasks of several containers, probes, namespaces, selector
     /// services, network policies, ordered services and preemption.
     pub const THIRD: Self = Self(3);
+    /// Adds the records that nodes keep beside their copies of volumes.
+    pub const FOURTH: Self = Self(4);
     /// The newest level that this build supports.
-    pub const NEWEST: Self = Self::THIRD;
+    pub const NEWEST: Self = Self::FOURTH;
 
     pub const fn number(self) -> u32 {
         self.0

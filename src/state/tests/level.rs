@@ -99,7 +99,7 @@ fn new_features_wait_for_the_last_manager_and_name_it() {
     log.raise(ClusterVersion::SECOND, log.state.index());
     assert_eq!(
         (log.state.level(), log.state.next_level()),
-        (ClusterVersion::SECOND, Some(ClusterVersion::THIRD))
+        (ClusterVersion::SECOND, Some(ClusterVersion::NEWEST))
     );
     assert_eq!(log.state.permits(&newer_op()), Ok(()));
 
@@ -109,10 +109,9 @@ fn new_features_wait_for_the_last_manager_and_name_it() {
     };
     assert!(log.refusal(&third).contains("about to rise"));
     log.raise(ClusterVersion::THIRD, log.state.index());
-    assert_eq!(
-        (log.state.permits(&third), log.state.next_level()),
-        (Ok(()), None)
-    );
+    assert_eq!(log.state.permits(&third), Ok(()));
+    log.raise(ClusterVersion::NEWEST, log.state.index());
+    assert_eq!(log.state.next_level(), None);
 }
 
 #[test]

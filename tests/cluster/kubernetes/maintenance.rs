@@ -1,5 +1,6 @@
 //! Tests of the leader's maintenance: claims, expiry and load balancers.
 
+use std::fs;
 use std::net::TcpListener;
 
 use anyhow::ensure;
@@ -78,6 +79,56 @@ fn a_deleted_claim_outlasts_its_pod_and_is_then_replaced() {
     cluster.local.explain(replaced).unwrap();
     cluster.wait_for(&path, "/status/phase", &json!("Bound"));
     cluster.wait_for(&set, "/status/readyReplicas", &json!(1));
+}
+
+#[test]
+fn a_retained_volume_outlives_its_claim_and_its_class() {
+    let cluster = Cluster::start(1);
+    let (admin, path) = (&cluster.admin, format!("{CLAIMS}/data-db-0"));
+    let mut retained = claim("data-db-0");
+    retained["spec"]["storageClassName"] = json!("keep");
+    cluster.create(CLAIMS, &retained);
+    let classes = "/apis/storage.k8s.io/v1/storageclasses";
+    let class =
+        json!({"metadata": {"name": "keep"}, "provisioner": "a.test/b", "reclaimPolicy": "Retain"});
+    cluster.create(classes, &class);
+    let set = create_database(&cluster, 1);
+    let policy = "/metadata/annotations/swarmr.io~1reclaim-policy";
+    cluster.wait_for(&path, policy, &json!("Retain"));
+
+    for object in [&format!("{classes}/keep"), &set, &path] {
+        admin.delete(object).is(200);
+    }
+    cluster.wait_until_gone(&path);
+    let volume = cluster
+        .node()
+        .state_dir()
+        .join("fake-volumes/pvc-data-db-0");
+    assert!(volume.exists());
+}
+
+#[test]
+fn a_claim_is_backed_up_and_restored_while_its_pod_is_stopped() {
+    let cluster = Cluster::start(1);
+    let (node, pod) = (cluster.node(), format!("{PODS}/db-0"));
+    create_database(&cluster, 1);
+    let row = node
+        .state_dir()
+        .join("fake-volumes/pvc-data-db-0/_data/row");
+    fs::write(&row, "saved").unwrap();
+    let files = tempfile::tempdir().unwrap();
+    let archive = files.path().join("rows.tar").display().to_string();
+    for command in [
+        format!("volume backup pvc-data-db-0 --stop -o {archive}"),
+        format!("volume restore pvc-data-db-0 --stop --force -i {archive}"),
+    ] {
+        let before = cluster.admin.get(&pod).is(200)["metadata"]["uid"].take();
+        run(node, &command);
+        let running = cluster.wait_for(&pod, "/status/phase", &json!("Running"));
+        assert_ne!(running["metadata"]["uid"], before, "{command}");
+        assert_eq!(fs::read(&row).unwrap(), b"saved");
+        fs::write(&row, "later").unwrap();
+    }
 }
 
 #[test]

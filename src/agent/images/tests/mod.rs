@@ -136,6 +136,7 @@ fn node(cluster: ClusterId, id: NodeId, door: Endpoint, members: &[ClusterMember
         level: ClusterVersion::default(),
         host_access: false,
         volume_transfers: Vec::new(),
+        volumes: Vec::new(),
         node_addresses: Vec::new(),
         local_networks: Vec::new(),
         attachments: None,

@@ -10,6 +10,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::PodWorker;
 use crate::task::pod::restart::kubelet_backoff;
+use crate::worker::VOLUME_RETRY;
 
 /// Delay before a creation that has failed is repeated.
 const CREATE_RETRY: Duration = Duration::from_secs(10);
@@ -30,6 +31,8 @@ pub(super) enum Cause {
     /// A secret or config is missing, which only another assignment can change.
     Source,
     Configuration,
+    /// A named volume is missing or outdated, or a backup or restore holds it.
+    Volume,
     /// The engine has refused the container.
     Engine,
     Pull,
@@ -61,6 +64,7 @@ impl Blocked {
     pub(super) fn code(&self) -> &'static str {
         match self.cause {
             Cause::Source | Cause::Configuration => "CreateContainerConfigError",
+            Cause::Volume => "ContainerCreating",
             Cause::Engine => "CreateContainerError",
             Cause::Pull if self.since.elapsed() < PULL_ERROR_SHOWN => "ErrImagePull",
             Cause::Pull => "ImagePullBackOff",
@@ -99,7 +103,10 @@ impl PodWorker {
             is_due: Arc::default(),
             _timer: None,
         };
-        let mut delay = CREATE_RETRY;
+        let mut delay = match cause {
+            Cause::Volume => VOLUME_RETRY,
+            _ => CREATE_RETRY,
+        };
         if blocked.is_about_image() {
             delay = kubelet_backoff(live.failed_pulls).to_std();
             live.failed_pulls += 1;
@@ -112,7 +119,7 @@ impl PodWorker {
             let changed = self.checked.clone();
             let timer = tokio::spawn(async move {
                 let backoff = async {
-                    sleep_until(since + PULL_ERROR_SHOWN).await;
+                    sleep_until(since + PULL_ERROR_SHOWN.min(delay)).await;
                     changed.notify_one();
                     sleep(delay.saturating_sub(PULL_ERROR_SHOWN)).await;
                 };

@@ -26,6 +26,8 @@ const UNSTARTABLE: i64 = 128;
 pub(super) enum Obstacle {
     /// Another assignment may remove the cause.
     Awaited(String),
+    /// A named volume must not be used now.
+    Volume(String),
     Engine(RuntimeError),
     NoImage(String),
     Fatal(String),
@@ -84,6 +86,9 @@ impl PodWorker {
             Ok(want) => want,
             Err(error) => return self.base.fail(error.to_string()),
         };
+        if !self.base.volumes_are_ready(&want).await {
+            return;
+        }
         let mut creation = self.base.submit(&self.config, want.clone()).await;
         if matches!(creation, Creation::NoImage(_)) {
             if let Err(error) = self.base.shared.runtime.ensure_sandbox_image().await {
@@ -158,6 +163,9 @@ impl PodWorker {
             self.set_user(position, &mut want).await?;
             self.create_host_paths(&mut want.spec.mounts).await?;
         }
+        let volumes = self.base.shared.volumes.clone();
+        let checked = volumes.check_mounts(&want.spec.mounts).await;
+        checked.map_err(Obstacle::Volume)?;
         let files = container_files(&config, &want.spec, values.fields)?;
         self.mount_volumes(position, &mut want, environment).await?;
         if !files.is_empty() {
@@ -198,6 +206,7 @@ impl PodWorker {
     async fn handle(&mut self, position: usize, obstacle: Obstacle) {
         match obstacle {
             Obstacle::Awaited(reason) => self.block(position, Cause::Source, reason),
+            Obstacle::Volume(reason) => self.block(position, Cause::Volume, reason),
             Obstacle::Engine(RuntimeError::Refused(error)) => {
                 self.refuse(position, Cause::Engine, error);
             }

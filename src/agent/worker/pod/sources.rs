@@ -57,7 +57,9 @@ impl PodWorker {
                 // A directory keeps its files while a new version is not available.
                 Ok(()) | Err(Obstacle::Awaited(_) | Obstacle::Unwanted) => continue,
                 Err(Obstacle::Engine(error)) => error.to_string(),
-                Err(Obstacle::Fatal(error) | Obstacle::NoImage(error)) => error,
+                Err(
+                    Obstacle::Fatal(error) | Obstacle::NoImage(error) | Obstacle::Volume(error),
+                ) => error,
             };
             tracing::warn!(task = %config.task, error, "cannot update the task's secrets and configs; retrying");
             self.refresh_at = Some(Instant::now() + RETRY);

@@ -68,6 +68,11 @@ pub(crate) async fn forward_to_engine(
     if (&method, parts.as_slice()) == (&Method::POST, &["volumes", "prune"][..]) {
         return volumes::prune(api, &cleared.into_buffered(version).await?).await;
     }
+    if method == Method::DELETE
+        && let Some(name) = decoded.strip_prefix("volumes/")
+    {
+        volumes::check_unprotected(api, name)?;
+    }
     let response = cleared.send(&api.engine, version).await?;
     match (method.as_str(), parts.as_slice()) {
         _ if !response.status().is_success() => Ok(response),

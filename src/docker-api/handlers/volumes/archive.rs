@@ -17,10 +17,11 @@ use swarmr_api_types::volume_archive::{ARCHIVE_TYPE, VolumeRestored, WARNING_HEA
 use swarmr_io::framing;
 use swarmr_io::pipe::Pipe;
 use swarmr_protocol::volume::{ARCHIVE_CHUNK_BYTES, ArchiveError, ArchiveMessage, Quiesce};
+use swarmr_spec::kubernetes::WorkloadKind;
 use swarmr_spec::service::Mode;
-use swarmr_spec::{NodeId, ServiceId};
+use swarmr_spec::{NodeId, ServiceId, TaskId};
 use swarmr_state::command::ServiceAction;
-use swarmr_state::objects::volume::VolumeAction;
+use swarmr_state::objects::volume::{CopyRecord, VolumeAction};
 use swarmr_state::{Op, State};
 use tokio::io::{ReadHalf, WriteHalf};
 use tokio::sync::{mpsc, oneshot};
@@ -35,6 +36,8 @@ use crate::http::upload::Upload;
 
 /// Deadline for the tasks that use the volume to stop, including their grace period.
 const STOP_WITHIN: Duration = Duration::from_secs(300);
+/// How long a node may take to report that a restore has replaced an incomplete copy.
+const REPORTED_WITHIN: Duration = Duration::from_secs(10);
 /// Number of attempts to start a stopped service again. Together they take longer than a leader
 /// election.
 const START_ATTEMPTS: u32 = 10;
@@ -298,6 +301,12 @@ impl Job {
         // Otherwise tasks would avoid the restored data.
         let state = self.api.control.local_state();
         if state.volume_node(&self.name).is_none() && state.is_outdated_copy(&self.name, node) {
+            let mut states = self.api.control.watch_state();
+            let is_complete =
+                |state: &State| state.copy_record(&self.name, node) != Some(CopyRecord::Partial);
+            let reported = async { states.wait_for(|state| is_complete(state)).await.is_ok() };
+            // After a timeout, the binding is refused with the reason.
+            let _ = timeout(REPORTED_WITHIN, reported).await;
             self.record(VolumeAction::Bind { node }).await?;
         }
         Ok(())
@@ -343,8 +352,15 @@ impl Job {
     }
 
     /// Stops the services that use this copy of the volume, and waits until their tasks on its node have ended.
+    /// Only its document can stop a Kubernetes workload, so its pods are deleted instead. The node holds
+    /// their successors back until the backup or restore ends.
     async fn stop_services(&mut self) -> Result<(), ApiError> {
-        let services = services_to_stop(&self.api.control.local_state(), &self.name, self.node)?;
+        let state = self.api.control.local_state();
+        let services = services_to_stop(&state, &self.name, self.node)?;
+        let pods = pods_to_delete(&state, &self.name, self.node)?;
+        for pod in &pods {
+            self.api.authorize(&delete_pod(*pod))?;
+        }
         for (id, _) in &services {
             self.api.authorize(&steer(*id, ServiceAction::Start))?;
         }
@@ -354,8 +370,22 @@ impl Job {
             self.stopped.push((id, name));
             self.propose(steer(id, ServiceAction::Stop)).await?;
         }
+        for pod in &pods {
+            match self.propose(delete_pod(*pod)).await {
+                Err(error) if error.status == StatusCode::NOT_FOUND => {}
+                deleted => deleted?,
+            }
+        }
         let (mut states, name, node) = (self.api.control.watch_state(), &self.name, self.node);
-        let stopped = states.wait_for(|state| !state.is_volume_mounted_on(name, node));
+        let stopped = states.wait_for(|state| {
+            state.volume_tasks(name).all(|(task, _)| {
+                let is_pod = state
+                    .spec_of(task)
+                    .is_some_and(|it| it.workload().is_some());
+                let is_successor = is_pod && !pods.contains(&task.id);
+                task.node != Some(node) || task.has_ended() || is_successor
+            })
+        });
         match timeout(STOP_WITHIN, stopped).await {
             Ok(Ok(_)) => Ok(()),
             _ => Err(conflict(format!(
@@ -422,11 +452,39 @@ fn services_to_stop(
                 service.name()
             )));
         }
-        if !is_job && !service.stopped {
+        if !is_job && !service.stopped && service.spec.workload().is_none() {
             services.push((service.id, service.name().to_owned()));
         }
     }
     Ok(services)
+}
+
+/// Returns the pods that use `node`'s copy of the volume.
+fn pods_to_delete(state: &State, name: &str, node: NodeId) -> Result<Vec<TaskId>, ApiError> {
+    let mut pods = Vec::new();
+    for (task, _) in state.volume_tasks(name) {
+        let spec = state.spec_of(task).filter(|it| it.workload().is_some());
+        let Some(spec) = spec.filter(|_| task.node == Some(node) && !task.has_ended()) else {
+            continue;
+        };
+        if spec.is_workload_of(WorkloadKind::Pod) {
+            return Err(conflict(format!(
+                "the pod of {} is using volume {name}, and no controller would create that pod again; \
+                 delete it first, or back the volume up with --pause",
+                spec.name
+            )));
+        }
+        pods.push(task.id);
+    }
+    Ok(pods)
+}
+
+const fn delete_pod(task: TaskId) -> Op {
+    Op::DeleteTask {
+        task,
+        respect_budget: false,
+        force: false,
+    }
 }
 
 fn change(name: &str, action: VolumeAction) -> Op {

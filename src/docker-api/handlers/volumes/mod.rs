@@ -134,10 +134,8 @@ pub(crate) async fn change(
             VolumeAction::Bind { node }
         }
         (Verb::Bind, None) => return Err(ApiError::bad_request("the parameter node is required")),
-        (Verb::Move, Some(to)) => VolumeAction::Move { to },
-        (Verb::Move, None) => VolumeAction::Move {
-            to: state.move_target(name)?,
-        },
+        (Verb::Move, Some(to)) => choose_target(api, name, vec![to]).await?,
+        (Verb::Move, None) => choose_target(api, name, state.move_targets(name)?).await?,
         (Verb::Release, None) => VolumeAction::Release,
         (Verb::CancelMove, None) => VolumeAction::CancelMove,
         (Verb::Release | Verb::CancelMove, Some(_)) => {
@@ -149,6 +147,44 @@ pub(crate) async fn change(
     let name = name.to_owned();
     api.propose(Op::ChangeVolume { name, action }).await?;
     reply::empty(StatusCode::OK)
+}
+
+/// Returns the move to the first of `candidates` on which the volume's tasks can run.
+async fn choose_target(
+    api: &Api,
+    name: &str,
+    candidates: Vec<NodeId>,
+) -> Result<VolumeAction, ApiError> {
+    let state = api.control.local_state();
+    let mut first_refusal = None;
+    for to in candidates {
+        let action = VolumeAction::Move { to };
+        // The refusal describes services, so the caller must be allowed to move their volume.
+        api.authorize(&Op::ChangeVolume {
+            name: name.to_owned(),
+            action,
+        })?;
+        match compute::dry_run(|| api.control.check_move(&state, name, to)).await {
+            Ok(()) => return Ok(action),
+            Err(refusal) => first_refusal = first_refusal.or(Some(refusal)),
+        }
+    }
+    Err(match first_refusal {
+        Some(refusal) => api.conceal_rejection(refusal).into(),
+        None => ApiError::bad_request("there is no node to move the volume to"),
+    })
+}
+
+/// Refuses Docker's request to remove a volume of this node that the cluster still needs. The
+/// engine protects a volume only while a container refers to it.
+pub(crate) fn check_unprotected(api: &Api, name: &str) -> Result<(), ApiError> {
+    match api.control.protected_volumes().get(name) {
+        Some(user) => Err(ApiError::new(
+            StatusCode::CONFLICT,
+            format!("remove {name}: volume is in use by {}", api.conceal(user)),
+        )),
+        None => Ok(()),
+    }
 }
 
 /// Checks a request to bind a volume to `node`. A volume can be bound before it exists, which

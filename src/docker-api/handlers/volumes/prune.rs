@@ -1,5 +1,6 @@
 //! `POST /volumes/prune`. Since API 1.42 it removes only anonymous volumes, unless the filter `all` is set.
-//! Older engines remove named volumes too, and refuse that filter.
+//! Older engines remove named volumes too, and refuse that filter. No engine knows which volumes the cluster
+//! still needs.
 
 use std::time::Duration;
 
@@ -22,13 +23,16 @@ const ENGINE_DEADLINE: Duration = Duration::from_secs(600);
 
 /// Prunes with the meaning that the request has in the client's API version.
 pub(crate) async fn prune(api: &Api, req: &BufferedRequest) -> HandlerResult {
-    if req.version < ANONYMOUS_ONLY_SINCE
-        || api.engine.newest_version().await? >= ANONYMOUS_ONLY_SINCE
-    {
+    let is_old_client = req.version < ANONYMOUS_ONLY_SINCE;
+    let engine_agrees = is_old_client || api.engine.newest_version().await? >= ANONYMOUS_ONLY_SINCE;
+    if engine_agrees && api.control.protected_volumes().is_empty() {
         return Ok(api.engine.pass(req).await?);
     }
     let filters = Filters::parse(req.query.get("filters"), &["all", "label", "label!"])?;
-    let includes_named = filters.flag("all")?.unwrap_or(false);
+    let includes_named = is_old_client || filters.flag("all")?.unwrap_or(false);
+    if engine_agrees && !includes_named {
+        return Ok(api.engine.pass(req).await?);
+    }
     let request = |method, path: String| async move {
         api.engine
             .ask(method, &path, HeaderMap::new(), ENGINE_DEADLINE)
@@ -40,6 +44,10 @@ pub(crate) async fn prune(api: &Api, req: &BufferedRequest) -> HandlerResult {
     for volume in usage["Volumes"].as_array().into_iter().flatten() {
         let name = volume["Name"].as_str().unwrap_or_default();
         if !(includes_named || is_anonymous(name)) || !is_selected(volume, &filters) {
+            continue;
+        }
+        // Deleting takes a while, so a volume may have become protected since the request began.
+        if api.control.protected_volumes().contains_key(name) {
             continue;
         }
         match request(Method::DELETE, format!("/volumes/{}", encode(name))).await? {

@@ -3,6 +3,7 @@
 
 mod budgets;
 mod moves;
+mod recovery;
 mod specs;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +21,7 @@ use crate::objects::node::Node;
 use crate::objects::rejected::{Kind, Rejected};
 use crate::objects::task::{Task, TaskState};
 use crate::objects::volume::{
-    Affinity, BindCause, BindProgress, Binding, NodeVolume, Volume, VolumeAction,
+    Affinity, BindCause, BindProgress, Binding, CopyRecord, NodeVolume, Volume, VolumeAction,
 };
 
 impl State {
@@ -107,6 +108,14 @@ impl State {
         self.check_not_moving(name)?;
         if self.volume_node(name) != Some(node) {
             self.check_users_fit(name, known)?;
+            if self.copy_record(name, node) == Some(CopyRecord::Partial) {
+                let hostname = &known.description.hostname;
+                let problem = format!(
+                    "the copy on node {hostname} is incomplete, because a move did not finish. Run \
+                     `swarmr volume move {name} {hostname}` to complete it"
+                );
+                return Err(refused(name, problem));
+            }
         }
         let previous = self.volume_node(name).filter(|previous| *previous != node);
         self.bind(index, at, name, node, BindCause::User, BindProgress::Used);
@@ -298,6 +307,9 @@ impl State {
             for removed in old.difference(&new).filter(|it| is_gone(it.name.as_str())) {
                 self.copy_disappeared(index, at, &removed.name, id);
             }
+            for changed in old.symmetric_difference(&new) {
+                self.bind_newer_copy(index, at, &changed.name);
+            }
         }
         if after.is_none() {
             let outdated = self.volumes().filter(|it| it.outdated.contains(&id));
@@ -391,6 +403,7 @@ impl State {
             } else {
                 progress
             },
+            recovery: None,
         };
         self.edit_volume(index, at, name, |volume| {
             volume.outdated.remove(&node);
@@ -444,6 +457,7 @@ impl State {
             self.volumes.insert(name.to_owned(), Arc::new(volume));
         }
         self.touch_volume_users(index, name);
+        self.touched.everything(index);
     }
 
     fn touch_volume_users(&mut self, index: u64, name: &str) {

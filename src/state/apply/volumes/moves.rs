@@ -15,7 +15,8 @@ use crate::objects::node::{Node, NodeState};
 use crate::objects::rejected::{Kind, Rejected};
 use crate::objects::usage::Reserved;
 use crate::objects::volume::{
-    Affinity, BindCause, BindProgress, MoveResult, Pass, TransferReport, TransferStatus, VolumeMove,
+    Affinity, BindCause, BindProgress, CopyRecord, MoveResult, Pass, TransferReport,
+    TransferStatus, VolumeMove,
 };
 
 /// How long after the tasks were asked to stop the target may keep retrying a failing final copy.
@@ -25,9 +26,14 @@ const FINAL_RETRIES_FOR: Nanos = Nanos::from_secs(60);
 const MOVES_MAX: usize = 64;
 
 impl State {
-    /// Chooses the target node for a volume move: the eligible node with the fewest volumes, and
-    /// then the fewest tasks.
+    /// Chooses the target node for a volume move: the first of [`Self::move_targets`].
     pub fn move_target(&self, name: &str) -> Result<NodeId, Rejected> {
+        Ok(self.move_targets(name)?[0])
+    }
+
+    /// Returns the eligible target nodes for a volume move, those with the fewest volumes and then
+    /// the fewest tasks first. The list is never empty.
+    pub fn move_targets(&self, name: &str) -> Result<Vec<NodeId>, Rejected> {
         let from = self.move_source(name)?;
         let group = self.move_group(name, from);
         let mut first_refusal = None;
@@ -46,9 +52,12 @@ impl State {
             let volumes = self.volumes_bound_to(*node).count() + incoming.count();
             (volumes, self.usage(*node).active)
         };
-        eligible.into_iter().min_by_key(load).ok_or_else(|| {
-            first_refusal.unwrap_or_else(|| refused(name, "no other node is ready and active"))
-        })
+        if eligible.is_empty() {
+            let no_node = || refused(name, "no other node is ready and active");
+            return Err(first_refusal.unwrap_or_else(no_node));
+        }
+        eligible.sort_by_cached_key(load);
+        Ok(eligible)
     }
 
     pub(super) fn start_move(
@@ -156,6 +165,10 @@ impl State {
             Some(_) if self.is_volume_missing(name) => {
                 format!("it has disappeared from node {hostname}")
             }
+            Some(_) if self.is_binding_stale(name) => format!(
+                "its copy on node {hostname} may be outdated, because the cluster's state was restored. \
+                 Select the copy to use with `swarmr volume bind {name} NODE`"
+            ),
             Some(_) => return Ok(()),
         };
         Err(refused(name, problem))
@@ -183,6 +196,13 @@ impl State {
             self.check_users_fit(member, target)?;
             let has_own = target.description.volume(member).is_some()
                 && !self.is_outdated_copy(member, target.id);
+            if self.copy_record(member, target.id) == Some(CopyRecord::Released) {
+                let problem = format!(
+                    "node {hostname} has a released copy, which may hold data that no other copy has. Use it \
+                     with `swarmr volume bind {member} {hostname}`, or choose another node"
+                );
+                return Err(refused(member, problem));
+            }
             if has_own || self.is_volume_mounted_on(member, target.id) {
                 let problem = format!(
                     "node {hostname} has other data under this name. Remove it first with \

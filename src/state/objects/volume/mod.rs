@@ -1,5 +1,6 @@
 //! Named volumes: the copies that nodes report, and the bindings that keep tasks with their data.
 
+mod record;
 mod transfer;
 mod usage;
 mod wait;
@@ -15,6 +16,7 @@ use super::meta::Meta;
 use super::node::NodeDescription;
 use crate::State;
 
+pub use record::{AssignedVolume, CopyRecord};
 pub use transfer::{
     AssignedTransfer, MoveResult, Pass, TransferReport, TransferStatus, VolumeMove,
 };
@@ -34,6 +36,9 @@ pub struct NodeVolume {
     /// The host directory or device that the volume exposes, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host_path: Option<String>,
+    /// `None` if the copy was never bound, and below format level 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub record: Option<CopyRecord>,
 }
 
 /// The binding of a volume name to the node that holds its data. It outlives the services that mount it.
@@ -64,6 +69,10 @@ pub struct Binding {
     /// The log index at which it was bound.
     pub since: u64,
     pub progress: BindProgress,
+    /// Set if the binding comes from a restored or recovered state, which may be behind the disks.
+    /// The value identifies that recovery.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recovery: Option<u64>,
 }
 
 /// How a volume came to be bound to its node.

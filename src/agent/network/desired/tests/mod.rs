@@ -162,6 +162,7 @@ pub(crate) fn assignment() -> Assignment {
         level: ClusterVersion::default(),
         host_access: false,
         volume_transfers: Vec::new(),
+        volumes: Vec::new(),
         node_addresses: Vec::new(),
         local_networks: Vec::new(),
         attachments: None,

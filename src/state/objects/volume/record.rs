@@ -1,0 +1,299 @@
+//! The record that a node keeps beside each copy of a bound volume, and the rules that update it.
+//!
+//! A restored cluster state does not know what happened after its backup, and no state knows what a
+//! node has written. A node therefore consults the record before it starts a task on a copy or
+//! overwrites one.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use swarmr_spec::NodeId;
+use swarmr_spec::kubernetes::claim_volume;
+
+use super::{BindCause, BindProgress, Binding};
+use crate::State;
+use crate::objects::document::CLAIMS;
+use crate::objects::level::ClusterVersion;
+
+/// What a node knows about its copy of a volume.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum CopyRecord {
+    /// Tasks use this copy. `bound_at` is the log index of its binding.
+    Current { bound_at: u64 },
+    /// The source of a move whose outcome the node has not learned yet.
+    Sending {
+        move_id: u64,
+        /// The binding's [`Binding::recovery`] during the move.
+        recovery: Option<u64>,
+    },
+    /// The source of a finished move. Everything in it reached the target.
+    Moved,
+    /// A copy that tasks no longer use, and that may hold data which no other copy has.
+    Released,
+    /// The target of a move that has not finished.
+    Partial,
+}
+
+impl CopyRecord {
+    /// Returns whether a move may overwrite the copy.
+    pub const fn is_disposable(self) -> bool {
+        matches!(self, Self::Moved | Self::Partial)
+    }
+
+    /// Returns whether tasks may use the copy, given that `binding` names its node.
+    pub fn is_usable_with(self, binding: &Binding) -> bool {
+        let is_restored = binding.recovery.is_some();
+        match self {
+            Self::Current { .. } => true,
+            // A state that was restored during the move does not know whether it finished.
+            Self::Sending { recovery, .. } => !is_restored || recovery == binding.recovery,
+            Self::Moved | Self::Released => !is_restored,
+            Self::Partial => !is_restored && binding.cause == BindCause::Move,
+        }
+    }
+}
+
+/// What the cluster's state says about one node's copy of a volume.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AssignedVolume {
+    pub name: String,
+    /// The volume's binding, which may name another node.
+    pub binding: Option<Binding>,
+    pub is_outdated: bool,
+    /// The ID of the move that has stopped the volume's tasks for its final pass.
+    pub stopping_move: Option<u64>,
+    /// The ID of the volume's last move, if that succeeded.
+    pub completed_move: Option<u64>,
+    /// The service or claim that needs this copy, such as `service db`.
+    pub owner: Option<String>,
+}
+
+impl AssignedVolume {
+    /// Returns the record that the copy on `node` should have, given its present one.
+    pub fn next_record(&self, node: NodeId, record: Option<CopyRecord>) -> Option<CopyRecord> {
+        match &self.binding {
+            Some(binding) if binding.node == node => Some(self.bound_record(binding, record)),
+            _ if self.is_outdated => Some(self.outdated_record(record)),
+            _ => record,
+        }
+    }
+
+    fn bound_record(&self, binding: &Binding, record: Option<CopyRecord>) -> CopyRecord {
+        match (record, self.stopping_move) {
+            (Some(record), _) if !record.is_usable_with(binding) => record,
+            (_, Some(move_id)) => CopyRecord::Sending {
+                move_id,
+                recovery: binding.recovery,
+            },
+            (Some(CopyRecord::Current { bound_at }), None) if binding.recovery.is_some() => {
+                CopyRecord::Current {
+                    bound_at: bound_at.max(binding.since),
+                }
+            }
+            (_, None) => CopyRecord::Current {
+                bound_at: binding.since,
+            },
+        }
+    }
+
+    fn outdated_record(&self, record: Option<CopyRecord>) -> CopyRecord {
+        let is_newer_than_state = |bound_at| {
+            self.binding
+                .as_ref()
+                .is_some_and(|binding| binding.recovery.is_some() && binding.since < bound_at)
+        };
+        match record {
+            Some(CopyRecord::Sending { move_id, .. }) if self.completed_move == Some(move_id) => {
+                CopyRecord::Moved
+            }
+            Some(record @ CopyRecord::Current { bound_at }) if is_newer_than_state(bound_at) => {
+                record
+            }
+            Some(record) if record.is_disposable() => record,
+            _ => CopyRecord::Released,
+        }
+    }
+
+    /// Returns whether the volume is bound to `node`, and is known to have existed there.
+    pub fn must_exist_on(&self, node: NodeId) -> bool {
+        self.binding
+            .as_ref()
+            .is_some_and(|binding| binding.node == node && binding.progress == BindProgress::Listed)
+    }
+}
+
+impl State {
+    /// Returns the record that `node` last reported for its copy.
+    pub fn copy_record(&self, name: &str, node: NodeId) -> Option<CopyRecord> {
+        self.node(node)?.description.volume(name)?.record
+    }
+
+    /// Returns whether a restored state binds the volume to a copy that its node knows to be
+    /// outdated or incomplete.
+    pub fn is_binding_stale(&self, name: &str) -> bool {
+        self.volume_binding(name).is_some_and(|binding| {
+            let record = self.copy_record(name, binding.node);
+            binding.recovery.is_some() && record.is_some_and(|it| !it.is_usable_with(binding))
+        })
+    }
+
+    /// Returns the node whose copy was bound later than the one that a restored state binds.
+    pub fn newer_copy(&self, name: &str) -> Option<NodeId> {
+        let binding = self.volume_binding(name)?;
+        binding.recovery?;
+        let in_use =
+            self.volume_copies(name)
+                .filter_map(|node| match self.copy_record(name, node)? {
+                    CopyRecord::Current { bound_at } => Some((bound_at, node)),
+                    _ => None,
+                });
+        let (bound_at, node) = in_use.max()?;
+        (bound_at > binding.since && node != binding.node).then_some(node)
+    }
+
+    /// Returns the copies of bound volumes and of claims, by node and in the order of their names.
+    pub(crate) fn assigned_volumes(&self) -> BTreeMap<NodeId, Vec<AssignedVolume>> {
+        if self.level() < ClusterVersion::FOURTH {
+            return BTreeMap::new();
+        }
+        let mut copies = self.copy_owners();
+        for volume in self.volumes() {
+            let bound = volume.binding.as_ref().map(|binding| &binding.node);
+            for node in volume.outdated.iter().chain(bound) {
+                copies.entry((*node, volume.name.clone())).or_default();
+            }
+        }
+        let mut assigned: BTreeMap<NodeId, Vec<AssignedVolume>> = BTreeMap::new();
+        for ((node, name), owner) in copies {
+            let last_move = self.volume(&name).and_then(|it| it.last_move.as_ref());
+            let moving = self.volume_move(&name);
+            assigned.entry(node).or_default().push(AssignedVolume {
+                binding: self.volume_binding(&name).cloned(),
+                is_outdated: self.is_outdated_copy(&name, node),
+                stopping_move: moving
+                    .filter(|it| it.stopping_since.is_some())
+                    .map(|it| it.id),
+                completed_move: last_move.filter(|it| it.error.is_none()).map(|it| it.id),
+                owner,
+                name,
+            });
+        }
+        assigned
+    }
+
+    /// Returns the copies that a service is bound to or a claim owns, each with that owner.
+    fn copy_owners(&self) -> BTreeMap<(NodeId, String), Option<String>> {
+        let mut owners = BTreeMap::new();
+        if !self.volumes.is_empty() {
+            for service in self.services().filter(|it| it.spec.has_named_volumes()) {
+                let uses = self.slot_volumes(service.id, &service.spec);
+                for used in uses.into_iter().flatten() {
+                    if let Some(node) = used.bound_node() {
+                        let owner = format!("service {}", service.name());
+                        owners.insert((node, used.name), Some(owner));
+                    }
+                }
+            }
+        }
+        for claim in self.documents(CLAIMS, None) {
+            let name = claim_volume(&claim.key.namespace, &claim.key.name);
+            let holders = self.volume_holders(&name);
+            for node in holders.into_iter().chain(self.volume_node(&name)) {
+                let owner = format!("claim {}", claim.key.name);
+                owners.insert((node, name.clone()), Some(owner));
+            }
+        }
+        owners
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::CopyRecord::{Current, Moved, Partial, Released, Sending};
+    use super::*;
+
+    const HERE: NodeId = NodeId::from_bits(1);
+    const THERE: NodeId = NodeId::from_bits(2);
+    const SENDING: CopyRecord = Sending {
+        move_id: 20,
+        recovery: None,
+    };
+
+    /// Returns a volume that was bound to `node` at index 10, as `HERE` is assigned it.
+    fn bound_to(node: NodeId, cause: BindCause, recovery: Option<u64>) -> AssignedVolume {
+        AssignedVolume {
+            name: "rows".to_owned(),
+            binding: Some(Binding {
+                node,
+                hostname: String::new(),
+                cause,
+                since: 10,
+                progress: BindProgress::Listed,
+                recovery,
+            }),
+            is_outdated: node != HERE,
+            stopping_move: None,
+            completed_move: None,
+            owner: None,
+        }
+    }
+
+    #[test]
+    fn a_binding_makes_any_complete_copy_current() {
+        let volume = bound_to(HERE, BindCause::User, None);
+        for record in [None, Some(SENDING), Some(Moved), Some(Released)] {
+            let next = volume.next_record(HERE, record);
+            assert_eq!(next, Some(Current { bound_at: 10 }), "{record:?}");
+        }
+        assert_eq!(volume.next_record(HERE, Some(Partial)), Some(Partial));
+        let moved_here = bound_to(HERE, BindCause::Move, None);
+        let next = moved_here.next_record(HERE, Some(Partial));
+        assert_eq!(next, Some(Current { bound_at: 10 }));
+    }
+
+    #[test]
+    fn a_restored_binding_revives_no_old_copy() {
+        let volume = bound_to(HERE, BindCause::Move, Some(7));
+        for record in [SENDING, Moved, Released, Partial, Current { bound_at: 30 }] {
+            assert_eq!(volume.next_record(HERE, Some(record)), Some(record));
+        }
+    }
+
+    #[test]
+    fn a_move_that_is_cancelled_after_a_restore_returns_to_its_source() {
+        let idle = bound_to(HERE, BindCause::Task, Some(7));
+        let stopping = AssignedVolume {
+            stopping_move: Some(20),
+            ..idle.clone()
+        };
+        let record = stopping.next_record(HERE, Some(Current { bound_at: 10 }));
+        assert!(matches!(record, Some(Sending { move_id: 20, .. })));
+        let record = idle.next_record(HERE, record);
+        assert_eq!(record, Some(Current { bound_at: 10 }));
+    }
+
+    #[test]
+    fn only_the_source_of_a_finished_move_becomes_disposable() {
+        let mut volume = bound_to(THERE, BindCause::Move, None);
+        for (completed_move, record, expected) in [
+            (Some(20), Some(SENDING), Moved),
+            (Some(5), Some(SENDING), Released),
+            (None, Some(SENDING), Released),
+            (Some(20), Some(Current { bound_at: 3 }), Released),
+            (Some(20), None, Released),
+        ] {
+            volume.completed_move = completed_move;
+            let next = volume.next_record(HERE, record);
+            assert_eq!(next, Some(expected), "{completed_move:?}, {record:?}");
+        }
+    }
+
+    #[test]
+    fn a_restored_state_does_not_outdate_a_newer_copy() {
+        let volume = bound_to(THERE, BindCause::Task, Some(7));
+        let newer = Some(Current { bound_at: 30 });
+        assert_eq!(volume.next_record(HERE, newer), newer);
+        let older = Some(Current { bound_at: 3 });
+        assert_eq!(volume.next_record(HERE, older), Some(Released));
+    }
+}
