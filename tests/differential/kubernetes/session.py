@@ -69,10 +69,11 @@ class Session:
         path = f"/apis/{CUSTOM_GROUP}/{spec['versions'][0]['name']}"
         self.eventually(path, lambda it: it.status == 200 and f'"{spec["names"]["plural"]}"' in json.dumps(it.body))
 
-    def eventually(self, path: str, holds: Callable[[Response], bool]) -> None:
-        """Waits for a background change. If it does not happen, the next case shows that."""
+    def eventually(self, path: str, holds: Callable[[Response], bool], review: Json = None) -> None:
+        """Gets `path`, or posts `review` to it, until a background change shows. If none does, the next case fails."""
+        method = "GET" if review is None else "POST"
         deadline = time.monotonic() + 15
-        while not holds(self.client.send("GET", path)) and time.monotonic() < deadline:
+        while not holds(self.client.send(method, path, review)) and time.monotonic() < deadline:
             time.sleep(0.05)
 
     def note(self, case: str, result: Json) -> None:

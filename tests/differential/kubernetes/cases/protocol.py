@@ -140,6 +140,9 @@ def reviews(session: Session) -> None:
         request = {"namespace": session.namespace, "verb": "get", "resource": "pods"} | attributes
         spec = {"user": f"system:serviceaccount:{session.namespace}:robot", "resourceAttributes": request}
         review = make("SubjectAccessReview", "", spec=spec)
+        if case == "granted":
+            # The reference authorizes from a cache, which learns of the new binding with a delay.
+            session.eventually(session.collection(review), lambda it: is_allowed(it.body), review)
         session.send(f"review: {case}", "POST", session.collection(review), review, view=is_allowed)
 
 
