@@ -35,7 +35,7 @@ impl AssignedVolumes {
 }
 
 impl Volumes {
-    /// Takes over what an assignment says about this node's copies.
+    /// Stores the volumes of a new assignment, and triggers an update of their records.
     pub(crate) fn assign_copies(&self, level: ClusterVersion, volumes: &[AssignedVolume]) {
         let volumes = volumes.iter();
         let next = AssignedVolumes {

@@ -318,7 +318,7 @@ async fn all_containers_of_a_task_use_the_volumes_that_its_sandbox_holds() {
     assert!(users.eq([("sandbox", Some(task)), ("main", Some(task))]));
 }
 
-/// Tells `node` that a user has bound the volume to `bound`.
+/// Gives `node` an assignment in which a user has bound the volume to `bound`.
 fn bind(node: &Node, bound: &Node) {
     let volume = AssignedVolume {
         name: "data".to_owned(),

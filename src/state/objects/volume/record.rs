@@ -53,7 +53,7 @@ impl CopyRecord {
     }
 }
 
-/// What the cluster's state says about one node's copy of a volume.
+/// The desired state of one node's copy of a volume.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AssignedVolume {
     pub name: String,
