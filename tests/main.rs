@@ -15,4 +15,5 @@ mod links;
 mod page;
 mod public_paths;
 mod real;
+mod system;
 mod tidy;

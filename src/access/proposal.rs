@@ -103,7 +103,9 @@ fn of_operator(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
                 | ServiceAction::Resume
                 | ServiceAction::Restart { .. }
                 | ServiceAction::Stop
-                | ServiceAction::Start => Ok(()),
+                | ServiceAction::Start
+                | ServiceAction::Suspend { .. }
+                | ServiceAction::EndSuspension => Ok(()),
             }
         }
         Op::RemoveService { .. } | Op::RunJob { .. } | Op::Rebalance { .. } => affected_services(),

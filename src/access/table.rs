@@ -209,6 +209,9 @@ const TABLE: &[Rule] = &[
     ("POST",   "/swarmr/v1/volumes/{}/cancel-move",  Operator, Proposal),
     ("POST",   "/swarmr/v1/volumes/{}/backup",       Operator, Proposal),
     ("POST",   "/swarmr/v1/volumes/{}/restore",      Operator, Proposal),
+    ("POST",   "/swarmr/v1/volumes/{}/undelete",     Operator, Proposal),
+    ("POST",   "/swarmr/v1/volumes/{}/purge",        Operator, Proposal),
+    ("GET",    "/swarmr/v1/deleted-volumes",         Viewer,   Nothing),
     ("GET",    "/plugins",                           Viewer,   Nothing),
     ("GET",    "/plugins/{..}/json",                 Viewer,   Nothing),
 ];

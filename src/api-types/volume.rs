@@ -6,7 +6,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::service::Labels;
 use swarmr_spec::{NodeId, Timestamp};
-use swarmr_state::objects::volume::{self, BindCause, Pass, TransferStatus, VolumeMove};
+use swarmr_state::objects::volume::{
+    self, BindCause, CopyRecord, DeletionReason, Pass, TransferStatus, VolumeMove,
+};
 use swarmr_state::{State, Task};
 
 use crate::image::NodeError;
@@ -48,6 +50,9 @@ pub struct VolumeCopy {
     #[serde(rename = "NodeID")]
     pub node_id: NodeId,
     pub status: CopyStatus,
+    /// Why the copy is outdated, if its node has reported that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<OutdatedReason>,
     pub driver: String,
     /// The size in bytes. Absent unless sizes were requested and the node could measure this one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -82,6 +87,59 @@ pub enum CopyStatus {
     Missing,
     /// Bound to a node that is no longer in the cluster.
     Stranded,
+}
+
+/// Why tasks no longer use a copy. A move overwrites only `moved` and `partial` copies.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum OutdatedReason {
+    /// It is the source of a finished move.
+    Moved,
+    /// The volume was released, or bound to another node.
+    Released,
+    /// An archive was restored into it.
+    Restored,
+    /// It is the target of a move that did not finish.
+    Partial,
+}
+
+/// The data of a deleted volume, which its node still keeps. `GET /swarmr/v1/deleted-volumes`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct DeletedVolume {
+    #[serde(rename = "ID")]
+    pub id: String,
+    pub name: String,
+    pub node: String,
+    #[serde(rename = "NodeID")]
+    pub node_id: NodeId,
+    pub reason: DeletionReason,
+    pub deleted_at: Timestamp,
+    /// When the node purges the data, unless its disk runs low before.
+    pub expires_at: Timestamp,
+    /// The size in bytes, if the node could measure it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub size: Option<u64>,
+}
+
+/// Returns the deleted volumes of all nodes, newest first.
+pub fn render_deleted(state: &State) -> Vec<DeletedVolume> {
+    let retention = state.cluster().map(|it| it.spec.volume_retention());
+    let mut volumes: Vec<DeletedVolume> = state
+        .deleted_volumes()
+        .map(|(node, deleted)| DeletedVolume {
+            id: deleted.id.clone(),
+            name: deleted.name.clone(),
+            node: state.volume_host(&deleted.name, node),
+            node_id: node,
+            reason: deleted.reason,
+            deleted_at: deleted.deleted_at,
+            expires_at: deleted.deleted_at + retention.unwrap_or_default(),
+            size: deleted.size,
+        })
+        .collect();
+    volumes.sort_by_key(|volume| std::cmp::Reverse(volume.deleted_at));
+    volumes
 }
 
 /// A move in progress.
@@ -192,7 +250,9 @@ fn render_with(name: &str, users: Users<'_>, state: &State) -> Volume {
     let outcome = |result: &volume::MoveResult| MoveOutcome {
         id: result.id,
         ended_at: result.at,
-        error: result.error.clone().unwrap_or_default(),
+        error: (result.error.clone())
+            .or_else(|| result.return_reason.clone())
+            .unwrap_or_default(),
     };
     Volume {
         name: name.to_owned(),
@@ -228,7 +288,15 @@ fn copy(name: &str, id: NodeId, state: &State) -> VolumeCopy {
         () if listed.is_some_and(|it| it.shared) => CopyStatus::Shared,
         () => CopyStatus::Unbound,
     };
+    let reason = match listed.and_then(|it| it.record) {
+        Some(CopyRecord::Moved) => Some(OutdatedReason::Moved),
+        Some(CopyRecord::Released) => Some(OutdatedReason::Released),
+        Some(CopyRecord::Restored) => Some(OutdatedReason::Restored),
+        Some(CopyRecord::Partial) => Some(OutdatedReason::Partial),
+        Some(CopyRecord::Current { .. } | CopyRecord::Sending { .. }) | None => None,
+    };
     VolumeCopy {
+        reason: reason.filter(|_| status == CopyStatus::Outdated),
         node: state.volume_host(name, id),
         node_id: id,
         status,

@@ -16,7 +16,7 @@ use swarmr_protocol::load::{HistoryQuery, LoadHistory, Loads};
 use swarmr_protocol::status::{
     Consensus, FailingLoop, Lag, LocalNodeState, ProposeError, Unavailable,
 };
-use swarmr_protocol::volume::HeldVolume;
+use swarmr_protocol::volume::{DeletionRequest, HeldVolume};
 use swarmr_spec::network::Subnet;
 use swarmr_spec::{Availability, ClusterSpec, NodeId, ServiceId, TaskId, Timestamp, UnlockKey};
 use swarmr_state::assignment::Assignment;
@@ -194,6 +194,21 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
     /// if the volume does not exist.
     async fn remove_volume(&self, _node: NodeId, _name: &str) -> Result<(), String> {
         Ok(())
+    }
+
+    /// Has a node make the deletion of a volume final, or undo it.
+    async fn volume_deletion(
+        &self,
+        _node: NodeId,
+        _request: DeletionRequest,
+    ) -> Result<(), String> {
+        Err("this daemon does not keep deleted volumes".to_owned())
+    }
+
+    /// Returns this node's volumes that are or were bound or claimed. They must be removed with
+    /// [`Self::remove_volume`], which sets their data aside.
+    fn managed_volumes(&self) -> BTreeSet<String> {
+        BTreeSet::new()
     }
 
     /// Returns this node's volumes that must not be removed, each with what uses it.

@@ -19,7 +19,7 @@ pub use engine::usage::{UsageSource, load_history_of, load_of};
 pub use handlers::logs::{ContainerLog, ContainerLogQuery};
 pub use handlers::logs::{LogLine, LogQuery, Subject as LogSubject};
 pub use handlers::routes::list_routes;
-pub use handlers::volumes::delete_copies as delete_volume_copies;
+pub use handlers::volumes::deletion::delete_copies as delete_volume_copies;
 pub use http::error::ApiError;
 pub use http::query::Query;
 pub use http::reply::whole;

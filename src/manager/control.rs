@@ -61,6 +61,7 @@ pub(crate) async fn answer(
         | ControlRequest::RemoveImage { .. }
         | ControlRequest::Volumes
         | ControlRequest::RemoveVolume { .. }
+        | ControlRequest::VolumeDeletion(_)
         | ControlRequest::Missing { .. }
         | ControlRequest::PrepareLevel { .. }
         | ControlRequest::PrepareMember { .. }

@@ -9,7 +9,7 @@ use swarmr_state::{ClusterVersion, Op, Origin, Reply};
 
 use crate::examination::DriftReport;
 use crate::image::HeldImage;
-use crate::volume::HeldVolume;
+use crate::volume::{DeletionRequest, HeldVolume};
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum ControlRequest {
@@ -78,6 +78,8 @@ pub enum ControlRequest {
     /// From a follower to the leader: handle these encoded `Propose` and `ProposeFor` requests
     /// concurrently. At most [`PROPOSALS_MAX`].
     ProposeBatch(Vec<Bytes>),
+    /// From a manager to a node of level 4 or higher: make a deletion final, or undo it.
+    VolumeDeletion(DeletionRequest),
 }
 
 /// Maximum number of requests in a [`ControlRequest::ProposeBatch`].

@@ -37,6 +37,18 @@ pub struct VolumeUser {
     pub running: bool,
 }
 
+/// A request that concerns the data which a node keeps after a volume's deletion.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DeletionRequest {
+    /// Removes a volume without keeping its data.
+    RemoveNow { name: String },
+    /// Deletes data that was set aside.
+    Purge { id: String },
+    /// Brings data back under its name. If the volume exists and is not empty, that needs `replace`,
+    /// and its present content is set aside.
+    Undelete { id: String, replace: bool },
+}
+
 /// The first message of a stream for one copy pass of a volume move. The move's target node sends
 /// it to the source node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

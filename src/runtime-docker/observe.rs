@@ -143,6 +143,7 @@ pub(crate) fn description(info: SystemInfo) -> NodeDescription {
         host_network: HostNetwork::default(),
         engine_dns: Vec::new(),
         volumes: None,
+        deleted_volumes: Default::default(),
         devices: Vec::new(),
         hostname: String::new(),
         architecture: info.architecture.unwrap_or_default(),

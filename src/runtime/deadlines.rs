@@ -300,6 +300,11 @@ impl Runtime for Bounded {
         within("create volume", self.deadlines.change, call).await
     }
 
+    async fn volumes_directory(&self) -> Option<PathBuf> {
+        let call = self.inner.volumes_directory();
+        timeout(self.deadlines.look, call).await.ok().flatten()
+    }
+
     async fn remove_volume(&self, name: &str) -> Result<(), RuntimeError> {
         let call = self.inner.remove_volume(name);
         within("remove volume", self.deadlines.change, call).await

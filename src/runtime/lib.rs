@@ -224,6 +224,12 @@ pub trait Runtime: Send + Sync + fmt::Debug {
         )))
     }
 
+    /// Returns the directory that has a subdirectory for each volume of the `local` driver, if it is
+    /// known.
+    async fn volumes_directory(&self) -> Option<PathBuf> {
+        Some(self.folder().await?.join("volumes"))
+    }
+
     /// Removes a volume with its data. Fails while any container mounts it, even a stopped one.
     async fn remove_volume(&self, _name: &str) -> Result<(), RuntimeError> {
         Ok(())

@@ -52,12 +52,19 @@ impl Default for ClusterSpec {
 
 impl ClusterSpec {
     pub const DAEMON_TIMEOUT: Nanos = Nanos::from_secs(60);
+    pub const VOLUME_RETENTION: Nanos = Nanos::from_secs(7 * 24 * 3600);
 
     /// Returns how long a node's daemon may be unreachable, while its host is still running, before
     /// the leader declares the node down.
     pub fn daemon_timeout(&self) -> Nanos {
         let timeout = self.swarmr.as_ref().and_then(|it| it.daemon_timeout);
         timeout.unwrap_or(Self::DAEMON_TIMEOUT)
+    }
+
+    /// Returns how long nodes keep the data of a deleted volume.
+    pub fn volume_retention(&self) -> Nanos {
+        let retention = self.swarmr.as_ref().and_then(|it| it.volume_retention);
+        retention.unwrap_or(Self::VOLUME_RETENTION)
     }
 
     /// Returns the settings of the managers' TLS listener for remote clients, if it is enabled.

@@ -97,6 +97,9 @@ pub struct ClusterExtension {
     /// How long the daemon of a running host may be unreachable before its node is declared down.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub daemon_timeout: Option<crate::Nanos>,
+    /// How long nodes keep the data of a deleted volume. 0 deletes it immediately.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub volume_retention: Option<crate::Nanos>,
     /// How nodes serve HTTP routes, and where their certificates come from.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub routing: Option<Routing>,
@@ -136,12 +139,17 @@ impl ClusterExtension {
         };
         let mut found = Vec::new();
         for name in self.other.keys() {
-            let allowed = "expected RemoteAPI, OperatorMounts, OperatorLogDestinations, Autopilot, HoldLevel, DenyTaskHostAccess, DaemonTimeout, Routing or KubernetesApi";
+            let allowed = "expected RemoteAPI, OperatorMounts, OperatorLogDestinations, Autopilot, HoldLevel, DenyTaskHostAccess, DaemonTimeout, VolumeRetention, Routing or KubernetesApi";
             found.push(problem("Swarmr".to_owned(), format!("{name:?}"), allowed));
         }
-        if let Some(timeout) = self.daemon_timeout.filter(|timeout| timeout.0 < 0) {
-            let field = "Swarmr.DaemonTimeout".to_owned();
-            found.push(problem(field, timeout.to_string(), "expected 0 or more"));
+        for (name, duration) in [
+            ("DaemonTimeout", self.daemon_timeout),
+            ("VolumeRetention", self.volume_retention),
+        ] {
+            if let Some(duration) = duration.filter(|it| it.0 < 0) {
+                let field = format!("Swarmr.{name}");
+                found.push(problem(field, duration.to_string(), "expected 0 or more"));
+            }
         }
         let remote = self
             .remote_api

@@ -126,6 +126,8 @@ pub struct State {
     /// Only the tasks that have any.
     task_metadata: Table<TaskId, TaskMetadata>,
     backed_up_at: Option<Timestamp>,
+    /// When the cluster was last restored or recovered at format level 4 or higher.
+    recovered_at: Option<Timestamp>,
     trail: AuditLog,
     /// Nodes that are drained. This field and the following ones are indexes, which are rebuilt
     /// from the tables above and never stored.

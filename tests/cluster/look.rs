@@ -380,3 +380,39 @@ fn base64(bytes: &[u8]) -> String {
     use base64::Engine as _;
     base64::engine::general_purpose::STANDARD.encode(bytes)
 }
+
+/// A backup of a cluster's state, with its key.
+pub(crate) struct ClusterBackup {
+    arguments: String,
+    _files: tempfile::TempDir,
+}
+
+impl ClusterBackup {
+    pub(crate) fn create(manager: &LocalNode) -> Self {
+        let files = tempfile::tempdir().unwrap();
+        let key = files.path().join("key");
+        fs::write(&key, run(manager, "backup key")).unwrap();
+        let arguments = format!(
+            "--key-file {} {}",
+            key.display(),
+            files.path().join("backup").display()
+        );
+        run(manager, &format!("backup create {arguments}"));
+        Self {
+            arguments,
+            _files: files,
+        }
+    }
+
+    /// Replaces the manager's state with the backup. Its engine keeps its containers and volumes.
+    pub(crate) fn restore(&self, manager: &LocalNode) {
+        manager.kill().unwrap();
+        for part in ["node", "tls", "raft", "agent"] {
+            fs::remove_dir_all(manager.state_dir().join(part)).unwrap();
+        }
+        manager.start().unwrap();
+        let address = manager.address();
+        let addresses = format!("--advertise-addr {address} --listen-addr {address}");
+        run(manager, &format!("restore {addresses} {}", self.arguments));
+    }
+}

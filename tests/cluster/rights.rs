@@ -143,6 +143,11 @@ impl Thief {
             Request::RemoveVolume => ControlRequest::RemoveVolume {
                 name: "data".to_owned(),
             },
+            Request::VolumeDeletion => {
+                ControlRequest::VolumeDeletion(swarmr_protocol::volume::DeletionRequest::Purge {
+                    id: "0123456789ab".to_owned(),
+                })
+            }
             Request::Missing => ControlRequest::Missing {
                 paths: vec!["/etc/shadow".to_owned()],
             },

@@ -33,10 +33,10 @@ pub(crate) const ORDERS: [[usize; 3]; 6] = [
 ];
 const WORKER: usize = 3;
 /// A command that needs `NEW_FEATURE_LEVEL`. Replace it when a new level adds a command.
-const NEW_FEATURE: &str = "network create -d macvlan --scope swarm lan";
-const NEW_FEATURE_LEVEL: ClusterVersion = ClusterVersion::THIRD;
-/// A command that succeeds only if the object that `NEW_FEATURE` created exists.
-const INSPECT_NEW_FEATURE: &str = "network inspect lan";
+const NEW_FEATURE: &str = "update --volume-retention 24h";
+const NEW_FEATURE_LEVEL: ClusterVersion = ClusterVersion::FOURTH;
+/// Where `GET /swarm` shows what `NEW_FEATURE` has set.
+const NEW_FEATURE_FIELD: &str = "/Spec/Swarmr/VolumeRetention";
 /// Delay between writes.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -216,7 +216,8 @@ fn managers_go_to_this_release_and_back_in_every_order_and_nothing_is_lost() {
     assert_tasks_unchanged();
     assert_no_write_is_lost(&local, &written);
     for manager in managers(&local) {
-        run(manager, INSPECT_NEW_FEATURE);
+        let cluster = manager.api().get("/swarm").unwrap();
+        assert!(cluster.pointer(NEW_FEATURE_FIELD).is_some(), "{cluster}");
     }
 }
 

@@ -207,3 +207,25 @@ fn a_volume_cannot_be_removed_during_its_backup_without_failing_it() {
         "the response looks complete"
     );
 }
+
+#[test]
+fn a_stopped_service_starts_again_if_the_manager_dies_but_not_if_a_user_stops_it() {
+    let scene = Scene::new();
+    scene.add_large_file();
+    let manager = &scene.local[0];
+    let _stream = scene.stalled_backup("stop=1");
+    manager.kill().unwrap();
+    manager.start().unwrap();
+    scene.task();
+
+    let mut stream = scene.stalled_backup("stop=1");
+    run(manager, "service stop db");
+    stream.shutdown(std::net::Shutdown::Read).unwrap();
+    let _ = stream.read_to_end(&mut Vec::new());
+    eventually("the backup has ended", SOON, || {
+        ensure!(manager.log(20).contains("a volume backup failed"));
+        Ok(())
+    })
+    .unwrap();
+    converged(manager, "db", 0).unwrap();
+}

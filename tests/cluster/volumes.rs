@@ -7,18 +7,20 @@ use anyhow::ensure;
 use serde_json::Value;
 use testhosts::{Local, LocalNode, eventually};
 
-use super::look::{SOON, cluster, converged, ever_created, id, leader, run, text};
+use super::look::{
+    ClusterBackup, SOON, cluster, converged, engines_hold, ever_created, id, leader, run, text,
+};
 
-const CREATE: &str =
+pub(super) const CREATE: &str =
     "service create -d --name db --update-monitor 100ms --mount src=rows,dst=/data db:1";
 
-fn directory(node: &LocalNode) -> PathBuf {
+pub(super) fn directory(node: &LocalNode) -> PathBuf {
     node.state_dir().join("fake-volumes/rows/_data")
 }
 
 /// Runs a command, and returns its standard error after checking the exit code.
 #[track_caller]
-fn stderr(node: &LocalNode, words: &str, code: i32) -> String {
+pub(super) fn stderr(node: &LocalNode, words: &str, code: i32) -> String {
     let output = node.swarmr(&words.split(' ').collect::<Vec<_>>()).unwrap();
     assert_eq!(output.code, Some(code), "{output:?}");
     output.stderr
@@ -30,7 +32,7 @@ fn inspect(by: &LocalNode) -> anyhow::Result<Value> {
 }
 
 /// Starts `db` on that node, without a constraint, and writes to its volume.
-fn database_on(local: &Local, home: usize) -> Value {
+pub(super) fn database_on(local: &Local, home: usize) -> Value {
     let (first, node) = (&local[0], id(&local[home]).unwrap());
     run(first, &format!("volume bind rows {node}"));
     run(first, CREATE);
@@ -42,7 +44,7 @@ fn database_on(local: &Local, home: usize) -> Value {
 }
 
 /// A manager and a worker that messages can tell apart.
-fn two_named_nodes() -> Local {
+pub(super) fn two_named_nodes() -> Local {
     let local = cluster(1, 2).unwrap();
     for node in [&local[0], &local[1]] {
         node.restart_with_own_hostname().unwrap();
@@ -63,7 +65,7 @@ fn hostname(node: &LocalNode) -> String {
 }
 
 /// Waits until `volume ls` shows exactly these copies, each with a size.
-fn listed(by: &LocalNode, expected: &str) {
+pub(super) fn listed(by: &LocalNode, expected: &str) {
     eventually(&format!("the copies are {expected}"), SOON, || {
         let rows = by
             .swarmr(&[
@@ -243,25 +245,12 @@ fn a_restored_cluster_follows_a_move_that_came_after_its_backup() {
     let local = two_named_nodes();
     let (manager, worker) = (&local[0], &local[1]);
     database_on(&local, 0);
-    let files = tempfile::tempdir().unwrap();
-    let (key, backup) = (files.path().join("key"), files.path().join("backup"));
-    fs::write(&key, run(manager, "backup key")).unwrap();
-    let arguments = format!("--key-file {} {}", key.display(), backup.display());
-    run(manager, &format!("backup create {arguments}"));
+    let backup = ClusterBackup::create(manager);
     run(manager, "volume move --quiet rows n2");
     fs::write(directory(worker).join("row"), "newer").unwrap();
     let created_on_old_copy = ever_created(manager).unwrap();
 
-    manager.kill().unwrap();
-    for part in ["node", "tls", "raft", "agent"] {
-        fs::remove_dir_all(manager.state_dir().join(part)).unwrap();
-    }
-    manager.start().unwrap();
-    let address = manager.address();
-    run(
-        manager,
-        &format!("restore --advertise-addr {address} --listen-addr {address} {arguments}"),
-    );
+    backup.restore(manager);
     eventually("db runs on the newer copy", SOON, || {
         let tasks = converged(manager, "db", 1)?;
         ensure!(text(&tasks[0], "/NodeID") == id(worker)?, "{tasks:?}");
@@ -296,6 +285,122 @@ fn a_move_overwrites_the_source_of_a_move_but_not_released_data() {
     }
     let row = fs::read(directory(worker).join("row")).unwrap();
     assert_eq!(row, b"years of rows");
+    assert_eq!(
+        run(manager, "volume ls --filter node=n2 --format {{.Reason}}"),
+        "released"
+    );
+
+    run(manager, "volume move --quiet --force rows n2");
+    assert!(!directory(worker).join("row").exists());
+    assert_eq!(
+        run(
+            manager,
+            "volume ls --deleted --format {{.Node}}:{{.Reason}}"
+        ),
+        "n2:outdated"
+    );
+}
+
+#[test]
+fn a_task_does_not_start_on_a_volume_that_was_recreated_unnoticed() {
+    let local = two_named_nodes();
+    let (manager, worker) = (&local[0], &local[1]);
+    database_on(&local, 1);
+    // The move shows that the cluster knows the copy, and that its identity survives.
+    run(manager, "volume move --quiet rows n1");
+    run(manager, "volume move --quiet rows n2");
+    run(manager, "service stop db");
+    converged(manager, "db", 0).unwrap();
+    let created = ever_created(worker).unwrap();
+
+    worker.kill().unwrap();
+    fs::remove_dir_all(directory(worker).parent().unwrap()).unwrap();
+    fs::create_dir_all(directory(worker)).unwrap();
+    run(manager, "service start -d db");
+    worker.start().unwrap();
+    status_shows(manager, "another volume has taken its name");
+    assert_eq!(ever_created(worker).unwrap(), created);
+    run(manager, "volume bind rows n2");
+    converged(manager, "db", 1).unwrap();
+}
+
+#[test]
+fn a_move_stops_no_task_if_its_target_cannot_get_the_image() {
+    let local = two_named_nodes();
+    let manager = &local[0];
+    run(manager, "volume bind rows n1");
+    run(manager, &CREATE.replace("db:1", "db-only-on-n1:1"));
+    let task = converged(manager, "db", 1).unwrap().remove(0);
+    let refusal = stderr(manager, "volume move rows n2", 1);
+    assert!(
+        refusal.contains("cannot get image db-only-on-n1"),
+        "{refusal}"
+    );
+    assert_eq!(converged(manager, "db", 1).unwrap()[0]["ID"], task["ID"]);
+}
+
+#[test]
+fn a_volume_returns_if_its_task_does_not_start_on_the_target() {
+    let local = two_named_nodes();
+    let manager = &local[0];
+    run(manager, "volume bind rows n1");
+    run(manager, &CREATE.replace("db:1", "db-crashes-on-n2:1"));
+    converged(manager, "db", 1).unwrap();
+    fs::write(directory(manager).join("row"), "precious").unwrap();
+    let refusal = stderr(manager, "volume move rows n2", 1);
+    assert!(
+        refusal.contains("service db did not start on node n2"),
+        "{refusal}"
+    );
+    let task = converged(manager, "db", 1).unwrap().remove(0);
+    assert_eq!(text(&task, "/NodeID"), id(manager).unwrap());
+    assert_eq!(
+        fs::read(directory(manager).join("row")).unwrap(),
+        b"precious"
+    );
+}
+
+#[test]
+fn a_task_waits_if_two_copies_may_have_been_written() {
+    let local = two_named_nodes();
+    let (manager, worker) = (&local[0], &local[1]);
+    database_on(&local, 1);
+    let backup = ClusterBackup::create(manager);
+    worker.kill().unwrap();
+    eventually("the volume is released", SOON, || {
+        manager.swarmr(&["volume", "release", "rows"])?.ok()
+    })
+    .unwrap();
+    eventually("the manager has recorded a new volume", SOON, || {
+        Ok(fs::metadata(
+            directory(manager).with_file_name("swarmr.json"),
+        )?)
+    })
+    .unwrap();
+
+    backup.restore(manager);
+    worker.start().unwrap();
+    status_shows(
+        manager,
+        "two copies of volume rows may have been written: on node n2 since 2",
+    );
+    eventually("the task waits", SOON, || {
+        let tasks = run(manager, "service ps --no-trunc db");
+        ensure!(
+            tasks.contains("the copy on node n1 was used later"),
+            "{tasks}"
+        );
+        Ok(())
+    })
+    .unwrap();
+    engines_hold(&local, &[]).unwrap();
+    assert!(stderr(manager, "volume backup rows -o /dev/null", 4).contains("--node"));
+    run(manager, "volume bind rows n2");
+    converged(manager, "db", 1).unwrap();
+    assert_eq!(
+        fs::read(directory(worker).join("row")).unwrap(),
+        b"precious"
+    );
 }
 
 #[test]

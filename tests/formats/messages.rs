@@ -116,6 +116,10 @@ fn calls_are_written_as_their_releases_understand_them() {
         ControlRequest::RemoveVolume { name: text("data") },
         ControlRequest::SteadyTime,
         ControlRequest::ProposeBatch(vec![b"ab".to_vec().into()]),
+        ControlRequest::VolumeDeletion(swarmr_protocol::volume::DeletionRequest::Undelete {
+            id: text("0123456789ab"),
+            replace: true,
+        }),
     ];
     let drift = Drift {
         part: text("overlay"),

@@ -29,6 +29,7 @@ fn every_operation_is_written_as_its_releases_understand_it() {
         super::routing::operations(),
         super::isolation::operations(),
         super::kubernetes::operations(),
+        volumes::suspensions(),
     ]
     .concat();
     let (mut changes, mut steers) = (Vec::<Change>::new(), Vec::new());

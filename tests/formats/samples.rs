@@ -74,6 +74,7 @@ pub(super) fn description(hostname: &str) -> NodeDescription {
         host_network: HostNetwork::default(),
         engine_dns: Vec::new(),
         volumes: None,
+        deleted_volumes: Default::default(),
     }
 }
 

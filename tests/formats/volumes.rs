@@ -16,7 +16,10 @@ use swarmr::state::volume::{
     VolumeWait,
 };
 use swarmr::state::{Change, Command, Op, Reply, State, Task};
-use swarmr_state::objects::volume::CopyRecord;
+use swarmr_state::command::ServiceAction;
+use swarmr_state::objects::volume::{
+    CopyRecord, DeletedVolume, DeletedVolumes, DeletionReason, StoredRecord,
+};
 
 use super::samples::{add_node, description, node, spec, story, task};
 use super::{hold, hold_all};
@@ -147,7 +150,7 @@ impl Cluster {
                 driver: "local".to_owned(),
                 shared: false,
                 host_path: None,
-                record: None,
+                ..NodeVolume::default()
             };
             description.volumes = Some(if number < 3 { vec![rows] } else { Vec::new() });
             (node(number), description)
@@ -228,6 +231,8 @@ fn volume_state_is_written_as_its_releases_understand_it() {
         },
         VolumeAction::Backup { node: node(1) },
         VolumeAction::Restore { node: node(1) },
+        VolumeAction::Undelete { node: node(1) },
+        VolumeAction::Purge,
     ];
     hold_all(
         &mut group,
@@ -264,6 +269,19 @@ fn volume_records_are_written_as_their_releases_understand_them() {
         .unwrap();
     assert!(assignment.volumes[0].is_outdated);
     hold(&mut group, "assigned", &assignment.volumes);
+    let deleted = DeletedVolume {
+        id: "0123456789ab".to_owned(),
+        name: "rows".to_owned(),
+        namespace: Some(assignment.volumes[0].namespace.clone()),
+        deleted_at: Timestamp(1_000),
+        reason: DeletionReason::Removed,
+        size: Some(5),
+    };
+    let report = DeletedVolumes {
+        retained: vec![deleted.clone()],
+        evicted: vec![deleted],
+    };
+    hold(&mut group, "deleted", &report);
     let records = [
         CopyRecord::Current { bound_at: 5 },
         CopyRecord::Sending {
@@ -273,6 +291,7 @@ fn volume_records_are_written_as_their_releases_understand_them() {
         CopyRecord::Moved,
         CopyRecord::Released,
         CopyRecord::Partial,
+        CopyRecord::Restored,
     ];
     hold_all(
         &mut group,
@@ -284,9 +303,24 @@ fn volume_records_are_written_as_their_releases_understand_them() {
     let mut files = Group::open("volume-record-files", Form::Json);
     for (number, record) in records.iter().enumerate() {
         let again =
-            |bytes: &[u8]| serde_json::to_vec(&serde_json::from_slice::<CopyRecord>(bytes)?);
-        let written = serde_json::to_vec(record).unwrap();
+            |bytes: &[u8]| serde_json::to_vec(&serde_json::from_slice::<StoredRecord>(bytes)?);
+        let stored = StoredRecord {
+            state: *record,
+            identity: u64::MAX,
+            since: Timestamp(1_000),
+        };
+        let written = serde_json::to_vec(&stored).unwrap();
         files.hold(&format!("record-{number}"), written, again);
     }
     files.finish();
+}
+
+pub(super) fn suspensions() -> Vec<Op> {
+    let id = super::samples::WEB;
+    [
+        ServiceAction::Suspend { manager: node(1) },
+        ServiceAction::EndSuspension,
+    ]
+    .map(|steer| Op::SteerService { id, steer })
+    .into()
 }

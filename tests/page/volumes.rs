@@ -30,7 +30,7 @@ fn with_volume() -> (Server, NodeId) {
         driver: "local".to_owned(),
         shared: false,
         host_path: None,
-        record: None,
+        ..NodeVolume::default()
     }]);
     server.control.apply(Op::ObserveNodes(vec![NodeObservation {
         node,

@@ -57,10 +57,19 @@ fn named_volumes_are_pruned_only_on_request() -> Result<()> {
         let refused = host.docker_on_swarmr(&["volume", "rm", "--force", "rows"])?;
         ensure!(refused.stderr.contains("in use by service db"), "{refused}");
         host.swarmr(&["service", "rm", "db"])?.ok()?;
+
+        // Both commands set the data of a bound volume aside.
+        let row = record.with_file_name("_data/row");
+        std::fs::write(&row, "precious")?;
         eventually("the volume can be removed", PATIENCE, || {
             host.docker_on_swarmr(&["volume", "rm", "rows"])?.ok()
-        })
-        .map(drop)
+        })?;
+        host.swarmr(&["volume", "undelete", "rows"])?.ok()?;
+        ensure!(prune(all)? == json!(["rows"]));
+        ensure!(host.docker(&["volume", "ls", "-q"])?.ok()? == "labelled\nused");
+        host.swarmr(&["volume", "undelete", "rows"])?.ok()?;
+        ensure!(std::fs::read(&row)? == b"precious");
+        Ok(())
     };
     hosts.explain(steps())
 }

@@ -17,9 +17,9 @@ use swarmr_state::objects::tunnel::TunnelKey;
 /// Maximum encoded size of a node's description, excluding its volume list. A node with hundreds of
 /// devices needs a third of this.
 const DESCRIPTION_BYTES_MAX: usize = 64 << 10;
-/// Maximum size of the volume list. A longer list is dropped, and the rest of the description is
-/// still recorded.
-const VOLUMES_BYTES_MAX: usize = 256 << 10;
+/// Maximum size of the list of volumes, and of that of deleted ones. A longer list is dropped, and the
+/// rest of the description is still recorded.
+const VOLUMES_BYTES_MAX: usize = 384 << 10;
 /// Maximum length of `HOST:PORT`. A host name has at most 255 bytes.
 const ADDRESS_BYTES_MAX: usize = 261;
 
@@ -71,11 +71,15 @@ pub fn own_description(
         return Some(reported);
     }
     let volumes = reported.volumes.take();
+    let deleted = std::mem::take(&mut reported.deleted_volumes);
     if codec::encode(&reported).ok()?.len() > DESCRIPTION_BYTES_MAX {
         return None;
     }
     reported.volumes =
         volumes.filter(|it| codec::encode(it).is_ok_and(|it| it.len() <= VOLUMES_BYTES_MAX));
+    if codec::encode(&deleted).is_ok_and(|it| it.len() <= VOLUMES_BYTES_MAX) {
+        reported.deleted_volumes = deleted;
+    }
     let known_end = known.and_then(|known| known.tunnel.as_ref());
     if let Some(end) = &mut reported.tunnel
         && known_end != Some(&*end)

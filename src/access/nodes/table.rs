@@ -88,6 +88,7 @@ table! {
         RemoveImage      Manager   Any
         Volumes          Manager   Any
         RemoveVolume     Manager   Any
+        VolumeDeletion   Manager   Any
         Missing          Manager   Any
         HasTwin          Manager   Any
         SteadyTime       Manager   Any
@@ -194,6 +195,7 @@ impl From<&ControlRequest> for Request {
             ControlRequest::RemoveImage { .. } => Self::RemoveImage,
             ControlRequest::Volumes => Self::Volumes,
             ControlRequest::RemoveVolume { .. } => Self::RemoveVolume,
+            ControlRequest::VolumeDeletion(_) => Self::VolumeDeletion,
             ControlRequest::Missing { .. } => Self::Missing,
             ControlRequest::Start => Self::Start,
             ControlRequest::FindMe { .. } => Self::FindMe,
@@ -300,6 +302,7 @@ mod tests {
                 RemoveImage,
                 Volumes,
                 RemoveVolume,
+                VolumeDeletion,
                 BackUpVolume,
                 RestoreVolume,
                 Missing,

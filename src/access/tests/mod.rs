@@ -107,7 +107,7 @@ impl Cluster {
             driver: "local".to_owned(),
             shared: false,
             host_path: path.map(str::to_owned),
-            record: None,
+            ..NodeVolume::default()
         });
         let mut description = self.0.node(MANAGER).unwrap().description.clone();
         description.volumes = Some(volumes.collect());

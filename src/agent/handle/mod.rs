@@ -121,7 +121,7 @@ impl Agent {
                 .is_none_or(|known| known.stamp <= assignment.stamp)
             {
                 self.volumes
-                    .assign_copies(assignment.level, &assignment.volumes);
+                    .assign_copies(assignment.volume_retention, &assignment.volumes);
                 self.volumes.assign(&assignment.volume_transfers);
             }
             let newer = known

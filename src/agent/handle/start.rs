@@ -144,13 +144,15 @@ impl Agent {
         let runtime: Arc<dyn Runtime> = Arc::new(Bounded::new(runtime, config.deadlines));
         let volumes = Arc::new(Volumes::new(
             config.node,
-            (runtime.clone(), statuses.clone()),
+            runtime.clone(),
+            statuses.clone(),
+            config.clock.clone(),
             config.pool.clone(),
             config.state_dir.join("agent"),
             work.stop.clone(),
         ));
         if let Some(known) = &known {
-            volumes.assign_copies(known.level, &known.volumes);
+            volumes.assign_copies(known.volume_retention, &known.volumes);
         }
         let parts = Parts::new(
             &config,
@@ -189,6 +191,9 @@ impl Agent {
         work.tasks.spawn(meter.clone().run(work.stop.clone()));
         work.tasks
             .spawn(volumes.clone().report(outputs.machine.clone()));
+        work.tasks
+            .spawn(volumes.clone().expire_deleted(outputs.machine.subscribe()));
+        volumes.fetch_images_with(parts.supervisor.shared.image_fetcher());
         work.tasks.spawn(volumes.clone().receive_transfers());
         work.tasks.spawn(volumes.clone().recover());
         parts.spawn(&work);

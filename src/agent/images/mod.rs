@@ -15,6 +15,7 @@ mod arrival;
 mod choose;
 mod export;
 mod fetch;
+mod fetcher;
 pub(crate) mod fuzzing;
 mod hashing_writer;
 mod keyed_lock;
@@ -51,6 +52,7 @@ use self::layer_cache::LayerCache;
 use self::peers::Peers;
 use self::records::Records;
 
+pub(crate) use fetcher::ImageFetcher;
 pub(crate) use obtain::{DesiredImage, ObtainedImage};
 
 /// Interval between evictions from the layer cache.

@@ -118,6 +118,7 @@ impl Watcher {
             machine.condition.clone_from(&known.condition);
             machine.start = known.start;
             machine.volumes.clone_from(&known.volumes);
+            machine.deleted_volumes.clone_from(&known.deleted_volumes);
             let modified = *known != machine;
             *known = machine;
             modified

@@ -331,6 +331,7 @@ impl Fixture {
             host_access: false,
             volume_transfers: Vec::new(),
             volumes: Vec::new(),
+            volume_retention: None,
             node_addresses: Vec::new(),
             local_networks: Vec::new(),
             attachments: None,

@@ -114,7 +114,8 @@ impl Volumes {
         let missing = || ArchiveError::NotFound(format!("no such volume: {name}"));
         let volume = volume.ok_or_else(missing)?;
         let root = data_directory(&volume).map_err(ArchiveError::Conflict)?;
-        if self.update_record(&volume).await == Ok(Some(CopyRecord::Partial)) {
+        let record = self.update_record(&volume).await.ok().flatten();
+        if record.is_some_and(|it| it.state == CopyRecord::Partial) {
             return Err(ArchiveError::Conflict(format!(
                 "its copy of volume {name} is incomplete, because a move did not finish"
             )));
@@ -311,28 +312,20 @@ impl Volumes {
         force: bool,
     ) -> Result<(), ArchiveError> {
         let _unreported = self.listing.lock().await;
-        let existing = self.replaceable(name, force).await?;
-        let exchange = |root: PathBuf| blocking::run(move |_| staged.commit(&root));
-        if let Some(root) = existing {
-            let volume = EngineVolume {
-                mountpoint: root.clone(),
-                ..EngineVolume::local(name)
-            };
-            exchange(root).await.map_err(archive_error)?;
-            return self
-                .forget_record(&volume)
-                .await
-                .map_err(ArchiveError::Failed);
-        }
-        let created = self
+        let is_new = self.replaceable(name, force).await?.is_none();
+        let volume = self
             .runtime
             .create_volume(&EngineVolume::local(name))
             .await?;
-        let exchanged = exchange(created.mountpoint).await;
-        if exchanged.is_err() {
+        let replaced = self.replace_content(&volume, staged).await;
+        if replaced.is_err() && is_new {
             self.runtime.remove_volume(name).await?;
         }
-        exchanged.map_err(archive_error)
+        let failed = |error: &dyn std::error::Error| ArchiveError::Failed(error.to_string());
+        replaced.map_err(|error| failed(&error))?;
+        self.reset_record(&volume)
+            .await
+            .map_err(|error| failed(&error))
     }
 }
 

@@ -1,5 +1,4 @@
-//! Reports this node's named volumes in its description, lists them with their sizes on request,
-//! and removes them.
+//! Reports this node's named volumes in its description, and lists them with their sizes on request.
 
 use std::io;
 use std::path::PathBuf;
@@ -15,7 +14,7 @@ use swarmr_state::objects::volume::{NODE_VOLUMES_MAX, NodeVolume};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
 
-use super::{Purpose, Volumes};
+use super::{Volumes, trash};
 use crate::backoff::Backoff;
 
 /// Interval between volume listings when no event arrives, in case an event was lost.
@@ -63,7 +62,7 @@ fn describe(volume: &EngineVolume) -> NodeVolume {
         driver: volume.driver.clone(),
         shared: is_network_storage(&volume.driver, &volume.options),
         host_path: host_path(&volume.driver, &volume.options).map(str::to_owned),
-        record: None,
+        ..NodeVolume::default()
     }
 }
 
@@ -71,6 +70,7 @@ async fn named(runtime: &dyn Runtime) -> Result<Vec<EngineVolume>, RuntimeError>
     let mut volumes = runtime.list_volumes().await?;
     // An anonymous volume can be mounted by its generated name too.
     volumes.retain(|volume| !volume.is_anonymous() || exposes_host(volume));
+    volumes.retain(|volume| volume.name != trash::DIRECTORY);
     volumes.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(volumes)
 }
@@ -105,19 +105,24 @@ impl Volumes {
         loop {
             let listing = self.listing.lock().await;
             let listed = reportable(&*self.runtime).await?;
-            drop(listing);
             let mut described: Vec<NodeVolume> = listed.iter().map(describe).collect();
-            self.add_records(&listed, &mut described).await;
+            for (volume, described) in listed.iter().zip(&mut described) {
+                self.add_record(volume, described).await;
+            }
+            let deleted = self.deleted_volumes().await;
+            drop(listing);
             let volumes = Some(described);
             machine.send_if_modified(|machine| {
-                let is_changed = machine.volumes != volumes;
+                let deleted = deleted.unwrap_or_else(|_| machine.deleted_volumes.clone());
+                let is_changed = machine.volumes != volumes || machine.deleted_volumes != deleted;
                 machine.volumes = volumes;
+                machine.deleted_volumes = deleted;
                 is_changed
             });
             backoff.reset();
             sleep(PAUSE).await;
             tokio::select! {
-                () = self.records_changed.notified() => {}
+                () = self.report_changed.notified() => {}
                 event = timeout(REFRESH_EVERY, events.next()) => if event == Ok(None) {
                     return Ok(());
                 },
@@ -146,33 +151,6 @@ impl Volumes {
         Ok(held.collect())
     }
 
-    /// Removes a volume. First removes the containers of ended tasks that mount it, because the
-    /// engine refuses to remove a volume that a container references. Succeeds if the volume does
-    /// not exist.
-    pub async fn remove(&self, name: &str) -> Result<(), RuntimeError> {
-        self.check_not_moving(name).map_err(RuntimeError::Refused)?;
-        let claim = self.claims.claim(name, Purpose::Write);
-        let _claim = claim.map_err(RuntimeError::Refused)?;
-        let users = self.users(name).await?;
-        let has_ended = |user: &VolumeUser| {
-            let record = user.task.and_then(|task| self.statuses.record_of(task));
-            !user.running && record.is_some_and(|record| record.has_ended())
-        };
-        if let Some(user) = users.iter().find(|user| !has_ended(user)) {
-            return Err(RuntimeError::Refused(format!(
-                "volume {name} is in use by container {}; remove that or its service first",
-                user.name
-            )));
-        }
-        for user in &users {
-            match self.runtime.remove(&user.id).await {
-                Ok(()) | Err(RuntimeError::NoSuchContainer(_)) => {}
-                Err(error) => return Err(error),
-            }
-        }
-        self.runtime.remove_volume(name).await
-    }
-
     pub(super) async fn users(&self, name: &str) -> Result<Vec<VolumeUser>, RuntimeError> {
         let mut users = self.runtime.volume_users(Some(name)).await?;
         Ok(users.remove(name).unwrap_or_default())
@@ -180,7 +158,7 @@ impl Volumes {
 }
 
 /// Returns the disk usage of each directory, in order, or an empty list on timeout.
-async fn sizes(paths: Vec<Option<PathBuf>>) -> Vec<Option<u64>> {
+pub(super) async fn sizes(paths: Vec<Option<PathBuf>>) -> Vec<Option<u64>> {
     let end = Instant::now() + SIZES_WITHIN;
     let measured = async {
         let permit = MEASURING.acquire().await.ok()?;

@@ -1,6 +1,6 @@
 //! This node's named volumes.
 //!
-//! `catalog` lists, reports and removes them. To move a volume, `receive` on the target node pulls
+//! `catalog` lists and reports them, and `deletion` removes them by way of the `trash`. To move a volume, `receive` on the target node pulls
 //! the data from `send` on the source node: in a live pass while the tasks run, and a final pass
 //! after they have stopped. Each pass consists of one or more rounds of incremental copying.
 //! `archive` serves backups and restores. `records` decides whether a copy may be used or
@@ -11,29 +11,34 @@ mod archive;
 mod blocking;
 mod catalog;
 mod claims;
+mod deletion;
 mod pause;
 mod receive;
 mod records;
 mod send;
 #[cfg(test)]
 mod tests;
+mod trash;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
+use swarmr_io::clock::Clock;
 use swarmr_net::quic::Pool;
 use swarmr_protocol::volume::VolumeUser;
 use swarmr_runtime::{EngineVolume, Phase, Runtime};
 use swarmr_spec::NodeId;
 use swarmr_state::objects::volume::{AssignedTransfer, TransferReport};
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Notify, OnceCell, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
 use self::claims::{Claim, Claims, Purpose};
 use self::pause::Pauser;
 use self::records::AssignedVolumes;
+use self::trash::Trash;
+use crate::images::ImageFetcher;
 use crate::task::status_table::TaskStatusTable;
 
 pub use catalog::described_volumes;
@@ -51,6 +56,9 @@ pub struct Volumes {
     node: NodeId,
     runtime: Arc<dyn Runtime>,
     statuses: Arc<TaskStatusTable>,
+    clock: Arc<dyn Clock>,
+    /// Set once the agent's other components exist.
+    image_fetcher: OnceLock<ImageFetcher>,
     /// `None` for an agent that cannot reach other nodes.
     pool: Option<Pool>,
     /// The transfers of the newest assignment that a leader sent to this process. The assignment on
@@ -65,8 +73,15 @@ pub struct Volumes {
     assigned: Mutex<AssignedVolumes>,
     /// Held while a copy's record is read and updated.
     recording: tokio::sync::Mutex<()>,
-    /// Wakes the listing when a record has changed, or should change.
-    records_changed: Notify,
+    /// Wakes the listing when a record or the trash has changed, or a record should change.
+    report_changed: Notify,
+    /// The engine's directory of volumes, once the engine has named it.
+    directory: OnceLock<PathBuf>,
+    trash: OnceCell<Arc<tokio::sync::Mutex<Trash>>>,
+    /// Wakes the task that purges the trash.
+    sweep_due: Notify,
+    /// Held while the files of purged volumes are deleted.
+    deleting: tokio::sync::Mutex<()>,
     /// Held while listing the engine's volumes and while committing a restore, so that a restored
     /// volume is not reported before its data is in place.
     listing: tokio::sync::Mutex<()>,
@@ -79,7 +94,9 @@ impl Volumes {
     /// ends all work.
     pub(crate) fn new(
         node: NodeId,
-        (runtime, statuses): (Arc<dyn Runtime>, Arc<TaskStatusTable>),
+        runtime: Arc<dyn Runtime>,
+        statuses: Arc<TaskStatusTable>,
+        clock: Arc<dyn Clock>,
         pool: Option<Pool>,
         directory: PathBuf,
         stop: CancellationToken,
@@ -89,6 +106,8 @@ impl Volumes {
             pauser: Pauser::new(runtime.clone(), directory.join("paused")),
             runtime,
             statuses,
+            clock,
+            image_fetcher: OnceLock::new(),
             pool,
             transfers: watch::Sender::default(),
             reports: watch::Sender::default(),
@@ -97,10 +116,18 @@ impl Volumes {
             claims: Claims::default(),
             assigned: Mutex::default(),
             recording: tokio::sync::Mutex::default(),
-            records_changed: Notify::new(),
+            report_changed: Notify::new(),
+            directory: OnceLock::new(),
+            trash: OnceCell::new(),
+            sweep_due: Notify::new(),
+            deleting: tokio::sync::Mutex::default(),
             listing: tokio::sync::Mutex::default(),
             stop,
         }
+    }
+
+    pub(crate) fn fetch_images_with(&self, fetcher: ImageFetcher) {
+        self.image_fetcher.get_or_init(|| fetcher);
     }
 
     /// Sets the current transfers from an assignment that was just received from a leader.
@@ -150,6 +177,13 @@ impl Volumes {
             protected.insert(transfer.volume.clone(), "a move".to_owned());
         }
         protected.extend(lock(&self.assigned).owners());
+        if self
+            .directory
+            .get()
+            .is_some_and(|it| it.join(trash::DIRECTORY).exists())
+        {
+            protected.insert(trash::DIRECTORY.to_owned(), "deleted volumes".to_owned());
+        }
         protected
     }
 

@@ -224,6 +224,9 @@ impl PassRunner {
         is_repeat: bool,
     ) -> Result<Summary, Failure> {
         let (volumes, name) = (&self.volumes, &self.key.0);
+        if self.pass == Pass::Live && !is_repeat {
+            self.fetch_images().await?;
+        }
         let _permit = match self.pass {
             Pass::Final => None,
             Pass::Live => {
@@ -267,6 +270,25 @@ impl PassRunner {
             volumes.check_unused(name).await.map_err(busy)?;
         }
         Ok(summary)
+    }
+
+    /// Fetches the images of the tasks that will move here, while they still run on the source.
+    async fn fetch_images(&self) -> Result<(), Failure> {
+        let transfer = find(&self.volumes.transfers.borrow(), &self.key).cloned();
+        let (Some(fetcher), Some(transfer)) = (self.volumes.image_fetcher.get(), transfer) else {
+            return Ok(());
+        };
+        for image in &transfer.images {
+            fetcher.fetch(image).await.map_err(|error| {
+                let reason = on_target(format!("cannot get image {}: {error}", image.reference));
+                if error.is_passing() {
+                    Failure::Transient(reason)
+                } else {
+                    Failure::Permanent(reason)
+                }
+            })?;
+        }
+        Ok(())
     }
 
     /// Asks the source node for one round of copying. Returns the stream that carries the data, and
@@ -320,10 +342,8 @@ impl PassRunner {
         };
         let refused = |reason: String| Failure::Permanent(on_target(reason));
         let root = data_directory(&volume).map_err(refused)?;
-        self.volumes
-            .begin_overwrite(&volume)
-            .await
-            .map_err(refused)?;
+        let begun = self.volumes.begin_overwrite(&volume).await;
+        begun.map_err(RuntimeError::from)?;
         Ok(root)
     }
 }

@@ -1,16 +1,16 @@
-//! Stores each copy's [`CopyRecord`], and checks it before a task starts on the copy or a move
+//! Stores each copy's [`StoredRecord`], and checks it before a task starts on the copy or a move
 //! overwrites it.
 //!
 //! The record is a file beside the volume's data directory, so the engine deletes it with the volume.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use swarmr_runtime::EngineVolume;
+use swarmr_runtime::{EngineVolume, RuntimeError};
+use swarmr_spec::Nanos;
 use swarmr_spec::container::Mount;
-use swarmr_state::ClusterVersion;
-use swarmr_state::objects::volume::{AssignedVolume, CopyRecord, NodeVolume};
+use swarmr_state::objects::volume::{AssignedVolume, CopyRecord, NodeVolume, StoredRecord};
 use tokio::task::spawn_blocking;
 
 use super::{Volumes, lock};
@@ -18,11 +18,54 @@ use crate::store::write_whole;
 
 const FILE_NAME: &str = "swarmr.json";
 
+/// Why a copy cannot be used or overwritten now. Most variants hold the volume's name.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CopyError {
+    #[error("waiting for a backup or restore of volume {0}")]
+    Held(String),
+    #[error(
+        "volume {0} has disappeared from this node: restore it with `swarmr volume restore {0}`, or give up \
+         the data with `swarmr volume release {0}`"
+    )]
+    Missing(String),
+    #[error(
+        "volume {0} has disappeared from this node, and another volume has taken its name: accept that with \
+         `swarmr volume bind {0} NODE`"
+    )]
+    Recreated(String),
+    #[error(
+        "this node's copy of volume {0} is incomplete: select the copy to use with `swarmr volume bind {0} NODE`"
+    )]
+    Incomplete(String),
+    #[error(
+        "this node's copy of volume {0} may be outdated: select the copy to use with `swarmr volume bind {0} NODE`"
+    )]
+    Outdated(String),
+    #[error(
+        "its copy of volume {0} may hold data that no other copy has, so it is not overwritten"
+    )]
+    NotDisposable(String),
+    #[error("cannot use the record {}: {error}", path.display())]
+    Record { path: PathBuf, error: io::Error },
+    #[error(transparent)]
+    Engine(#[from] RuntimeError),
+}
+
+impl From<CopyError> for RuntimeError {
+    fn from(error: CopyError) -> Self {
+        match error {
+            CopyError::Engine(error) => error,
+            other => Self::Refused(other.to_string()),
+        }
+    }
+}
+
 /// The volumes of the node's newest assignment.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct AssignedVolumes {
-    /// Whether the cluster's format level includes records.
-    has_records: bool,
+    /// How long deleted data is kept. `None` if the cluster's format level includes neither that nor
+    /// records.
+    pub(super) retention: Option<Nanos>,
     by_name: BTreeMap<String, AssignedVolume>,
 }
 
@@ -36,176 +79,228 @@ impl AssignedVolumes {
 
 impl Volumes {
     /// Stores the volumes of a new assignment, and triggers an update of their records.
-    pub(crate) fn assign_copies(&self, level: ClusterVersion, volumes: &[AssignedVolume]) {
-        let volumes = volumes.iter();
+    pub(crate) fn assign_copies(&self, retention: Option<Nanos>, volumes: &[AssignedVolume]) {
         let next = AssignedVolumes {
-            has_records: level >= ClusterVersion::FOURTH,
-            by_name: volumes.map(|it| (it.name.clone(), it.clone())).collect(),
+            retention,
+            by_name: volumes
+                .iter()
+                .map(|it| (it.name.clone(), it.clone()))
+                .collect(),
         };
         let mut assigned = lock(&self.assigned);
         if *assigned != next {
             *assigned = next;
-            self.records_changed.notify_one();
+            self.report_changed.notify_one();
         }
     }
 
-    fn assigned(&self, name: &str) -> Option<AssignedVolume> {
+    /// Returns the names of this node's copies of bound volumes and of claims.
+    pub fn assigned_names(&self) -> BTreeSet<String> {
+        lock(&self.assigned).by_name.keys().cloned().collect()
+    }
+
+    pub(super) fn assigned(&self, name: &str) -> Option<AssignedVolume> {
         lock(&self.assigned).by_name.get(name).cloned()
     }
 
     /// Checks that a container with these mounts may be created now. The error is the reason to wait.
-    pub(crate) async fn check_mounts(&self, mounts: &[Mount]) -> Result<(), String> {
+    pub(crate) async fn check_mounts(&self, mounts: &[Mount]) -> Result<(), CopyError> {
         for mount in mounts.iter().filter(|mount| mount.is_named_volume()) {
             self.check_mount(mount).await?;
         }
         Ok(())
     }
 
-    async fn check_mount(&self, mount: &Mount) -> Result<(), String> {
-        let name = &mount.source;
-        if self.claims.holds_tasks(name) {
-            return Err(format!("waiting for a backup or restore of volume {name}"));
+    async fn check_mount(&self, mount: &Mount) -> Result<(), CopyError> {
+        let name = mount.source.clone();
+        if self.claims.holds_tasks(&name) {
+            return Err(CopyError::Held(name));
         }
-        let Some(assigned) = self.assigned(name) else {
+        let Some(assigned) = self.assigned(&name) else {
             return Ok(());
         };
-        let volume = self.runtime.inspect_volume(name).await;
-        let Some(volume) = volume.map_err(|error| error.to_string())? else {
+        let Some(volume) = self.runtime.inspect_volume(&name).await? else {
             if assigned.must_exist_on(self.node) {
                 // The engine would create an empty volume in its place.
-                return Err(format!(
-                    "volume {name} has disappeared from this node: restore it with `swarmr volume restore {name}`, \
-                     or give up the data with `swarmr volume release {name}`"
-                ));
+                return Err(CopyError::Missing(name));
             }
             return Ok(());
         };
-        let Some(record) = self.update_record(&volume).await? else {
+        let record = self.update_record(&volume).await?;
+        if assigned.is_recreated(self.node, record) {
+            return Err(CopyError::Recreated(name));
+        }
+        let Some(StoredRecord { state, .. }) = record else {
             return Ok(());
         };
         let is_usable = match &assigned.binding {
-            Some(binding) if binding.node == self.node => record.is_usable_with(binding),
+            Some(binding) if binding.node == self.node => state.is_usable_with(binding),
             Some(_) if assigned.is_outdated && mount.pin() != Some(false) => false,
-            _ => record != CopyRecord::Partial,
+            _ => state != CopyRecord::Partial,
         };
-        if is_usable {
-            return Ok(());
+        match state {
+            _ if is_usable => Ok(()),
+            CopyRecord::Partial => Err(CopyError::Incomplete(name)),
+            _ => Err(CopyError::Outdated(name)),
         }
-        let problem = match record {
-            CopyRecord::Partial => "is incomplete",
-            _ => "may be outdated",
-        };
-        Err(format!(
-            "this node's copy of volume {name} {problem}: select the copy to use with `swarmr volume bind {name} NODE`"
-        ))
+    }
+
+    /// Checks that the copy which a move is about to send is the volume that the cluster knows.
+    pub(super) async fn check_source(&self, volume: &EngineVolume) -> Result<(), CopyError> {
+        let record = self.update_record(volume).await?;
+        match self.assigned(&volume.name) {
+            Some(assigned) if assigned.is_recreated(self.node, record) => {
+                Err(CopyError::Recreated(assigned.name))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Brings a copy's record up to date with the assignment, and returns it.
     pub(super) async fn update_record(
         &self,
         volume: &EngineVolume,
-    ) -> Result<Option<CopyRecord>, String> {
+    ) -> Result<Option<StoredRecord>, CopyError> {
         let _recording = self.recording.lock().await;
-        self.update_record_locked(volume).await
-    }
-
-    async fn update_record_locked(
-        &self,
-        volume: &EngineVolume,
-    ) -> Result<Option<CopyRecord>, String> {
-        let has_records = lock(&self.assigned).has_records;
-        let Some(path) = record_path(volume).filter(|_| has_records) else {
+        let Some(path) = self.record_path(volume) else {
             return Ok(None);
         };
+        let stored = access(&path, read).await?;
         let assigned = self.assigned(&volume.name);
-        let node = self.node;
-        access_record(path, move |path| {
-            let stored = read(path)?;
-            let next = assigned.map_or(stored, |it| it.next_record(node, stored));
-            if let Some(record) = next.filter(|_| next != stored)
-                && let Err(error) = write(path, record)
-            {
-                // A full disk must not keep tasks from starting, or data from being moved off it.
-                // The stored record is safe to keep unless it would allow overwriting the copy.
-                if stored.is_some_and(CopyRecord::is_disposable) {
-                    return Err(error);
-                }
-                tracing::debug!(path = %path.display(), %error, "cannot update a volume's record");
+        let Some(assigned) = assigned.filter(|it| !it.is_recreated(self.node, stored)) else {
+            return Ok(stored);
+        };
+        let present = stored.map(|it| it.state);
+        let Some(state) = assigned
+            .next_record(self.node, present)
+            .filter(|it| Some(*it) != present)
+        else {
+            return Ok(stored);
+        };
+        let bound = assigned.identity().filter(|_| !state.is_outdated());
+        let identity = bound.or(stored.map(|it| it.identity));
+        match self.store(&path, state, identity).await {
+            Ok(record) => Ok(Some(record)),
+            // A full disk must not keep tasks from starting, or data from being moved off it. The
+            // stored record is safe to keep unless it would allow overwriting the copy.
+            Err(error) if !present.is_some_and(CopyRecord::is_disposable) => {
+                tracing::warn!(%error, "cannot update a volume's record");
+                Ok(stored)
             }
-            Ok(next)
-        })
-        .await
+            Err(error) => Err(error),
+        }
     }
 
-    /// Updates the records of the engine's volumes, and adds them to their descriptions.
-    pub(super) async fn add_records(&self, volumes: &[EngineVolume], described: &mut [NodeVolume]) {
-        for (volume, described) in volumes.iter().zip(described) {
-            match self.update_record(volume).await {
-                Ok(record) => described.record = record,
-                Err(error) => tracing::warn!(error, "cannot report a volume's record"),
-            }
-        }
+    /// Updates the record of a volume, and adds it to the volume's description.
+    pub(super) async fn add_record(&self, volume: &EngineVolume, described: &mut NodeVolume) {
+        let record = match self.update_record(volume).await {
+            Ok(record) => record,
+            Err(error) => return tracing::warn!(%error, "cannot report a volume's record"),
+        };
+        described.record = record.map(|it| it.state);
+        described.identity = record.map(|it| it.identity);
+        described.recorded_at = record.map(|it| it.since);
+        let assigned = self.assigned(&volume.name);
+        described.is_recreated = assigned.is_some_and(|it| it.is_recreated(self.node, record));
     }
 
     /// Marks a copy as incomplete before a move writes to it. Fails if it may hold data that no other
     /// copy has.
-    pub(super) async fn begin_overwrite(&self, volume: &EngineVolume) -> Result<(), String> {
-        let _recording = self.recording.lock().await;
-        let name = &volume.name;
-        let (Some(assigned), Some(path)) = (self.assigned(name), record_path(volume)) else {
+    pub(super) async fn begin_overwrite(&self, volume: &EngineVolume) -> Result<(), CopyError> {
+        let (Some(assigned), Some(path)) = (self.assigned(&volume.name), self.record_path(volume))
+        else {
             return Ok(());
         };
-        let record = self.update_record_locked(volume).await?;
-        let is_disposable = record.is_some_and(CopyRecord::is_disposable)
-            || swarmr_volume::is_empty(&volume.mountpoint).map_err(|error| error.to_string())?;
-        if !assigned.is_outdated || !is_disposable {
-            return Err(format!(
-                "its copy of volume {name} may hold data that no other copy has, so it is not overwritten"
-            ));
+        let record = self.update_record(volume).await?;
+        let is_empty = swarmr_volume::is_empty(&volume.mountpoint).unwrap_or(false);
+        if !assigned.is_outdated || !(is_empty || record.is_some_and(|it| it.state.is_disposable()))
+        {
+            return Err(CopyError::NotDisposable(volume.name.clone()));
         }
-        if record != Some(CopyRecord::Partial) {
-            access_record(path, |path| write(path, CopyRecord::Partial)).await?;
-            self.records_changed.notify_one();
+        if record.is_some_and(|it| it.state == CopyRecord::Partial) {
+            return Ok(());
         }
+        // The data that was moved from here has since been released or deleted, so this may be all
+        // that is left of it.
+        let is_other_volume = record
+            .zip(assigned.identity())
+            .is_some_and(|(old, new)| old.identity != new);
+        if is_other_volume && !is_empty && self.keeps_deleted_data() {
+            self.clear_outdated(volume).await?;
+        }
+        let _recording = self.recording.lock().await;
+        self.store(&path, CopyRecord::Partial, assigned.identity())
+            .await?;
+        self.report_changed.notify_one();
         Ok(())
     }
 
-    /// Deletes the record of a copy whose content was replaced. The copy is then adopted like one
-    /// that never had a record.
-    pub(super) async fn forget_record(&self, volume: &EngineVolume) -> Result<(), String> {
+    /// Replaces the record of a copy whose content a user has replaced.
+    pub(super) async fn reset_record(&self, volume: &EngineVolume) -> Result<(), CopyError> {
         let _recording = self.recording.lock().await;
-        let Some(path) = record_path(volume) else {
+        let Some(path) = self.record_path(volume) else {
             return Ok(());
         };
-        access_record(path, |path| match fs::remove_file(path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            removed => removed,
+        let assigned = self.assigned(&volume.name);
+        if let Some(state) = assigned
+            .as_ref()
+            .and_then(|it| it.restored_record(self.node))
+        {
+            let stored = access(&path, read).await.ok().flatten();
+            let identity = assigned
+                .and_then(|it| it.identity())
+                .or(stored.map(|it| it.identity));
+            self.store(&path, state, identity).await?;
+        } else {
+            access(&path, remove).await?;
+        }
+        self.report_changed.notify_one();
+        Ok(())
+    }
+
+    /// Writes a record. Without an `identity`, the copy gets a new one.
+    async fn store(
+        &self,
+        path: &Path,
+        state: CopyRecord,
+        identity: Option<u64>,
+    ) -> Result<StoredRecord, CopyError> {
+        let record = StoredRecord {
+            state,
+            identity: identity.unwrap_or_else(rand::random),
+            since: self.clock.now(),
+        };
+        access(path, move |path| {
+            write_whole(path, &serde_json::to_vec(&record)?)
         })
         .await?;
-        self.update_record_locked(volume).await?;
-        self.records_changed.notify_one();
-        Ok(())
+        Ok(record)
     }
-}
 
-/// Returns `None` for a volume whose data is not in a directory of the engine.
-fn record_path(volume: &EngineVolume) -> Option<PathBuf> {
-    let has_directory = volume.is_plain() && volume.mountpoint.ends_with("_data");
-    has_directory.then(|| volume.mountpoint.with_file_name(FILE_NAME))
+    /// Returns `None` below format level 4, and for a volume whose data is not in a directory of the
+    /// engine.
+    fn record_path(&self, volume: &EngineVolume) -> Option<PathBuf> {
+        lock(&self.assigned).retention?;
+        let has_directory = volume.is_plain() && volume.mountpoint.ends_with("_data");
+        has_directory.then(|| volume.mountpoint.with_file_name(FILE_NAME))
+    }
 }
 
 /// Runs `work` on a blocking thread, because it may wait for the disk.
-async fn access_record<T: Send + 'static>(
-    path: PathBuf,
+async fn access<T: Send + 'static>(
+    path: &Path,
     work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
-) -> Result<T, String> {
-    let accessed = spawn_blocking(move || {
-        work(&path).map_err(|error| format!("cannot use the record {}: {error}", path.display()))
-    });
-    accessed.await.map_err(|error| error.to_string())?
+) -> Result<T, CopyError> {
+    let owned = path.to_owned();
+    let result = spawn_blocking(move || work(&owned)).await;
+    let result = result.unwrap_or_else(|error| Err(io::Error::other(error)));
+    result.map_err(|error| CopyError::Record {
+        path: path.to_owned(),
+        error,
+    })
 }
 
-fn read(path: &Path) -> io::Result<Option<CopyRecord>> {
+fn read(path: &Path) -> io::Result<Option<StoredRecord>> {
     use io::ErrorKind::{NotFound, PermissionDenied};
     match fs::read(path) {
         Ok(bytes) => Ok(Some(serde_json::from_slice(&bytes)?)),
@@ -215,6 +310,9 @@ fn read(path: &Path) -> io::Result<Option<CopyRecord>> {
     }
 }
 
-fn write(path: &Path, record: CopyRecord) -> io::Result<()> {
-    write_whole(path, &serde_json::to_vec(&record)?)
+fn remove(path: &Path) -> io::Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
 }

@@ -120,10 +120,10 @@ impl Volumes {
         if requested.pass == Pass::Final {
             let unused = self.check_unused(name).await;
             unused.map_err(TransferRefusal::transient)?;
-            // The move may finish without this node learning of it, so record the possibility now.
-            let recorded = self.update_record(&volume).await;
-            recorded.map_err(TransferRefusal::permanent)?;
         }
+        // In the final pass, this also records that the move may finish without this node learning of it.
+        let checked = self.check_source(&volume).await;
+        checked.map_err(|error| TransferRefusal::permanent(error.to_string()))?;
         Ok((volume, root))
     }
 

@@ -10,10 +10,10 @@ use swarmr_protocol::VOLUME;
 use swarmr_runtime::LABEL_TASK;
 use swarmr_runtime::container::{DesiredContainer, Networking};
 use swarmr_runtime::fake::FakeRuntime;
-use swarmr_spec::{ClusterId, ContainerSpec, TaskId, Timestamp, parse};
-use swarmr_state::ClusterVersion;
+use swarmr_spec::{ClusterId, ClusterSpec, ContainerSpec, TaskId, Timestamp, parse};
 use swarmr_state::objects::volume::{
-    AssignedVolume, BindCause, BindProgress, Binding, CopyRecord, Pass, TransferStatus,
+    AssignedVolume, BindCause, BindProgress, Binding, CopyRecord, NamespaceIdentity, Pass,
+    TransferStatus,
 };
 use tokio::time::timeout;
 
@@ -44,10 +44,9 @@ fn nodes<const COUNT: usize>() -> [Node; COUNT] {
         let (engine, directory) = (FakeRuntime::default(), tempfile::tempdir().unwrap());
         let volumes = Arc::new(Volumes::new(
             id,
-            (
-                Arc::new(engine.clone()),
-                TaskStatusTable::new(id, BTreeMap::new()),
-            ),
+            Arc::new(engine.clone()),
+            TaskStatusTable::new(id, BTreeMap::new()),
+            Arc::new(swarmr_io::clock::SystemClock),
             Some(Pool::new(&door, PoolOptions::default())),
             directory.path().to_owned(),
             CancellationToken::new(),
@@ -138,6 +137,7 @@ fn transfer(source: &Node, target: &Node, pass: Option<Pass>) -> [AssignedTransf
         source_addr: source.door.local_addr().unwrap().to_string(),
         target: target.volumes.node,
         pass,
+        images: Vec::new(),
     }]
 }
 
@@ -329,19 +329,25 @@ fn bind(node: &Node, bound: &Node) {
             since: 1,
             progress: BindProgress::Listed,
             recovery: None,
+            identity: None,
         }),
         is_outdated: node.volumes.node != bound.volumes.node,
         stopping_move: None,
         completed_move: None,
         owner: None,
+        namespace: NamespaceIdentity {
+            name: "default".to_owned(),
+            created_at: None,
+        },
     };
     node.volumes
-        .assign_copies(ClusterVersion::FOURTH, &[volume]);
+        .assign_copies(Some(ClusterSpec::VOLUME_RETENTION), &[volume]);
 }
 
 async fn check_mounts(node: &Node) -> Result<(), String> {
     let mounts = container("task").spec.mounts;
-    node.volumes.check_mounts(&mounts).await
+    let checked = node.volumes.check_mounts(&mounts).await;
+    checked.map_err(|error| error.to_string())
 }
 
 #[tokio::test]
@@ -359,6 +365,22 @@ async fn a_target_keeps_data_that_no_other_copy_has() {
 }
 
 #[tokio::test]
+async fn a_source_does_not_send_a_recreated_volume() {
+    let [source, target] = nodes();
+    source.create(&EngineVolume::local("data")).await;
+    bind(&source, &source);
+    let mut known = source.volumes.assigned("data").unwrap();
+    known.binding.as_mut().unwrap().identity = Some(7);
+    source
+        .volumes
+        .assign_copies(Some(ClusterSpec::VOLUME_RETENTION), &[known]);
+    assign(&source, &target, Some(Pass::Live));
+    let status = target.reports(Pass::Live, "has taken its name").await;
+    assert!(matches!(status, TransferStatus::Failed(_)), "{status:?}");
+    assert_eq!(target.data().await, None);
+}
+
+#[tokio::test]
 async fn no_task_starts_on_the_copy_of_an_unfinished_move() {
     let [source, target] = nodes();
     source.create(&EngineVolume::local("data")).await;
@@ -370,8 +392,8 @@ async fn no_task_starts_on_the_copy_of_an_unfinished_move() {
 
     bind(&target, &target);
     let volume = target.data().await.unwrap();
-    let record = target.volumes.update_record(&volume).await;
-    assert_eq!(record, Ok(Some(CopyRecord::Partial)));
+    let record = target.volumes.update_record(&volume).await.unwrap();
+    assert_eq!(record.unwrap().state, CopyRecord::Partial);
     let reason = check_mounts(&target).await.unwrap_err();
     assert!(reason.contains("is incomplete"), "{reason}");
 }

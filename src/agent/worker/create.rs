@@ -81,7 +81,7 @@ impl Worker {
         let Err(reason) = checked else {
             return true;
         };
-        self.explain(reason);
+        self.explain(reason.to_string());
         self.changed(Some(Instant::now() + VOLUME_RETRY)).await;
         false
     }

@@ -1,15 +1,14 @@
 //! Obtains a task's image from this node's engine, from other nodes or from a registry.
 
-use swarmr_runtime::{Runtime, RuntimeError};
+use swarmr_runtime::RuntimeError;
 use swarmr_spec::extension::PullPolicy;
 use swarmr_spec::image::familiar;
 use swarmr_state::assignment::{AssignedLogin, DesiredPhase};
 use swarmr_state::objects::task::TaskState;
 use tokio::sync::watch;
 
-use super::Worker;
-use crate::images::registry::{self, Login};
-use crate::images::{DesiredImage, ObtainedImage};
+use super::{Shared, Worker};
+use crate::images::{DesiredImage, ImageFetcher, ObtainedImage};
 use crate::task::config::{DesiredTask, TaskConfig};
 
 /// The state of the current container's image.
@@ -20,6 +19,17 @@ pub(super) enum Image {
     /// The image is present. Carries its name in the engine, if that differs from the service's
     /// reference.
     Obtained(Option<String>),
+}
+
+impl Shared {
+    pub(crate) fn image_fetcher(&self) -> ImageFetcher {
+        ImageFetcher {
+            runtime: self.runtime.clone(),
+            images: self.images.clone(),
+            keyring: self.keyring.clone(),
+            assignment: self.assignment.clone(),
+        }
+    }
 }
 
 impl Worker {
@@ -58,40 +68,25 @@ impl Worker {
         {
             return self.finish_pull(&reference, result).await;
         }
-        let login = match config.login_for(&reference) {
-            None => None,
-            Some(AssignedLogin {
-                helper: Some(name), ..
-            }) => Some(Login::Helper {
-                name: name.clone(),
-                keyring: self.shared.keyring.clone(),
-            }),
-            Some(AssignedLogin {
-                auth: Some(auth), ..
-            }) => Some(Login::Known(auth.clone())),
-            Some(AssignedLogin { registry, .. }) => {
-                self.explain(format!(
-                    "waiting for a manager to send the credentials for registry {registry}, which workers do not \
-                     store on disk"
-                ));
-                self.changed(None).await;
-                return Ok(());
-            }
-        };
+        let fetcher = self.shared.image_fetcher();
+        let assigned = config.login_for(&reference);
+        let login = assigned.and_then(|assigned| fetcher.login(assigned));
+        if let (Some(AssignedLogin { registry, .. }), None) = (assigned, &login) {
+            self.explain(format!(
+                "waiting for a manager to send the credentials for registry {registry}, which workers do not \
+                 store on disk"
+            ));
+            self.changed(None).await;
+            return Ok(());
+        }
         let wanted = DesiredImage {
             service: config.service,
             reference,
             login,
             policy,
         };
-        let (runtime, images) = (self.shared.runtime.clone(), self.shared.images.clone());
         let (progress, mut updates) = watch::channel(String::new());
-        let obtaining = async {
-            match images {
-                Some(images) => images.obtain(&*runtime, &wanted, &progress).await,
-                None => pull_only(&*runtime, &wanted).await,
-            }
-        };
+        let obtaining = fetcher.obtain(&wanted, &progress);
         tokio::pin!(obtaining);
         let result = loop {
             tokio::select! {
@@ -128,29 +123,6 @@ impl Worker {
         }
         Ok(())
     }
-}
-
-/// Obtains an image on a node that exchanges none with other nodes.
-async fn pull_only(
-    runtime: &dyn Runtime,
-    wanted: &DesiredImage,
-) -> Result<ObtainedImage, RuntimeError> {
-    let (reference, login) = (&wanted.reference, wanted.login.as_ref());
-    let may_skip = wanted.policy.is_some_and(|it| it != PullPolicy::Always);
-    if may_skip && runtime.inspect_image(reference).await?.is_some() {
-        return Ok(ObtainedImage::default());
-    }
-    let policy = match wanted.policy {
-        Some(PullPolicy::Always) => swarmr_runtime::PullPolicy::Always,
-        None | Some(PullPolicy::IfNotPresent) => swarmr_runtime::PullPolicy::Missing,
-        Some(PullPolicy::Never) => {
-            return Err(RuntimeError::NoSuchImage(
-                "this node does not have it".to_owned(),
-            ));
-        }
-    };
-    registry::pull(runtime, reference, policy, login).await?;
-    Ok(ObtainedImage::default())
 }
 
 /// Returns the error of a task whose image could not be obtained. It names the image unless the

@@ -110,6 +110,9 @@ pub const EXAMPLES: &[(&str, &str)] = &[
     ("POST", "/swarmr/v1/volumes/a/release"),
     ("POST", "/swarmr/v1/volumes/a/move"),
     ("POST", "/swarmr/v1/volumes/a/cancel-move"),
+    ("POST", "/swarmr/v1/volumes/a/undelete"),
+    ("POST", "/swarmr/v1/volumes/a/purge"),
+    ("GET", "/swarmr/v1/deleted-volumes"),
     ("GET", "/swarmr/v1/services/a/explain"),
     ("POST", "/swarmr/v1/services/a/plan"),
 ];

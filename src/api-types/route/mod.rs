@@ -125,6 +125,9 @@ pub enum Route {
     VolumeInspect(String),
     VolumeRemove(String),
     VolumeChange(String, volume_action::Verb),
+    DeletedVolumeList,
+    VolumeUndelete(String),
+    VolumePurge(String),
     ServiceExplain(String),
     /// `None` for a service that does not exist yet.
     ServicePlan(Option<String>),
@@ -173,6 +176,8 @@ impl Route {
                 | Self::WebhookRemove(_)
                 | Self::VolumeRemove(_)
                 | Self::VolumeChange(..)
+                | Self::VolumeUndelete(_)
+                | Self::VolumePurge(_)
                 | Self::Object(
                     _,
                     ObjectAction::Create | ObjectAction::Update(_) | ObjectAction::Remove(_)
@@ -208,6 +213,7 @@ impl Route {
                 | Self::RegistryList
                 | Self::WebhookList
                 | Self::VolumeList
+                | Self::DeletedVolumeList
                 | Self::VolumeInspect(_)
                 | Self::Operation(_)
                 | Self::Audit
@@ -296,6 +302,7 @@ pub fn route(method: &Method, path: &str) -> Route {
         ("POST", ["swarmr", "v1", "containers", container, "connect"]) => {
             Route::ContainerConnect((*container).to_owned())
         }
+        ("GET", ["swarmr", "v1", "deleted-volumes"]) => Route::DeletedVolumeList,
         (method, ["swarmr", "v1", "volumes", rest @ ..]) => own_volumes(method, rest),
         (method, ["swarmr", "v1", "services", rest @ ..]) => own_services(method, rest),
         ("POST", ["swarmr", "v1", "configs", config, "renew"]) => {
@@ -368,6 +375,8 @@ fn own_volumes(method: &str, rest: &[&str]) -> Route {
         ("GET", []) => Route::VolumeList,
         ("GET", [volume]) => Route::VolumeInspect((*volume).to_owned()),
         ("DELETE", [volume]) => Route::VolumeRemove((*volume).to_owned()),
+        ("POST", [volume, "undelete"]) => Route::VolumeUndelete((*volume).to_owned()),
+        ("POST", [volume, "purge"]) => Route::VolumePurge((*volume).to_owned()),
         ("POST", [volume, verb]) => volume_action::Verb::parse(verb)
             .map_or(Route::Unknown, |verb| {
                 Route::VolumeChange((*volume).to_owned(), verb)

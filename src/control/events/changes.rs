@@ -69,6 +69,7 @@ pub(crate) fn differences(former: &State, state: &State, tasks_max: usize) -> Ba
         };
         add_namespace(event, has_object);
     }
+    events.extend(evicted_volumes(former, state));
     events.extend(alerts(former, state));
     let tasks = tasks::between(former, state, tasks_max);
     events.extend(tasks.events);
@@ -111,6 +112,35 @@ fn named<T>(
     };
     let attributes = [("name".to_owned(), name.clone())].into();
     Some(new_event(kind, action, name.clone(), at, attributes))
+}
+
+/// Returns an event for each deleted volume that a node has purged early because its disk was low.
+fn evicted_volumes(former: &State, state: &State) -> Vec<Event> {
+    let mut events = Vec::new();
+    for (old, new) in state.changed_nodes(former) {
+        let (Some(old), Some(new)) = (old, new) else {
+            continue;
+        };
+        let known = &old.description.deleted_volumes.evicted;
+        let evicted = &new.description.deleted_volumes.evicted;
+        for volume in evicted.iter().filter(|it| !known.contains(it)) {
+            let mut attributes = Labels::from([
+                ("name".to_owned(), volume.name.clone()),
+                ("node".to_owned(), new.description.hostname.clone()),
+                ("reason".to_owned(), "low disk space".to_owned()),
+            ]);
+            let namespace = match &volume.namespace {
+                Some(namespace) => &namespace.name,
+                None => state.namespace_of(&volume.name),
+            };
+            if namespace != DEFAULT {
+                attributes.insert(NAME_LABEL.to_owned(), namespace.to_owned());
+            }
+            let id = volume.id.clone();
+            events.push(new_event("volume", "purge", id, state.clock(), attributes));
+        }
+    }
+    events
 }
 
 /// Returns events for alerts that were raised or resolved.

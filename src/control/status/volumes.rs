@@ -45,10 +45,17 @@ pub(super) fn describe_volumes(state: &State, report: &mut StatusReport) {
         let warning = match state.copy_record(name, node) {
             // The node does not know yet that its copy is outdated, or knows that it is not.
             Some(CopyRecord::Current { .. } | CopyRecord::Sending { .. }) => continue,
-            Some(CopyRecord::Released) => format!(
-                "node {host} keeps a released copy of volume {name}, which may hold data that no other copy \
-                 has: swarmr volume backup --node {host} {name} saves it"
-            ),
+            Some(record @ (CopyRecord::Released | CopyRecord::Restored)) => {
+                let kind = if record == CopyRecord::Released {
+                    "released"
+                } else {
+                    "restored"
+                };
+                format!(
+                    "node {host} keeps a {kind} copy of volume {name}, which may hold data that no other copy \
+                     has: swarmr volume backup --node {host} {name} saves it"
+                )
+            }
             Some(CopyRecord::Partial) => {
                 format!("node {host} keeps an incomplete copy of volume {name}: {removal}")
             }
@@ -71,10 +78,18 @@ fn describe_stale_binding(state: &State, volume: &Volume, report: &mut StatusRep
     };
     let bound = state.volume_host(name, binding.node);
     let (what, next) = if let Some(newer) = state.newer_copy(name) {
+        let since = |node| {
+            let time = state
+                .reported_copy(name, node)
+                .and_then(|it| it.recorded_at);
+            time.map_or_else(|| "an unknown time".to_owned(), |time| time.to_string())
+        };
+        let (bound_since, newer_since) = (since(binding.node), since(newer));
         let newer = state.volume_host(name, newer);
         (
             format!(
-                "the restored state binds volume {name} to node {bound}, but it was later bound to node {newer}"
+                "two copies of volume {name} may have been written: on node {bound} since {bound_since}, and on \
+                 node {newer} since {newer_since}"
             ),
             format!(
                 "run swarmr volume bind {name} {newer} to use the later copy, or name {bound} to keep the earlier one"
@@ -102,11 +117,17 @@ fn describe_loss(state: &State, volume: &Volume, report: &mut StatusReport) {
     };
     let problem = match state.volume_node_problem(binding.node) {
         Some(VolumeProblem::Removed) => VolumeProblem::Removed,
+        _ if state.is_volume_recreated(name) => VolumeProblem::Recreated,
         _ if state.is_volume_missing(name) => VolumeProblem::Missing,
         _ => return,
     };
     let wait = state.volume_wait(name, binding.node, problem);
-    report.problem(VOLUME_LOST, (name, None), wait.summary(), wait.advice());
+    let mut advice = wait.advice();
+    if state.deleted_volumes().any(|(_, it)| it.name == *name) {
+        advice =
+            format!("bring deleted data back with `swarmr volume undelete {name}`, or {advice}");
+    }
+    report.problem(VOLUME_LOST, (name, None), wait.summary(), advice);
 }
 
 /// Warns about each service that an upgrade of swarmr bound to this volume's node. The warning

@@ -25,7 +25,7 @@ use swarmr_protocol::load::{HistoryQuery, LoadHistory, Loads};
 use swarmr_protocol::status::{
     Consensus, FailingLoop, Lag, LocalNodeState, ProposeError, Unavailable,
 };
-use swarmr_protocol::volume::HeldVolume;
+use swarmr_protocol::volume::{DeletionRequest, HeldVolume};
 use swarmr_spec::{NodeId, Role, ServiceId, TaskId, Timestamp, UnlockKey};
 use swarmr_state::assignment::Assignment;
 use swarmr_state::{Op, Origin, Rejected, Reply, Service, State};
@@ -305,6 +305,23 @@ impl Control for Daemon {
     async fn remove_volume(&self, node: NodeId, name: &str) -> Result<(), String> {
         let here = self.here()?;
         nodes::remove_volume(&here, &self.local_state(), node, name).await
+    }
+
+    async fn volume_deletion(&self, node: NodeId, request: DeletionRequest) -> Result<(), String> {
+        let here = self.here()?;
+        nodes::volume_deletion(&here, &self.local_state(), node, request).await
+    }
+
+    fn managed_volumes(&self) -> BTreeSet<String> {
+        let Ok(here) = self.here() else {
+            return BTreeSet::new();
+        };
+        // After a restore of the cluster, a copy can have a record although the state does not know it.
+        let described = here.agent.describe().volumes.into_iter().flatten();
+        let recorded = described.filter(|it| it.record.is_some()).map(|it| it.name);
+        recorded
+            .chain(here.agent.volume_service().assigned_names())
+            .collect()
     }
 
     fn protected_volumes(&self) -> BTreeMap<String, String> {

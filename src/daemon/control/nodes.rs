@@ -11,7 +11,7 @@ use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_protocol::examination::DriftReport;
 use swarmr_protocol::image::HeldImage;
 use swarmr_protocol::load::{HistoryQuery, LoadHistory};
-use swarmr_protocol::volume::{ARCHIVE_CHUNK_BYTES, HeldVolume};
+use swarmr_protocol::volume::{ARCHIVE_CHUNK_BYTES, DeletionRequest, HeldVolume};
 use swarmr_spec::NodeId;
 use swarmr_state::State;
 
@@ -140,6 +140,24 @@ pub(super) async fn remove_volume(
     }
     let (addr, name) = (address_of(state, node)?, name.to_owned());
     let request = ControlRequest::RemoveVolume { name };
+    match ask(here, node, &addr, &request, REMOVE_VOLUME_WITHIN).await? {
+        ControlResponse::Done => Ok(()),
+        other => Err(unexpected(&other)),
+    }
+}
+
+pub(super) async fn volume_deletion(
+    here: &Node,
+    state: &State,
+    node: NodeId,
+    request: DeletionRequest,
+) -> Result<(), String> {
+    if node == here.id {
+        let handled = here.agent.volume_service().handle_deletion(request).await;
+        return handled.map_err(|error| error.to_string());
+    }
+    let addr = address_of(state, node)?;
+    let request = ControlRequest::VolumeDeletion(request);
     match ask(here, node, &addr, &request, REMOVE_VOLUME_WITHIN).await? {
         ControlResponse::Done => Ok(()),
         other => Err(unexpected(&other)),

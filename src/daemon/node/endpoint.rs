@@ -256,6 +256,10 @@ impl Node {
                 let removed = self.agent.remove_volume(&name).await;
                 done(removed.map_err(|error| error.to_string()))
             }
+            (_, ControlRequest::VolumeDeletion(request)) => {
+                let handled = self.agent.volume_service().handle_deletion(request).await;
+                done(handled.map_err(|error| error.to_string()))
+            }
             (_, ControlRequest::Missing { paths }) => {
                 ControlResponse::Missing(self.agent.missing_paths(paths).await)
             }

@@ -124,8 +124,18 @@ pub(super) fn describe(route: &Route) -> Operation {
         Route::VolumeInspect(_) => new("Returns a volume and its copies on all nodes.")
             .flag("size", VOLUME_SIZES)
             .returns::<Volume>(),
-        Route::VolumeRemove(_) => new("Deletes a volume that no service uses.")
+        Route::VolumeRemove(_) => new("Deletes a volume that no service uses. Its nodes keep the data for a while.")
             .text("node", "Only the copy on this node. By default, all copies.")
+            .flag("purge", "Deletes the data immediately, with what is kept from earlier deletions of this name.")
+            .status(StatusCode::NO_CONTENT),
+        Route::DeletedVolumeList => new("Lists the deleted volumes whose data nodes still keep, newest first.")
+            .returns::<Vec<swarmr_api_types::volume::DeletedVolume>>(),
+        Route::VolumeUndelete(_) => new("Brings a deleted volume back, and binds it to its node.")
+            .text("id", "The deleted volume. By default, the newest one of this name.")
+            .flag("force", "Replaces a volume that has this name now."),
+        Route::VolumePurge(_) => new("Deletes the data that nodes keep of a deleted volume.")
+            .text("id", "Only this deleted volume. By default, all of this name.")
+            .text("node", "Only those on this node.")
             .status(StatusCode::NO_CONTENT),
         Route::VolumeChange(_, swarmr_api_types::route::volume_action::Verb::Bind) => {
             new("Binds a volume to a node without copying data.").text("node", "The node. Required.").flag("force", "Binds it even if that node lacks the data.")
@@ -136,6 +146,7 @@ pub(super) fn describe(route: &Route) -> Operation {
         Route::VolumeChange(_, swarmr_api_types::route::volume_action::Verb::Move) => {
             new("Starts moving a volume to another node. The volume's Move shows the progress.")
                 .text("node", "The target. By default, the eligible node with the fewest volumes.")
+                .flag("force", "Sets aside other data that the target has under this name. Requires node.")
         }
         Route::VolumeChange(_, swarmr_api_types::route::volume_action::Verb::CancelMove) => {
             new("Cancels a move. The volume stays on its node.")

@@ -6,12 +6,12 @@ use swarmr_kube_view::{RECLAIM_POLICY, is_retained};
 use swarmr_spec::Nanos;
 use swarmr_spec::kubernetes::claim_volume;
 use swarmr_state::objects::volume::{BindProgress, VolumeAction};
-use swarmr_state::{Document, DocumentWrite, Op, State};
+use swarmr_state::{Document, DocumentKey, DocumentWrite, Op, State};
 
 use super::commit;
 use super::pass::{self, Pass};
 use crate::api::Api;
-use crate::object::{has_finalizer, remove_finalizer, set};
+use crate::object::{has_finalizer, meta, remove_finalizer, set};
 use crate::store::{replacement, write_of};
 
 const PROTECTION: &str = "kubernetes.io/pvc-protection";
@@ -48,7 +48,7 @@ pub(super) fn reconcile(pass: &mut Pass<'_>) {
             pass.explain(claim, &why);
         } else if state.volume_tasks(&volume).any(|(it, _)| !it.has_ended()) {
             continue;
-        } else if is_retained(state, &claim.json()) {
+        } else if is_retained(state, &claim.json()) || is_deletion_restored(state, claim) {
             pass.edit(claim, |it| remove_finalizer(it, PROTECTION));
         } else if state.volume_copies(&volume).next().is_some() {
             pass.unused_claims.push(claim.clone());
@@ -65,6 +65,16 @@ pub(super) fn reconcile(pass: &mut Pass<'_>) {
             pass.edit(claim, |it| remove_finalizer(it, PROTECTION));
         }
     }
+}
+
+/// Returns whether the deletion of a claim, or of its namespace, comes from a restored state.
+fn is_deletion_restored(state: &State, claim: &Document) -> bool {
+    let key = DocumentKey::new(Kind::Namespace.key(), "", &claim.key.namespace);
+    let namespace = state.document(&key).map(|it| &**it);
+    namespace.into_iter().chain([claim]).any(|document| {
+        let requested = meta(&document.json(), "deletionTimestamp").parse();
+        requested.is_ok_and(|time| state.was_recovered_since(time))
+    })
 }
 
 /// Annotates the claims whose class retains their volumes. `kubectl delete -f` removes a class

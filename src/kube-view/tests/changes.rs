@@ -151,7 +151,7 @@ fn change_node(cluster: &mut Cluster) -> Result<(), String> {
                 driver: "local".to_owned(),
                 shared: false,
                 host_path: None,
-                record: None,
+                ..NodeVolume::default()
             };
             description.volumes = Some(vec![volume]);
             description.hostname = pick(cluster, &["n2", "n3"]).to_owned();

@@ -19,7 +19,7 @@ use swarmr_state::objects::task::ContainerStatus;
 use tokio::sync::broadcast;
 
 use super::state::FakeContainer;
-use super::{FakeRuntime, Listened, exited, lock, no_such};
+use super::{FakeRuntime, Listened, exited, lock, names_this_host, no_such};
 use crate::container::DesiredContainer;
 use crate::counters::Counters;
 use crate::counters::kernel::Kernel;
@@ -37,7 +37,7 @@ const POLL_VOLUMES: Duration = Duration::from_millis(200);
 #[async_trait]
 impl Runtime for FakeRuntime {
     async fn describe(&self) -> Result<NodeDescription, RuntimeError> {
-        self.check_up()?;
+        self.respond().await?;
         Ok(NodeDescription {
             hostname: String::new(),
             architecture: "x86_64".to_owned(),
@@ -59,7 +59,7 @@ impl Runtime for FakeRuntime {
     }
 
     async fn list(&self, cluster: ClusterId) -> Result<Vec<ListedContainer>, RuntimeError> {
-        self.check_up()?;
+        self.respond().await?;
         let state = lock(&self.inner.state);
         let cluster = cluster.to_string();
         Ok(state
@@ -81,13 +81,13 @@ impl Runtime for FakeRuntime {
         _policy: PullPolicy,
         login: Option<&SecretPayload>,
     ) -> Result<(), RuntimeError> {
-        self.check_up()?;
+        self.respond().await?;
         if !is_let_in(image, login) {
             return Err(RuntimeError::NoSuchImage(format!(
                 "pull access denied for {image}"
             )));
         }
-        if image.contains("missing") {
+        if image.contains("missing") || names_this_host(image, "only-on-") == Some(false) {
             return Err(RuntimeError::NoSuchImage(format!(
                 "manifest for {image} not found"
             )));
@@ -99,7 +99,7 @@ impl Runtime for FakeRuntime {
     }
 
     async fn inspect_image(&self, image: &str) -> Result<Option<ImageConfig>, RuntimeError> {
-        self.check_up()?;
+        self.respond().await?;
         let user = match image {
             _ if image.contains("as-root") => "",
             _ if image.contains("as-nobody") => "nobody",
@@ -117,12 +117,12 @@ impl Runtime for FakeRuntime {
     }
 
     async fn create(&self, want: &DesiredContainer) -> Result<String, RuntimeError> {
-        self.check_up()?;
+        self.respond().await?;
         if want.spec.image.contains("hang-create") {
             std::future::pending::<()>().await;
         }
         tokio::time::sleep(self.inner.delays.create).await;
-        self.check_up()?;
+        self.respond().await?;
         for mount in want.spec.mounts.iter().filter(|it| it.is_named_volume()) {
             self.inner.volumes.create(&EngineVolume::of_mount(mount))?;
         }
@@ -130,7 +130,7 @@ impl Runtime for FakeRuntime {
     }
 
     async fn start(&self, container: &str) -> Result<(), RuntimeError> {
-        self.check_up()?;
+        self.respond().await?;
         let found = lock(&self.inner.state).find(container).cloned();
         let found = found.ok_or_else(|| no_such(container))?;
         let image = &found.image;
@@ -138,7 +138,7 @@ impl Runtime for FakeRuntime {
             std::future::pending::<()>().await;
         }
         tokio::time::sleep(self.inner.delays.start).await;
-        self.check_up()?;
+        self.respond().await?;
         let (id, task, runs) = self.change(|state| state.start(container))?;
         self.note("start", &found, &[]);
         self.emit(&id, task, EventKind::Started);
@@ -151,7 +151,7 @@ impl Runtime for FakeRuntime {
     }
 
     async fn stop(&self, container: &str, grace: Duration) -> Result<(), RuntimeError> {
-        self.check_up()?;
+        self.respond().await?;
         let found = lock(&self.inner.state)
             .find(container)
             .cloned()
@@ -167,7 +167,7 @@ impl Runtime for FakeRuntime {
         let stubborn = found.image.contains("stubborn");
         if stubborn {
             tokio::time::sleep(grace).await;
-            self.check_up()?;
+            self.respond().await?;
         }
         let code = if stubborn { 137 } else { 143 };
         self.change(|state| {
@@ -182,7 +182,7 @@ impl Runtime for FakeRuntime {
     }
 
     async fn remove(&self, container: &str) -> Result<(), RuntimeError> {
-        self.check_up()?;
+        self.respond().await?;
         let found = lock(&self.inner.state)
             .find(container)
             .cloned()
@@ -198,14 +198,14 @@ impl Runtime for FakeRuntime {
     }
 
     async fn inspect(&self, container: &str) -> Result<Option<ContainerView>, RuntimeError> {
-        self.check_up()?;
+        self.respond().await?;
         Ok(lock(&self.inner.state)
             .find(container)
             .map(FakeContainer::view))
     }
 
     async fn exit_record(&self, container: &str) -> Result<ExitRecord, RuntimeError> {
-        self.check_up()?;
+        self.respond().await?;
         let record = lock(&self.inner.state).find(container).map(|it| it.exit);
         record.ok_or_else(|| no_such(container))
     }
@@ -292,6 +292,7 @@ impl Runtime for FakeRuntime {
         &self,
         cluster: ClusterId,
     ) -> Result<BoxStream<'static, RuntimeEvent>, RuntimeError> {
+        self.respond().await?;
         let events = lock(&self.inner.events)
             .as_ref()
             .map(broadcast::Sender::subscribe)
@@ -306,12 +307,12 @@ impl Runtime for FakeRuntime {
     }
 
     async fn ensure_network(&self, want: &DesiredEngineNetwork) -> Result<(), RuntimeError> {
-        self.check_up()?;
+        self.respond().await?;
         self.change(|state| state.ensure_network(want))
     }
 
     async fn remove_network(&self, name: &str) -> Result<(), RuntimeError> {
-        self.check_up()?;
+        self.respond().await?;
         if name.contains("hang-remove") {
             std::future::pending::<()>().await;
         }
@@ -328,7 +329,7 @@ impl Runtime for FakeRuntime {
     }
 
     async fn list_networks(&self, cluster: ClusterId) -> Result<Vec<EngineNetwork>, RuntimeError> {
-        self.check_up()?;
+        self.respond().await?;
         let state = lock(&self.inner.state);
         Ok(state
             .networks
@@ -343,7 +344,7 @@ impl Runtime for FakeRuntime {
     }
 
     async fn set_paused(&self, container: &str, paused: bool) -> Result<bool, RuntimeError> {
-        self.check_up()?;
+        self.respond().await?;
         Ok(self.change(|state| {
             let running = state
                 .containers
@@ -354,13 +355,13 @@ impl Runtime for FakeRuntime {
     }
 
     async fn is_paused(&self, container: &str) -> Result<bool, RuntimeError> {
-        self.check_up()?;
+        self.respond().await?;
         let paused = lock(&self.inner.state).find(container).map(|it| it.paused);
         paused.ok_or_else(|| no_such(container))
     }
 
     async fn list_volumes(&self) -> Result<Vec<EngineVolume>, RuntimeError> {
-        self.check_up()?;
+        self.respond().await?;
         let names = self.inner.volumes.names().into_iter();
         Ok(names
             .filter_map(|name| self.inner.volumes.find(&name))
@@ -368,13 +369,17 @@ impl Runtime for FakeRuntime {
     }
 
     async fn inspect_volume(&self, name: &str) -> Result<Option<EngineVolume>, RuntimeError> {
-        self.check_up()?;
+        self.respond().await?;
         Ok(self.inner.volumes.find(name))
     }
 
     async fn create_volume(&self, desired: &EngineVolume) -> Result<EngineVolume, RuntimeError> {
-        self.check_up()?;
+        self.respond().await?;
         self.inner.volumes.create(desired)
+    }
+
+    async fn volumes_directory(&self) -> Option<PathBuf> {
+        self.inner.volumes.root()
     }
 
     async fn remove_volume(&self, name: &str) -> Result<(), RuntimeError> {
@@ -387,7 +392,7 @@ impl Runtime for FakeRuntime {
     }
 
     async fn volume_users(&self, name: Option<&str>) -> Result<VolumeUsers, RuntimeError> {
-        self.check_up()?;
+        self.respond().await?;
         let mut users = VolumeUsers::new();
         for container in lock(&self.inner.state).containers.values() {
             let volumes = container.volumes.iter();
@@ -404,12 +409,12 @@ impl Runtime for FakeRuntime {
     }
 
     async fn watch_volumes(&self) -> Result<BoxStream<'static, ()>, RuntimeError> {
-        self.check_up()?;
+        self.respond().await?;
         let start = (self.clone(), self.inner.volumes.names());
         let changes = stream::unfold(start, |(engine, known)| async move {
             loop {
                 tokio::time::sleep(POLL_VOLUMES).await;
-                engine.check_up().ok()?;
+                engine.respond().await.ok()?;
                 let names = engine.inner.volumes.names();
                 if names != known {
                     return Some(((), (engine, names)));

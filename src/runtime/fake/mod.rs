@@ -17,6 +17,8 @@
 //! | `unready` | fails every probe and every command, including those of hooks |
 //! | `unready-from-A`, `unready-until-B`, `unready-from-A-until-B` | does so only from A or until B seconds after its start |
 //! | `missing` | uses an image that no registry has |
+//! | `only-on-HOST` | uses an image that is `missing` on other hosts |
+//! | `crashes-on-HOST` | is `broken` on that host |
 //! | `private` | uses an image whose registry requires credentials |
 //! | `private-WORD` | uses an image whose registry requires that password |
 //! | `hang-create`, `hang-start`, `hang-stop` | blocks that call forever |
@@ -35,6 +37,9 @@
 //! `in-use`.
 //!
 //! Volumes are real directories: `fake-volumes/NAME/_data`, next to the engine's file.
+//!
+//! A test can make the engine of another process fail, by creating a file next to the engine's own
+//! with the extension `down` or `hung`. Its containers keep running meanwhile.
 
 mod calls;
 mod probes;
@@ -43,6 +48,7 @@ mod volumes;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -60,6 +66,8 @@ const FLEETING: Duration = Duration::from_secs(3);
 /// Capacity of the event channel. A watcher that falls further behind is disconnected and must
 /// resync.
 const EVENTS: usize = 1024;
+/// Interval at which a hung engine checks whether it may continue.
+const POLL_HUNG: Duration = Duration::from_millis(100);
 
 /// A handle to a fake engine.
 #[derive(Debug, Clone)]
@@ -73,6 +81,8 @@ struct Inner {
     /// Broadcasts events to watchers. `None` while the engine is down.
     events: Mutex<Option<broadcast::Sender<RuntimeEvent>>>,
     file: Option<PathBuf>,
+    /// Whether the file with the extension `down` existed at the last call.
+    is_marked_down: AtomicBool,
     volumes: FakeVolumes,
     delays: Delays,
     listened: Mutex<Listened>,
@@ -128,6 +138,7 @@ impl FakeRuntime {
                     None => FakeVolumes::Temporary(OnceLock::new()),
                 },
                 file,
+                is_marked_down: AtomicBool::new(false),
                 delays,
                 listened: Mutex::default(),
                 history: Mutex::default(),
@@ -287,6 +298,25 @@ impl FakeRuntime {
         }
     }
 
+    /// Waits while the engine is hung, and fails while it is down.
+    async fn respond(&self) -> Result<(), RuntimeError> {
+        if let Some(file) = &self.inner.file {
+            while file.with_extension("hung").exists() {
+                tokio::time::sleep(POLL_HUNG).await;
+            }
+            let is_down = file.with_extension("down").exists();
+            match (
+                self.inner.is_marked_down.swap(is_down, Ordering::Relaxed),
+                is_down,
+            ) {
+                (false, true) => self.go_down(true),
+                (true, false) => self.come_back(),
+                _ => {}
+            }
+        }
+        self.check_up()
+    }
+
     fn check_up(&self) -> Result<(), RuntimeError> {
         match &*lock(&self.inner.events) {
             Some(_) => Ok(()),
@@ -317,6 +347,14 @@ const fn exited(code: i64) -> Phase {
         out_of_memory: false,
         error: String::new(),
     }
+}
+
+/// Returns whether the host name that follows `marker` in an image's name is this host's. `None` if the
+/// name has no such marker.
+fn names_this_host(image: &str, marker: &str) -> Option<bool> {
+    let host = image.split_once(marker)?.1.split(':').next()?;
+    let own = std::fs::read_to_string("/proc/sys/kernel/hostname");
+    Some(own.is_ok_and(|own| own.trim() == host))
 }
 
 fn no_such(container: &str) -> RuntimeError {

@@ -124,7 +124,9 @@ impl FakeContainer {
     /// Returns the phase that the container enters when it is started.
     fn first_phase(&self) -> Phase {
         let keeps_running = self.image.contains("forever") || self.image.contains("fleeting");
-        if self.image.contains("broken") {
+        if self.image.contains("broken")
+            || super::names_this_host(&self.image, "crashes-on-") == Some(true)
+        {
             exited(1)
         } else if self.image.contains("once") || (self.completes && !keeps_running) {
             exited(0)

@@ -3,7 +3,7 @@
 //! The data of a volume is in `NAME/_data`. The directories are the only record, so a test can also
 //! create and remove a volume by hand while the daemon runs.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::OnceLock;
 use std::{fs, io};
 
@@ -22,10 +22,10 @@ pub(super) enum FakeVolumes {
 }
 
 impl FakeVolumes {
-    fn root(&self) -> Option<&Path> {
+    pub(super) fn root(&self) -> Option<PathBuf> {
         match self {
-            Self::Persistent(root) => Some(root),
-            Self::Temporary(root) => root.get().map(TempDir::path),
+            Self::Persistent(root) => Some(root.clone()),
+            Self::Temporary(parent) => Some(parent.get()?.path().join("volumes")),
         }
     }
 
@@ -82,8 +82,8 @@ impl FakeVolumes {
     }
 
     pub(super) fn remove(&self, name: &str) -> Result<(), RuntimeError> {
-        let volume = self.find(name);
-        let directory = volume.as_ref().and_then(|it| it.mountpoint.parent());
+        let root = self.root().filter(|_| is_valid(name));
+        let directory = root.map(|root| root.join(name)).filter(|it| it.exists());
         let removed = directory.map_or(Ok(()), fs::remove_dir_all);
         removed.map_err(|error| failed(name, &error))
     }

@@ -67,6 +67,7 @@ impl State {
         let cluster = Arc::make_mut(self.cluster.as_mut().ok_or(Rejected::NoCluster)?);
         let life = cluster.certificate_life();
         if cluster.spec.denies_task_host_access() != spec.denies_task_host_access()
+            || cluster.spec.volume_retention() != spec.volume_retention()
             || cluster.spec.routing() != spec.routing()
             || cluster.spec.kubernetes_api() != spec.kubernetes_api()
         {

@@ -331,6 +331,7 @@ impl State {
         for (node, before) in nodes {
             self.index_node(*node);
             self.track_node_volumes(index, *node, before.as_deref());
+            self.track_suspensions(index, *node, before.as_deref());
         }
         let networks = self.mesh_networks();
         self.settle_gateways(&networks);

@@ -53,7 +53,10 @@ impl State {
                 ServiceAction::Resume | ServiceAction::Promote { .. } => {
                     (spec_of(*id), "rollout resume")
                 }
-                ServiceAction::Stop | ServiceAction::Start => (spec_of(*id), "edit"),
+                ServiceAction::Stop
+                | ServiceAction::Start
+                | ServiceAction::Suspend { .. }
+                | ServiceAction::EndSuspension => (spec_of(*id), "edit"),
             },
             _ => return self.check_other_ownership(op),
         };

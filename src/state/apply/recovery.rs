@@ -59,6 +59,7 @@ impl State {
         self.rebuild_volume_index();
         if self.level() >= ClusterVersion::FOURTH {
             self.recover_volumes(index, at, raft_id);
+            self.end_suspensions(index, |_| true);
         }
         self.activate_routes(index, at);
         // Sign-outs and password changes may be among the lost entries.

@@ -9,6 +9,7 @@ use crate::command::{Change, Op, ServiceAction, ServiceChange};
 use crate::objects::level::{ClusterVersion, NotUnderstood};
 use crate::objects::node::{Node, NodeState};
 use crate::objects::rejected::Rejected;
+use crate::objects::volume::VolumeAction;
 use crate::objects::webhook::WebhookFormat;
 use crate::store::find::Named as _;
 
@@ -139,6 +140,15 @@ impl Op {
     /// here and below have no wildcard arm, so that every new operation must be classified.
     pub fn needs(&self) -> ClusterVersion {
         match self {
+            Self::UpdateCluster { spec, .. } | Self::ChangeRoot { spec, .. }
+                if spec.volume_retention() != ClusterSpec::VOLUME_RETENTION =>
+            {
+                ClusterVersion::FOURTH
+            }
+            Self::ChangeVolume {
+                action: VolumeAction::Undelete { .. } | VolumeAction::Purge,
+                ..
+            } => ClusterVersion::FOURTH,
             Self::UpdateCluster { spec, .. } | Self::ChangeRoot { spec, .. }
                 if spec.denies_task_host_access()
                     || spec.sets_routing() || spec.kubernetes_api().is_some()
@@ -276,6 +286,7 @@ impl ServiceAction {
             | Self::Restart { .. }
             | Self::Stop
             | Self::Start => ClusterVersion::FIRST,
+            Self::Suspend { .. } | Self::EndSuspension => ClusterVersion::FOURTH,
         }
     }
 }

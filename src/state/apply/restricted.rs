@@ -154,6 +154,10 @@ impl State {
         if let Some(volumes) = &mut node.description.volumes {
             volumes.retain(|volume| owns(&volume.name));
         }
+        let deleted = &mut node.description.deleted_volumes;
+        for list in [&mut deleted.retained, &mut deleted.evicted] {
+            list.retain(|it| owns(&it.name) && self.is_in_original_namespace(it));
+        }
         node.blocked_networks
             .retain(|id, _| self.any_network(*id).is_some());
         // The texts of faults name networks and hosts.

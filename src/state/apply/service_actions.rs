@@ -3,11 +3,12 @@
 
 use std::sync::Arc;
 
-use swarmr_spec::{Mode, ServiceId, Timestamp};
+use swarmr_spec::{Mode, NodeId, ServiceId, Timestamp};
 
 use super::Applied;
 use crate::State;
 use crate::command::{Reply, ServiceAction};
+use crate::objects::node::Node;
 use crate::objects::rejected::Rejected;
 use crate::objects::service::{Hold, Rollout, RolloutState, Service};
 
@@ -35,6 +36,10 @@ impl State {
             ServiceAction::Restart { seen } => restart(&mut service, index, at, seen)?,
             ServiceAction::Stop => stop(&mut service)?,
             ServiceAction::Start => start(&mut service, at),
+            ServiceAction::Suspend { manager } => suspend(&mut service, manager)?,
+            ServiceAction::EndSuspension => {
+                service.suspended_by.is_some() && start(&mut service, at)
+            }
             ServiceAction::RollBackTo { .. } => false,
         };
         if changed {
@@ -42,6 +47,31 @@ impl State {
             self.put_service(index, service);
         }
         Ok(Reply::Done)
+    }
+
+    /// Starts the services that a manager had suspended, if its change from `before` shows that it
+    /// will not start them itself.
+    pub(super) fn track_suspensions(&mut self, index: u64, id: NodeId, before: Option<&Node>) {
+        let Some(before) = before.filter(|it| !it.is_down()) else {
+            return;
+        };
+        let is_alive = self
+            .node(id)
+            .is_some_and(|it| !it.is_down() && it.description.start == before.description.start);
+        if !is_alive {
+            self.end_suspensions(index, |manager| manager == id);
+        }
+    }
+
+    pub(super) fn end_suspensions(&mut self, index: u64, is_gone: impl Fn(NodeId) -> bool) {
+        let suspended = self
+            .services()
+            .filter(|it| it.suspended_by.is_some_and(&is_gone));
+        for mut service in suspended.map(|it| Service::clone(it)).collect::<Vec<_>>() {
+            start(&mut service, self.clock);
+            service.meta.write(index, self.clock);
+            self.put_service(index, service);
+        }
     }
 }
 
@@ -188,10 +218,21 @@ fn stop(service: &mut Service) -> Result<bool, Rejected> {
             "jobs end by themselves; remove it instead",
         ));
     }
-    Ok(!std::mem::replace(&mut service.stopped, true))
+    let was_suspended = service.suspended_by.take().is_some();
+    Ok(!std::mem::replace(&mut service.stopped, true) || was_suspended)
+}
+
+fn suspend(service: &mut Service, manager: NodeId) -> Result<bool, Rejected> {
+    if service.stopped {
+        return Ok(false);
+    }
+    stop(service)?;
+    service.suspended_by = Some(manager);
+    Ok(true)
 }
 
 fn start(service: &mut Service, at: Timestamp) -> bool {
+    service.suspended_by = None;
     let changed = std::mem::replace(&mut service.stopped, false);
     if changed {
         service.started_at = Some(at);

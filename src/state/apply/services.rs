@@ -72,6 +72,7 @@ impl State {
             endpoint,
             rollout: None,
             stopped: false,
+            suspended_by: None,
             started_at: None,
             renewed: 0,
             job,

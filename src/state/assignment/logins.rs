@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use swarmr_spec::secret::SecretPayload;
-use swarmr_spec::{ServiceId, ServiceSpec};
+use swarmr_spec::{NodeId, ServiceId, ServiceSpec};
 
 use super::spec_counts::SpecCounts;
 use crate::State;
@@ -26,16 +26,20 @@ pub struct AssignedLogin {
 }
 
 impl State {
-    /// Returns the credentials for tasks that have no container yet or may create more: the
-    /// service's own, or else the cluster's.
-    pub(super) fn assigned_logins(&self, specs: &SpecCounts) -> Vec<AssignedLogin> {
+    /// Returns the credentials for tasks that have no container yet or may create more, or that
+    /// are moving to `node` with a volume: the service's own, or else the cluster's.
+    pub(super) fn assigned_logins(&self, node: NodeId, specs: &SpecCounts) -> Vec<AssignedLogin> {
         let mut logins = BTreeMap::new();
         let waiting = specs.waiting();
         let waiting = waiting.filter_map(|key| Some((key.0, &**self.spec_by_key(key)?)));
         let pods = self
             .following_specs(specs)
             .filter(|it| it.1.needs_sandbox());
-        for (service, spec) in waiting.chain(pods) {
+        let incoming = self.volume_moves().flat_map(|moving| {
+            let volumes = moving.volumes.keys();
+            volumes.flat_map(move |volume| self.incoming_specs(moving, volume, node))
+        });
+        for (service, spec) in waiting.chain(pods).chain(incoming) {
             let Some(service) = self.services.get(&service) else {
                 continue;
             };

@@ -130,6 +130,9 @@ pub struct Assignment {
     /// This node's copies of bound volumes and of claims. Empty below format level 4.
     #[serde(default, skip_serializing_if = "is_default")]
     pub volumes: Vec<AssignedVolume>,
+    /// How long the node keeps the data of deleted volumes. `None` below format level 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub volume_retention: Option<swarmr_spec::Nanos>,
     /// The HTTP routes that this node serves.
     #[serde(default, skip_serializing_if = "is_default")]
     pub routing: AssignedRouting,
@@ -289,6 +292,8 @@ impl State {
             attachments: self.attachments.get(&node).cloned(),
             volume_transfers: self.assigned_transfers(node),
             volumes: shared.volumes.get(&node).cloned().unwrap_or_default(),
+            volume_retention: (cluster.level >= ClusterVersion::FOURTH)
+                .then(|| cluster.spec.volume_retention()),
             routing: AssignedRouting {
                 settings: self.routing_settings(this),
                 ..AssignedRouting::default()
@@ -305,7 +310,7 @@ impl State {
             policies: Vec::new(),
             has_policies: !self.network_policies.is_empty(),
             node_addresses6: Vec::new(),
-            logins: self.assigned_logins(specs),
+            logins: self.assigned_logins(node, specs),
             former_networks: Vec::new(),
             kubernetes_api: match self.is_on_pod_network(node) {
                 true => shared.kubernetes_api.clone(),

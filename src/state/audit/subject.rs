@@ -108,8 +108,8 @@ impl State {
                     ServiceAction::Resume => "service resume",
                     ServiceAction::RollBackTo { .. } => "service rollback",
                     ServiceAction::Restart { .. } => "service restart",
-                    ServiceAction::Stop => "service stop",
-                    ServiceAction::Start => "service start",
+                    ServiceAction::Stop | ServiceAction::Suspend { .. } => "service stop",
+                    ServiceAction::Start | ServiceAction::EndSuspension => "service start",
                 };
                 self.about_service(action, *id)
             }
@@ -196,6 +196,8 @@ impl State {
                     VolumeAction::Move { .. } => "volume move",
                     VolumeAction::Backup { .. } => "volume backup",
                     VolumeAction::Restore { .. } => "volume restore",
+                    VolumeAction::Undelete { .. } => "volume undelete",
+                    VolumeAction::Purge => "volume purge",
                     VolumeAction::CancelMove => "volume move --cancel",
                     VolumeAction::Remove { .. } => "volume rm",
                 };

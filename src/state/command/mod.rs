@@ -433,6 +433,13 @@ pub enum ServiceAction {
     },
     Stop,
     Start,
+    /// Stops a running service while `manager` backs up or restores one of its volumes. The service
+    /// starts again by itself if that manager restarts or goes down.
+    Suspend {
+        manager: NodeId,
+    },
+    /// Starts a service that is suspended. A service that a user has stopped meanwhile stays stopped.
+    EndSuspension,
 }
 
 /// An update of a service's autoscaling state. Skipped if that state has changed since `seen`.

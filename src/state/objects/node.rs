@@ -19,7 +19,7 @@ use super::host_network::{BlockedNetwork, HostNetwork};
 use super::level::Release;
 use super::meta::Meta;
 use super::tunnel::TunnelEnd;
-use super::volume::NodeVolume;
+use super::volume::{DeletedVolumes, NodeVolume};
 
 /// How long a reboot may take. Servers with a lot of memory need minutes before they load a kernel.
 const RESTARTED_WITHIN: Nanos = Nanos::from_secs(10 * 60);
@@ -279,6 +279,8 @@ pub struct NodeDescription {
     /// The named volumes of its engine, sorted by name. `None` if it has not reported them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volumes: Option<Vec<NodeVolume>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub deleted_volumes: DeletedVolumes,
 }
 
 /// The default tunnel address of nodes that were stored before tunnels existed.

@@ -58,6 +58,8 @@ struct Stored {
     webhooks: Vec<Arc<Webhook>>,
     #[serde(default)]
     backed_up_at: Option<Timestamp>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    recovered_at: Option<Timestamp>,
     #[serde(default)]
     trail: log::Stored,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -119,6 +121,7 @@ impl State {
             alerts: self.alerts.values().cloned().collect(),
             webhooks: self.webhooks.values().cloned().collect(),
             backed_up_at: self.backed_up_at,
+            recovered_at: self.recovered_at,
             trail: self.trail.to_stored(),
             local_networks: self.local_networks.values().cloned().collect(),
             attachments: self.attachments.values().cloned().collect(),
@@ -164,6 +167,7 @@ impl State {
             alerts: table(stored.alerts, Alert::key),
             webhooks: table(stored.webhooks, |it| it.name.clone()),
             backed_up_at: stored.backed_up_at,
+            recovered_at: stored.recovered_at,
             trail: AuditLog::from_stored(stored.trail),
             local_networks: table(stored.local_networks, |it| it.id),
             attachments: table(stored.attachments, |it| it.node),

@@ -230,7 +230,7 @@ fn volumes_are_listed_with_their_nodes_and_sizes() {
         driver: "local".to_owned(),
         shared: false,
         host_path: None,
-        record: None,
+        ..NodeVolume::default()
     }]);
     let observation = NodeObservation {
         node: node.id,

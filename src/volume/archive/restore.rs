@@ -61,6 +61,17 @@ impl Staged {
         parent.file().sync_all().context("flush", root.display())
     }
 
+    /// Moves the extracted tree to `destination`, on the same file system. The caller then owns it.
+    pub fn persist(&self, destination: &Path) -> std::io::Result<()> {
+        let staging = self.staging.as_slice();
+        Ok(rustix::fs::renameat(
+            &self.parent,
+            staging,
+            rustix::fs::CWD,
+            destination,
+        )?)
+    }
+
     fn discard(&self) -> Result<()> {
         let path = TreePath::default().join(&self.staging)?;
         self.parent.remove_child(&self.staging, &path)

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use testhosts::eventually;
 
 use super::{CONFIG_MAPS, Cluster, NAMESPACES, PODS, deployment, named, names, port_of};
-use crate::cluster::look::{SOON, run};
+use crate::cluster::look::{ClusterBackup, SOON, run};
 
 const CLAIMS: &str = "/api/v1/namespaces/default/persistentvolumeclaims";
 const EVENTS: &str = "/api/v1/namespaces/default/events";
@@ -129,6 +129,53 @@ fn a_claim_is_backed_up_and_restored_while_its_pod_is_stopped() {
         assert_eq!(fs::read(&row).unwrap(), b"saved");
         fs::write(&row, "later").unwrap();
     }
+}
+
+#[test]
+fn a_claim_protects_its_volume_and_its_deletion_can_be_undone() {
+    let cluster = Cluster::start(1);
+    let (node, path) = (cluster.node(), format!("{CLAIMS}/data-db-0"));
+    let set = create_database(&cluster, 1);
+    let row = node
+        .state_dir()
+        .join("fake-volumes/pvc-data-db-0/_data/row");
+    fs::write(&row, "precious").unwrap();
+    cluster.admin.delete(&set).is(200);
+    cluster.wait_until_gone(&format!("{PODS}/db-0"));
+    let refusal = node.swarmr(&["volume", "rm", "pvc-data-db-0"]).unwrap();
+    assert!(
+        refusal
+            .stderr
+            .contains("delete persistentvolumeclaims/data-db-0"),
+        "{refusal}"
+    );
+
+    cluster.admin.delete(&path).is(200);
+    cluster.wait_until_gone(&path);
+    assert!(!row.exists());
+    run(node, "volume undelete pvc-data-db-0");
+    create_database(&cluster, 1);
+    assert_eq!(fs::read(&row).unwrap(), b"precious");
+}
+
+#[test]
+fn a_restored_cluster_does_not_repeat_the_deletion_of_a_claim() {
+    let cluster = Cluster::start(1);
+    let (node, path) = (cluster.node(), format!("{CLAIMS}/data-db-0"));
+    let set = create_database(&cluster, 1);
+    let row = node
+        .state_dir()
+        .join("fake-volumes/pvc-data-db-0/_data/row");
+    // The deletion is pending as long as the pod runs.
+    cluster.admin.delete(&path).is(200);
+    let backup = ClusterBackup::create(node);
+    fs::write(&row, "written after the backup").unwrap();
+
+    backup.restore(node);
+    cluster.wait_until_ready(1);
+    cluster.admin.delete(&set).is(200);
+    cluster.wait_until_gone(&path);
+    assert!(row.exists());
 }
 
 #[test]

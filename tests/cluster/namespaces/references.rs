@@ -2,9 +2,10 @@
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
+use testhosts::eventually;
 
 use super::{MARKER, Tenants, network, selector, service};
-use crate::cluster::look::{converged, run, text};
+use crate::cluster::look::{SOON, converged, run, text};
 
 const CREATE: &str = "/services/create";
 const OUTSIDE: (u16, &str) = (403, "namespace team");
@@ -190,5 +191,54 @@ fn conflicts_do_not_name_the_other_side() -> Result<()> {
             ensure!(!said.contains(MARKER), "{said}");
         }
     }
+    Ok(())
+}
+
+#[test]
+fn a_new_namespace_of_the_same_name_cannot_reach_deleted_volumes() -> Result<()> {
+    let tenants = Tenants::start()?;
+    let node = tenants.node();
+    let row = node.state_dir().join("fake-volumes/team_rows/_data/row");
+    run(
+        node,
+        "-n team service create -q --name db --update-monitor 100ms --mount src=rows,dst=/data db:1",
+    );
+    std::fs::write(&row, "precious")?;
+    run(node, "-n team service rm db");
+    eventually("the volume is removed", SOON, || {
+        node.swarmr(&["volume", "rm", "team_rows"])?.ok()
+    })?;
+    let list = "/swarmr/v1/deleted-volumes";
+    let owner = tenants.client("owner", &json!({"team": "operator"}))?;
+    assert_eq!(owner.get(list)?[0]["Name"], "team_rows");
+    assert_eq!(
+        tenants
+            .client("other", &json!({"lab": "operator"}))?
+            .get(list)?,
+        json!([])
+    );
+
+    run(node, "client rm owner");
+    eventually("the namespace is removed", SOON, || {
+        node.swarmr(&["namespace", "rm", "team"])?.ok()
+    })?;
+    let refusal = node.swarmr(&["volume", "undelete", "team_rows"])?;
+    assert!(
+        refusal.stderr.contains("swarmr namespace create team"),
+        "{refusal}"
+    );
+    // Without the namespace, the name is one of `default`.
+    let outsider = tenants.client("outsider", &json!({"default": "operator"}))?;
+    assert_eq!(outsider.get(list)?, json!([]));
+    run(node, "namespace create team");
+    let successor = tenants.client("successor", &json!({"team": "operator"}))?;
+    assert_eq!(successor.get(list)?, json!([]));
+    for verb in ["undelete", "purge"] {
+        let path = format!("/swarmr/v1/volumes/team_rows/{verb}");
+        successor.refused(&path, &json!({}), (404, "no such deleted volume"))?;
+    }
+
+    run(node, "-n team volume undelete rows");
+    assert_eq!(std::fs::read(&row)?, b"precious");
     Ok(())
 }

@@ -137,6 +137,7 @@ fn node(cluster: ClusterId, id: NodeId, door: Endpoint, members: &[ClusterMember
         host_access: false,
         volume_transfers: Vec::new(),
         volumes: Vec::new(),
+        volume_retention: None,
         node_addresses: Vec::new(),
         local_networks: Vec::new(),
         attachments: None,

@@ -94,6 +94,7 @@ async fn a_transfer_on_disk_is_ignored_until_a_leader_confirms_it() {
         source_addr: "127.0.0.1:1".to_owned(),
         target: assignment.node,
         pass: None,
+        images: Vec::new(),
     });
     // A volume cannot be removed while its transfer is active.
     let is_active = async |agent: &Agent| match agent.remove_volume("data").await {

@@ -165,7 +165,7 @@ impl PodWorker {
         }
         let volumes = self.base.shared.volumes.clone();
         let checked = volumes.check_mounts(&want.spec.mounts).await;
-        checked.map_err(Obstacle::Volume)?;
+        checked.map_err(|error| Obstacle::Volume(error.to_string()))?;
         let files = container_files(&config, &want.spec, values.fields)?;
         self.mount_volumes(position, &mut want, environment).await?;
         if !files.is_empty() {

@@ -22,6 +22,10 @@ pub(crate) struct SettingFlags {
     /// down and its tasks are replaced [default: 1m]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     daemon_timeout: Option<Nanos>,
+    /// How long nodes keep the data of a deleted volume for "swarmr volume undelete"; 0s deletes it
+    /// immediately [default: 168h, which is 7 days]
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    volume_retention: Option<Nanos>,
     /// Validity period of node certificates, which are renewed automatically; at least 1h [default:
     /// 2160h, which is 90 days]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
@@ -76,6 +80,7 @@ impl SettingFlags {
         self.task_history_limit.is_some()
             || self.dispatcher_heartbeat.is_some()
             || self.daemon_timeout.is_some()
+            || self.volume_retention.is_some()
             || self.cert_expiry.is_some()
             || self.max_snapshots.is_some()
             || self.snapshot_interval.is_some()
@@ -132,6 +137,9 @@ impl SettingFlags {
         }
         if let Some(timeout) = self.daemon_timeout {
             spec.swarmr.get_or_insert_default().daemon_timeout = Some(timeout);
+        }
+        if let Some(retention) = self.volume_retention {
+            spec.swarmr.get_or_insert_default().volume_retention = Some(retention);
         }
         if let Some(expiry) = self.cert_expiry {
             if expiry < Nanos::from_secs(3600) {

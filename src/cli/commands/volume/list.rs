@@ -12,7 +12,7 @@ use crate::output::failure::Failure;
 use crate::output::format::{self, Columns};
 
 const COLUMNS: Columns = Columns {
-    default: "{{.Name}}\t{{.Driver}}\t{{.Node}}\t{{.Status}}\t{{.Size}}\t{{.Tasks}}",
+    default: "{{.Name}}\t{{.Driver}}\t{{.Node}}\t{{.Status}}\t{{.Size}}\t{{.Tasks}}\t{{.Reason}}",
     quiet: "{{.Name}}",
     headings: &[
         ("Name", "NAME"),
@@ -22,6 +22,7 @@ const COLUMNS: Columns = Columns {
         ("Size", "SIZE"),
         ("Tasks", "TASKS"),
         ("Services", "SERVICES"),
+        ("Reason", "REASON"),
     ],
 };
 
@@ -66,16 +67,24 @@ pub(super) async fn run(context: &Context, args: &ListArgs) -> Result<(), Failur
 }
 
 fn row(volume: &Volume, copy: &VolumeCopy) -> Data {
-    let bytes = copy
-        .size
-        .map(|bytes| size(i64::try_from(bytes).unwrap_or(i64::MAX)));
     format::row([
         ("Name", volume.name.clone().into()),
         ("Driver", copy.driver.clone().into()),
         ("Node", copy.node.clone().into()),
         ("Status", word(&copy.status).into()),
-        ("Size", bytes.unwrap_or_else(|| "N/A".to_owned()).into()),
+        ("Size", size_or_unknown(copy.size).into()),
         ("Tasks", copy.tasks.join(", ").into()),
         ("Services", volume.services.join(", ").into()),
+        (
+            "Reason",
+            copy.reason.as_ref().map(word).unwrap_or_default().into(),
+        ),
     ])
+}
+
+pub(super) fn size_or_unknown(bytes: Option<u64>) -> String {
+    match bytes {
+        Some(bytes) => size(i64::try_from(bytes).unwrap_or(i64::MAX)),
+        None => "N/A".to_owned(),
+    }
 }

@@ -1,6 +1,7 @@
 //! `swarmr volume`: the named volumes of all nodes.
 
 mod archive;
+mod deleted;
 mod list;
 mod moving;
 
@@ -21,12 +22,14 @@ const PATH: [&str; 3] = ["swarmr", "v1", "volumes"];
 pub(crate) enum VolumeCommand {
     /// List named volumes, with one row for each node that has a copy
     #[command(visible_alias = "list")]
-    Ls(ListArgs),
+    Ls(LsArgs),
     /// Show which node a volume is bound to, its copies and the tasks that use it
     Inspect(InspectArgs),
     /// Delete volumes that no service uses, or one copy of them
     #[command(visible_alias = "remove")]
     Rm(RemoveArgs),
+    /// Bring back the data of a deleted volume
+    Undelete(deleted::UndeleteArgs),
     /// Move a volume and its tasks to another node
     Move(moving::MoveArgs),
     /// Make tasks use the copy of a volume that another node already has; copies no data
@@ -41,6 +44,15 @@ pub(crate) enum VolumeCommand {
 }
 
 #[derive(Debug, Args)]
+pub(crate) struct LsArgs {
+    #[command(flatten)]
+    list: ListArgs,
+    /// List the deleted volumes whose data nodes still keep
+    #[arg(long, conflicts_with = "filters")]
+    deleted: bool,
+}
+
+#[derive(Debug, Args)]
 pub(crate) struct InspectArgs {
     /// Volume names
     #[arg(value_name = "VOLUME", required = true)]
@@ -51,6 +63,9 @@ pub(crate) struct InspectArgs {
 }
 
 #[derive(Debug, Args)]
+#[command(
+    after_help = "Nodes keep the data for 7 days by default. \"swarmr volume undelete\" brings it back."
+)]
 pub(crate) struct RemoveArgs {
     /// Volume names
     #[arg(value_name = "VOLUME", required = true)]
@@ -58,6 +73,12 @@ pub(crate) struct RemoveArgs {
     /// Delete only the copy on this node [default: all copies]
     #[arg(long)]
     node: Option<String>,
+    /// Delete the data immediately, with what is kept from earlier deletions of this name
+    #[arg(long)]
+    purge: bool,
+    /// Delete only the data that is kept from earlier deletions, and not the present volume
+    #[arg(long, conflicts_with = "purge")]
+    deleted: bool,
 }
 
 #[derive(Debug, Args)]
@@ -85,6 +106,7 @@ impl VolumeCommand {
             Self::Inspect(InspectArgs { volumes, .. })
             | Self::Rm(RemoveArgs { volumes, .. })
             | Self::Release(ReleaseArgs { volumes }) => volumes.iter_mut().collect(),
+            Self::Undelete(args) => vec![&mut args.volume],
             Self::Move(args) => vec![&mut args.volume],
             Self::Bind(args) => vec![&mut args.volume],
             Self::Backup(args) => vec![&mut args.name],
@@ -98,7 +120,9 @@ pub(crate) async fn run(context: &Context, mut command: VolumeCommand) -> Result
         *volume = context.scope.own(volume)?;
     }
     match command {
-        VolumeCommand::Ls(args) => list::run(context, &args).await,
+        VolumeCommand::Ls(args) if args.deleted => deleted::list(context, &args.list).await,
+        VolumeCommand::Ls(args) => list::run(context, &args.list).await,
+        VolumeCommand::Undelete(args) => deleted::undelete(context, &args).await,
         VolumeCommand::Inspect(args) => inspect(context, &args).await,
         VolumeCommand::Rm(args) => remove(context, &args).await,
         VolumeCommand::Move(args) => moving::run(context, &args).await,
@@ -141,12 +165,11 @@ async fn post(
     context: &Context,
     volume: &str,
     verb: &str,
-    node: Option<&str>,
+    query: &[(&str, &str)],
 ) -> Result<(), Failure> {
-    let query: Vec<(&str, &str)> = node.map(|node| ("node", node)).into_iter().collect();
     context
         .client
-        .post_empty(&target(&path(&[volume, verb]), &query))
+        .post_empty(&target(&path(&[volume, verb]), query))
         .await?;
     Ok(())
 }
@@ -167,16 +190,21 @@ async fn remove(context: &Context, args: &RemoveArgs) -> Result<(), Failure> {
         Some(node) => Some(context.node_name(node).await?),
         None => None,
     };
-    let query: Vec<(&str, &str)> = node.iter().map(|node| ("node", node.as_str())).collect();
+    let mut query: Vec<(&str, &str)> = node.iter().map(|node| ("node", node.as_str())).collect();
+    if args.purge {
+        query.push(("purge", "1"));
+    }
     let mut failures = Vec::new();
     for volume in &args.volumes {
-        match context
-            .client
-            .delete(&target(&path(&[volume]), &query))
-            .await
-        {
+        let removed = if args.deleted {
+            post(context, volume, "purge", &query).await
+        } else {
+            let request = target(&path(&[volume]), &query);
+            context.client.delete(&request).await.map_err(Failure::from)
+        };
+        match removed {
             Ok(()) => context.print(&format!("{volume}\n"))?,
-            Err(error) => failures.push(error.into()),
+            Err(failure) => failures.push(failure),
         }
     }
     Failure::join(failures)
@@ -188,17 +216,14 @@ async fn bind(context: &Context, args: &BindArgs) -> Result<(), Failure> {
         ("node", node.as_str()),
         ("force", if args.force { "1" } else { "0" }),
     ];
-    context
-        .client
-        .post_empty(&target(&path(&[&args.volume, "bind"]), &query))
-        .await?;
+    post(context, &args.volume, "bind", &query).await?;
     context.print(&format!("{}\n", args.volume))
 }
 
 async fn release(context: &Context, args: &ReleaseArgs) -> Result<(), Failure> {
     let mut failures = Vec::new();
     for volume in &args.volumes {
-        match post(context, volume, "release", None).await {
+        match post(context, volume, "release", &[]).await {
             Ok(()) => context.print(&format!("{volume}\n"))?,
             Err(failure) => failures.push(failure),
         }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use swarmr_api_types::format::{size, word};
-use swarmr_api_types::volume::{CopyStatus, MovePhase, MoveProgress, Volume};
+use swarmr_api_types::volume::{CopyStatus, MoveOutcome, MovePhase, MoveProgress, Volume};
 use swarmr_api_types::{Node, Service};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -32,6 +32,9 @@ pub(crate) struct MoveArgs {
     /// Cancel the move that is in progress
     #[arg(long, conflicts_with_all = ["node", "detach"])]
     cancel: bool,
+    /// Set aside other data that the destination has under this name, such as a released copy
+    #[arg(short, long, requires = "node")]
+    force: bool,
     /// Exit as soon as the move has started
     #[arg(short, long)]
     detach: bool,
@@ -46,12 +49,16 @@ pub(super) async fn run(context: &Context, args: &MoveArgs) -> Result<(), Failur
         Some(node) => Some(context.node_name(node).await?),
         None => None,
     };
+    let mut query: Vec<(&str, &str)> = node.iter().map(|node| ("node", node.as_str())).collect();
+    if args.force {
+        query.push(("force", "1"));
+    }
     if args.cancel {
-        post(context, name, "cancel-move", None).await?;
+        post(context, name, "cancel-move", &[]).await?;
     } else if args.detach {
-        post(context, name, "move", node.as_deref()).await?;
+        post(context, name, "move", &query).await?;
     } else {
-        move_and_wait(context, name, node.as_deref(), args.quiet).await?;
+        move_and_wait(context, name, &query, args.quiet).await?;
     }
     context.print(&format!("{name}\n"))
 }
@@ -68,7 +75,7 @@ pub(crate) async fn move_all_from(
         // Volumes that a task mounts together move together, so this one may have moved already.
         let volume: Volume = context.get(&path(&[&name]), &[]).await?;
         if volume.node_id == Some(id) {
-            move_and_wait(context, &name, None, quiet).await?;
+            move_and_wait(context, &name, &[], quiet).await?;
         } else if volume
             .copies
             .iter()
@@ -86,12 +93,12 @@ pub(crate) async fn move_all_from(
 async fn move_and_wait(
     context: &Context,
     name: &str,
-    node: Option<&str>,
+    query: &[(&str, &str)],
     quiet: bool,
 ) -> Result<(), Failure> {
     let before: Volume = context.get(&path(&[name]), &[]).await?;
-    if before.moving.is_none() || node.is_some() {
-        post(context, name, "move", node).await?;
+    if before.moving.is_none() || !query.is_empty() {
+        post(context, name, "move", query).await?;
     }
     let after = follow(context, name, quiet).await?;
     let Some(outcome) = after
@@ -102,10 +109,13 @@ async fn move_and_wait(
         // No move took place, because the volume was already on that node.
         return Ok(());
     };
-    if !outcome.error.is_empty() {
-        let text = format!("volume {name} was not moved: {}", outcome.error);
-        return Err(Failure::error(text).next("Its data is unchanged on the original node."));
+    check_outcome(name, outcome)?;
+    let converged = wait_for_tasks(context, &before, quiet).await;
+    // If a task does not start, the volume returns to its previous node.
+    if let Some(latest) = follow(context, name, quiet).await?.last_move {
+        check_outcome(name, &latest)?;
     }
+    converged?;
     let old = before.copies.first().filter(|it| it.node != after.node);
     if let Some(old) = old.filter(|_| !quiet) {
         context.say(&format!(
@@ -113,7 +123,15 @@ async fn move_and_wait(
             after.node, old.node
         ));
     }
-    wait_for_tasks(context, &before, quiet).await
+    Ok(())
+}
+
+fn check_outcome(name: &str, outcome: &MoveOutcome) -> Result<(), Failure> {
+    if outcome.error.is_empty() {
+        return Ok(());
+    }
+    let text = format!("volume {name} was not moved: {}", outcome.error);
+    Err(Failure::error(text).next("Its data is on the original node."))
 }
 
 /// Shows the progress until the move has ended, and returns the volume as it is then.

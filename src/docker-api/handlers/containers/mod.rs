@@ -70,8 +70,9 @@ pub(crate) async fn forward_to_engine(
     }
     if method == Method::DELETE
         && let Some(name) = decoded.strip_prefix("volumes/")
+        && volumes::deletion::remove_local(api, name).await?
     {
-        volumes::check_unprotected(api, name)?;
+        return reply::empty(StatusCode::NO_CONTENT);
     }
     let response = cleared.send(&api.engine, version).await?;
     match (method.as_str(), parts.as_slice()) {

@@ -79,7 +79,8 @@ impl EventFilter {
                     .all(|key| !self.filters.has(key) || applies(key))
         };
         Interest {
-            objects: OURS.into_iter().any(|kind| kind != TASK && may_fit(kind)),
+            objects: may_fit("volume")
+                || OURS.into_iter().any(|kind| kind != TASK && may_fit(kind)),
             tasks: may_fit(TASK),
             since,
         }

@@ -22,11 +22,12 @@ use swarmr_spec::service::Mode;
 use swarmr_spec::{NodeId, ServiceId, TaskId};
 use swarmr_state::command::ServiceAction;
 use swarmr_state::objects::volume::{CopyRecord, VolumeAction};
-use swarmr_state::{Op, State};
+use swarmr_state::{ClusterVersion, Op, State};
 use tokio::io::{ReadHalf, WriteHalf};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
+use super::deletion::change;
 use crate::HandlerResult;
 use crate::context::Api;
 use crate::http::error::ApiError;
@@ -60,6 +61,16 @@ pub(crate) async fn backup(api: &Api, request: Request<Upload>, name: &str) -> H
     let node = locate(&state, name, &query)?;
     let node = node
         .ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, format!("no such volume: {name}")))?;
+    // The archive would look complete, but hold old or other data.
+    let is_in_doubt = state.is_binding_stale(name)
+        || state.newer_copy(name).is_some()
+        || state.is_volume_recreated(name);
+    if is_in_doubt && query.get("node").is_none_or(str::is_empty) {
+        return Err(conflict(format!(
+            "the copy that volume {name} is bound to may not have its latest data; see `swarmr status`, and \
+             choose a copy with --node"
+        )));
+    }
     match quiesce {
         Quiesce::No => api.authorize(&change(name, VolumeAction::Backup { node }))?,
         Quiesce::Stop | Quiesce::Pause => api.check_policy(|it| it.change_volume(name)).await?,
@@ -196,6 +207,8 @@ struct Job {
     writer: WriteHalf<Pipe>,
     /// The services that [`Self::finish`] starts again.
     stopped: Vec<(ServiceId, String)>,
+    /// This manager. `None` if the cluster's format level cannot suspend services, but only stop them.
+    suspending_manager: Option<NodeId>,
 }
 
 /// A piece of an archive, or `None` at its successful end.
@@ -214,6 +227,9 @@ impl Job {
             reader,
             writer,
             stopped: Vec::new(),
+            suspending_manager: api
+                .here()
+                .filter(|_| state.level() >= ClusterVersion::FOURTH),
         })
     }
 
@@ -364,11 +380,15 @@ impl Job {
         for (id, _) in &services {
             self.api.authorize(&steer(*id, ServiceAction::Start))?;
         }
+        let stop = match self.suspending_manager {
+            Some(manager) => ServiceAction::Suspend { manager },
+            None => ServiceAction::Stop,
+        };
         for (id, name) in services {
             // Record the service before stopping it, because a proposal that returns an error may
             // still take effect.
             self.stopped.push((id, name));
-            self.propose(steer(id, ServiceAction::Stop)).await?;
+            self.propose(steer(id, stop)).await?;
         }
         for pod in &pods {
             match self.propose(delete_pod(*pod)).await {
@@ -412,9 +432,13 @@ impl Job {
     }
 
     async fn start_service(&mut self, id: ServiceId) -> Result<(), ApiError> {
+        let start = match self.suspending_manager {
+            Some(_) => ServiceAction::EndSuspension,
+            None => ServiceAction::Start,
+        };
         let mut attempts = 1;
         loop {
-            match self.propose(steer(id, ServiceAction::Start)).await {
+            match self.propose(steer(id, start)).await {
                 Err(error) if error.status == StatusCode::NOT_FOUND => return Ok(()),
                 Err(_) if attempts < START_ATTEMPTS => attempts += 1,
                 started => return started,
@@ -485,11 +509,6 @@ const fn delete_pod(task: TaskId) -> Op {
         respect_budget: false,
         force: false,
     }
-}
-
-fn change(name: &str, action: VolumeAction) -> Op {
-    let name = name.to_owned();
-    Op::ChangeVolume { name, action }
 }
 
 const fn steer(id: ServiceId, steer: ServiceAction) -> Op {

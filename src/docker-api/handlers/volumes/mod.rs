@@ -1,11 +1,11 @@
 //! The volumes of all nodes: `/swarmr/v1/volumes`. Docker's `/volumes` remains the local engine's.
 
 pub(crate) mod archive;
+pub(crate) mod deletion;
 mod prune;
 mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use futures::StreamExt as _;
 use hyper::StatusCode;
@@ -13,12 +13,10 @@ use swarmr_api_types::image::NodeError;
 use swarmr_api_types::route::volume_action::Verb;
 use swarmr_api_types::volume::{Volume, VolumeList, render, render_all};
 use swarmr_control::compute;
-use swarmr_control::request::RequestContext;
 use swarmr_spec::NodeId;
 use swarmr_state::objects::rejected::Kind;
 use swarmr_state::objects::volume::VolumeAction;
 use swarmr_state::{Op, Rejected, State};
-use tokio::time::{sleep, timeout};
 
 use crate::HandlerResult;
 use crate::context::Api;
@@ -34,9 +32,6 @@ pub(crate) const FILTERS: [&str; 4] = ["driver", "name", "node", "service"];
 const NAME_BYTES_MAX: usize = 255;
 /// Nodes that are queried concurrently.
 const CONCURRENCY: usize = 32;
-/// How long a removal waits for the nodes' new volume lists to be replicated.
-const UNLISTED_WITHIN: Duration = Duration::from_secs(3);
-const UNLISTED_POLL: Duration = Duration::from_millis(25);
 
 pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let filters = Filters::parse(req.query.get("filters"), &FILTERS)?;
@@ -134,7 +129,15 @@ pub(crate) async fn change(
             VolumeAction::Bind { node }
         }
         (Verb::Bind, None) => return Err(ApiError::bad_request("the parameter node is required")),
-        (Verb::Move, Some(to)) => choose_target(api, name, vec![to]).await?,
+        (Verb::Move, Some(to)) => {
+            if req.query.strict_flag("force")? {
+                deletion::clear_move_target(api, &state, name, to).await?;
+            }
+            choose_target(api, name, vec![to]).await?
+        }
+        (Verb::Move, None) if req.query.strict_flag("force")? => {
+            return Err(ApiError::bad_request("the parameter force requires node"));
+        }
         (Verb::Move, None) => choose_target(api, name, state.move_targets(name)?).await?,
         (Verb::Release, None) => VolumeAction::Release,
         (Verb::CancelMove, None) => VolumeAction::CancelMove,
@@ -175,18 +178,6 @@ async fn choose_target(
     })
 }
 
-/// Refuses Docker's request to remove a volume of this node that the cluster still needs. The
-/// engine protects a volume only while a container refers to it.
-pub(crate) fn check_unprotected(api: &Api, name: &str) -> Result<(), ApiError> {
-    match api.control.protected_volumes().get(name) {
-        Some(user) => Err(ApiError::new(
-            StatusCode::CONFLICT,
-            format!("remove {name}: volume is in use by {}", api.conceal(user)),
-        )),
-        None => Ok(()),
-    }
-}
-
 /// Checks a request to bind a volume to `node`. A volume can be bound before it exists, which
 /// selects its node in advance. If the data is only on other nodes, binding requires `force`.
 fn check_binding(state: &State, name: &str, node: NodeId, force: bool) -> Result<(), ApiError> {
@@ -216,68 +207,6 @@ fn check_binding(state: &State, name: &str, node: NodeId, force: bool) -> Result
             .into())
         }
     }
-}
-
-/// Deletes the data of one copy, or of all.
-pub(crate) async fn remove(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
-    let state = api.read().await?;
-    let only = node(req, &state)?;
-    let action = VolumeAction::Remove { node: only };
-    api.propose(Op::ChangeVolume {
-        name: name.to_owned(),
-        action,
-    })
-    .await?;
-    delete_copies(api, &state, name, only).await?;
-    reply::empty(StatusCode::NO_CONTENT)
-}
-
-/// Has the nodes delete their copies of a volume whose removal has been committed.
-pub async fn delete_copies(
-    api: &RequestContext,
-    state: &State,
-    name: &str,
-    only: Option<NodeId>,
-) -> Result<(), Rejected> {
-    let copies = state
-        .volume_copies(name)
-        .filter(|id| only.is_none_or(|only| only == *id));
-    let (mut removed, mut errors) = (Vec::new(), Vec::new());
-    for node in copies
-        .filter_map(|id| state.node(id))
-        .cloned()
-        .collect::<Vec<_>>()
-    {
-        let result = match !node.responds() {
-            true => Err("the node does not respond".to_owned()),
-            false => api.control.remove_volume(node.id, name).await,
-        };
-        match result {
-            Ok(()) => removed.push(node.id),
-            Err(error) => errors.push(format!("node {}: {error}", node.description.hostname)),
-        }
-    }
-    // Wait until the state no longer lists the removed copies, so that a service created right
-    // afterwards is not bound to one of them.
-    let unlisted = async {
-        while api
-            .control
-            .local_state()
-            .volume_copies(name)
-            .any(|it| removed.contains(&it))
-        {
-            sleep(UNLISTED_POLL).await;
-        }
-    };
-    let _ = timeout(UNLISTED_WITHIN, unlisted).await;
-    if errors.is_empty() {
-        return Ok(());
-    }
-    let problem = format!("cannot remove it from {}", errors.join("; "));
-    Err(Rejected::Volume {
-        name: name.to_owned(),
-        problem,
-    })
 }
 
 fn node(req: &BufferedRequest, state: &State) -> Result<Option<NodeId>, ApiError> {

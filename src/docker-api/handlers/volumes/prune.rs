@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use swarmr_api_types::uri::encode;
 use swarmr_spec::service::Labels;
 
+use super::deletion::remove_local;
 use crate::HandlerResult;
 use crate::context::Api;
 use crate::http::filters::{Filters, has_label};
@@ -25,7 +26,11 @@ const ENGINE_DEADLINE: Duration = Duration::from_secs(600);
 pub(crate) async fn prune(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let is_old_client = req.version < ANONYMOUS_ONLY_SINCE;
     let engine_agrees = is_old_client || api.engine.newest_version().await? >= ANONYMOUS_ONLY_SINCE;
-    if engine_agrees && api.control.protected_volumes().is_empty() {
+    let control = &api.control;
+    if engine_agrees
+        && control.managed_volumes().is_empty()
+        && control.protected_volumes().is_empty()
+    {
         return Ok(api.engine.pass(req).await?);
     }
     let filters = Filters::parse(req.query.get("filters"), &["all", "label", "label!"])?;
@@ -46,9 +51,14 @@ pub(crate) async fn prune(api: &Api, req: &BufferedRequest) -> HandlerResult {
         if !(includes_named || is_anonymous(name)) || !is_selected(volume, &filters) {
             continue;
         }
-        // Deleting takes a while, so a volume may have become protected since the request began.
-        if api.control.protected_volumes().contains_key(name) {
-            continue;
+        match remove_local(api, name).await {
+            Ok(false) => {}
+            // Its data was set aside, so no space has been reclaimed yet.
+            Ok(true) => {
+                deleted.push(name);
+                continue;
+            }
+            Err(_in_use) => continue,
         }
         match request(Method::DELETE, format!("/volumes/{}", encode(name))).await? {
             (status, _) if status.is_success() => {

@@ -5,7 +5,7 @@ mod place;
 use std::sync::Arc;
 
 use swarmr_spec::NodeId;
-use swarmr_state::objects::task::Slot;
+use swarmr_state::objects::task::{Slot, TaskState};
 use swarmr_state::objects::volume::{Affinity, BindCause, VolumeProblem, VolumeUse, VolumeWait};
 use swarmr_state::{Change, Service, State, Task};
 
@@ -86,8 +86,8 @@ pub(crate) fn bind(reconciler: &mut ServiceReconciler<'_>) -> bool {
 }
 
 /// Replaces the tasks that must stop using their node's copy of a volume: the volume is about to
-/// switch to another node, the copy's binding was released, or the volume is bound elsewhere. Tasks
-/// of global services are stopped by `global::settle` instead.
+/// switch to another node, the copy's binding was released, the copy is not the latest, or the volume is
+/// bound elsewhere. Tasks of global services are stopped by `global::settle` instead.
 pub(crate) fn evict(reconciler: &mut ServiceReconciler<'_>) {
     for (task, node) in placed(reconciler) {
         if task.slot.node().is_some() || !must_leave(reconciler, &task, node) {
@@ -101,7 +101,10 @@ fn must_leave(reconciler: &ServiceReconciler<'_>, task: &Task, node: NodeId) -> 
     let mut uses = of(reconciler, task);
     let is_released =
         |used: &VolumeUse| used.affinity == Affinity::Binds && !is_bindable(reconciler, used, node);
-    if uses.iter().any(is_released) {
+    if uses
+        .iter()
+        .any(|used| is_released(used) || is_on_wrong_data(reconciler.state, task, used))
+    {
         return true;
     }
     // A cluster upgrade must not restart tasks, so ignore bindings to other nodes that the upgrade
@@ -111,6 +114,20 @@ fn must_leave(reconciler: &ServiceReconciler<'_>, task: &Task, node: NodeId) -> 
         binding.is_none_or(|it| it.cause != BindCause::Upgrade || it.node == node)
     });
     !reconciler.state.volumes_allow(&uses, node)
+}
+
+/// Returns whether a task must not stay on the copy that its volume is bound to.
+fn is_on_wrong_data(state: &State, task: &Task, used: &VolumeUse) -> bool {
+    let name = &used.name;
+    if used.bound_node() != task.node || state.volume_node(name) != task.node {
+        return false;
+    }
+    // The node itself holds back a task that has not started. One that a restored state records as
+    // running may have ended long ago, and could then not report why it waits.
+    let is_held_back = state.is_binding_stale(name) || state.is_volume_missing(name);
+    let may_have_ended =
+        task.status.state == TaskState::Running && state.was_recovered_since(task.meta.created_at);
+    state.newer_copy(name).is_some() || (is_held_back && may_have_ended)
 }
 
 /// Whether the volumes of a global service let it run on a node.

@@ -161,12 +161,13 @@ fn required(state: &State, uses: &[VolumeUse]) -> Result<Option<Required>, Waiti
             let to = state.volume_host(name, moving.to);
             return Err(wait(name, moving.from, VolumeProblem::Moving { to }));
         }
+        if let Some(node) = used.bound_node()
+            && state.volume_node(name) == Some(node)
+            && let Some(problem) = state.bound_copy_problem(name)
+        {
+            return Err(wait(name, node, problem));
+        }
         let nodes = match used.affinity {
-            VolumeAffinity::Bound(node)
-                if state.volume_node(name) == Some(node) && state.is_volume_missing(name) =>
-            {
-                return Err(wait(name, node, VolumeProblem::Missing));
-            }
             VolumeAffinity::Bound(node) => vec![node],
             // An unbound volume restricts the task to the nodes that have a usable copy. If the
             // name is already bound, this service keeps its data separately, and the existing

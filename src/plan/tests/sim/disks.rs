@@ -100,7 +100,7 @@ impl World {
                     driver: "local".to_owned(),
                     shared: false,
                     host_path: None,
-                    record: None,
+                    ..NodeVolume::default()
                 })
                 .collect();
             if node.description.volumes.as_deref().unwrap_or_default() != listed {

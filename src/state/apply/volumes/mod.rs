@@ -2,6 +2,7 @@
 //! tasks are placed, and updated as nodes report their volumes.
 
 mod budgets;
+mod fallback;
 mod moves;
 mod recovery;
 mod specs;
@@ -34,7 +35,9 @@ impl State {
     ) -> Applied {
         if matches!(
             action,
-            VolumeAction::Bind { .. } | VolumeAction::Restore { .. }
+            VolumeAction::Bind { .. }
+                | VolumeAction::Restore { .. }
+                | VolumeAction::Undelete { .. }
         ) {
             self.check_volume_quota(name)?;
         }
@@ -43,8 +46,10 @@ impl State {
             VolumeAction::Release => self.release_volume(index, at, name),
             VolumeAction::Move { to } => self.start_move(index, at, name, to),
             VolumeAction::Remove { node } => self.check_removal(name, node).map(|()| Reply::Done),
-            VolumeAction::Backup { .. } => Ok(Reply::Done),
-            VolumeAction::Restore { .. } => self.check_not_moving(name).map(|()| Reply::Done),
+            VolumeAction::Backup { .. } | VolumeAction::Purge => Ok(Reply::Done),
+            VolumeAction::Restore { .. } | VolumeAction::Undelete { .. } => {
+                self.check_not_moving(name).map(|()| Reply::Done)
+            }
             VolumeAction::CancelMove => {
                 let moving = self.volume_move(name).map(|moving| moving.id);
                 let id = moving.ok_or_else(|| refused(name, "it is not being moved"))?;
@@ -85,9 +90,10 @@ impl State {
         let Some((service, _)) = user else {
             return Ok(());
         };
-        let outdated = self
-            .volume_copies(name)
-            .find(|it| self.is_outdated_copy(name, *it));
+        let outdated = self.volume_copies(name).find(|node| {
+            let record = self.copy_record(name, *node);
+            self.is_outdated_copy(name, *node) && record.is_none_or(CopyRecord::is_disposable)
+        });
         let alternative = outdated.map_or_else(String::new, |node| {
             format!(
                 ", or remove only the outdated copy with --node {}",
@@ -269,6 +275,7 @@ impl State {
             return;
         };
         for used in self.task_volumes(task) {
+            self.return_if_not_started(index, at, &used.name, task);
             let binding = self.volume_binding(&used.name);
             if !binding.is_some_and(|it| it.node == node && it.progress == BindProgress::Reserved) {
                 continue;
@@ -327,6 +334,7 @@ impl State {
         if self.volume_node(&copy.name) == Some(node) {
             self.set_progress(index, at, &copy.name, BindProgress::Listed);
         }
+        self.track_record(index, at, copy, node);
         // A task may have bound the volume before the node reported that it is network storage.
         // Such a volume needs no binding, unless a service still follows it.
         if copy.shared
@@ -339,11 +347,12 @@ impl State {
     }
 
     fn copy_disappeared(&mut self, index: u64, at: Timestamp, name: &str, node: NodeId) {
-        // If a service still mounts the volume, its disappearance may mean that a disk was lost or
+        // If a service mounts the volume or a claim owns it, its disappearance may mean that a disk was lost or
         // is not mounted. Keep the binding in that case, so that the service does not start on an
         // empty volume.
         let mut users = self.volume_users(name).into_iter();
-        let is_lost = users.any(|(_, used)| used.bound_node() == Some(node));
+        let is_lost =
+            users.any(|(_, used)| used.bound_node() == Some(node)) || self.is_claimed(name);
         self.edit_volume(index, at, name, |volume| {
             volume.outdated.remove(&node);
             if !is_lost {
@@ -404,6 +413,7 @@ impl State {
                 progress
             },
             recovery: None,
+            identity: None,
         };
         self.edit_volume(index, at, name, |volume| {
             volume.outdated.remove(&node);
@@ -416,6 +426,14 @@ impl State {
         self.edit_volume(index, at, name, |volume| {
             if let Some(binding) = &mut volume.binding {
                 binding.progress = progress;
+            }
+        });
+    }
+
+    fn set_identity(&mut self, index: u64, at: Timestamp, name: &str, identity: Option<u64>) {
+        self.edit_volume(index, at, name, |volume| {
+            if let Some(binding) = &mut volume.binding {
+                binding.identity = identity;
             }
         });
     }

@@ -103,6 +103,8 @@ impl State {
             started_at: at,
             stopping_since: None,
             volumes: group.into_iter().map(|member| (member, None)).collect(),
+            stopped_serving_task: false,
+            return_reason: None,
         };
         self.put_move(index, moving);
         Ok(Reply::Written { version: index })
@@ -165,7 +167,7 @@ impl State {
             Some(_) if self.is_volume_missing(name) => {
                 format!("it has disappeared from node {hostname}")
             }
-            Some(_) if self.is_binding_stale(name) => format!(
+            Some(_) if self.is_binding_stale(name) || self.newer_copy(name).is_some() => format!(
                 "its copy on node {hostname} may be outdated, because the cluster's state was restored. \
                  Select the copy to use with `swarmr volume bind {name} NODE`"
             ),
@@ -196,10 +198,19 @@ impl State {
             self.check_users_fit(member, target)?;
             let has_own = target.description.volume(member).is_some()
                 && !self.is_outdated_copy(member, target.id);
-            if self.copy_record(member, target.id) == Some(CopyRecord::Released) {
+            let kind = match self.copy_record(member, target.id) {
+                Some(CopyRecord::Released) => Some("a released copy"),
+                Some(CopyRecord::Restored) => Some("a restored copy"),
+                _ if has_own && self.level() >= ClusterVersion::FOURTH => {
+                    Some("other data under this name")
+                }
+                _ => None,
+            };
+            if let Some(kind) = kind {
                 let problem = format!(
-                    "node {hostname} has a released copy, which may hold data that no other copy has. Use it \
-                     with `swarmr volume bind {member} {hostname}`, or choose another node"
+                    "node {hostname} has {kind}, which may hold data that no other copy has. Use it with \
+                     `swarmr volume bind {member} {hostname}`, set it aside with `swarmr volume move --force \
+                     {member} {hostname}`, or choose another node"
                 );
                 return Err(refused(member, problem));
             }
@@ -296,6 +307,10 @@ impl State {
                     (true, Pass::Final) => self.complete_move(index, at, &moving),
                     (true, Pass::Live) => {
                         moving.stopping_since = Some(at);
+                        moving.stopped_serving_task = moving
+                            .volumes
+                            .keys()
+                            .any(|name| !self.incoming_specs(&moving, name, moving.to).is_empty());
                         moving
                             .volumes
                             .values_mut()
@@ -339,7 +354,11 @@ impl State {
     }
 
     fn complete_move(&mut self, index: u64, at: Timestamp, moving: &VolumeMove) {
+        let keeps_records = self
+            .node(moving.to)
+            .is_some_and(|it| it.description.level() >= ClusterVersion::FOURTH);
         for name in moving.volumes.keys() {
+            let identity = self.volume_binding(name).and_then(|it| it.identity);
             self.bind(
                 index,
                 at,
@@ -348,6 +367,7 @@ impl State {
                 BindCause::Move,
                 BindProgress::Used,
             );
+            self.set_identity(index, at, name, identity.filter(|_| keeps_records));
             self.mark_outdated(index, at, name, [moving.from]);
         }
         self.end_move(index, at, moving.id, None);
@@ -361,10 +381,18 @@ impl State {
         let Some(moving) = self.volume_moves.remove(&id) else {
             return;
         };
+        let may_return =
+            error.is_none() && moving.stopped_serving_task && moving.return_reason.is_none();
+        let result = MoveResult {
+            id,
+            at,
+            error: error.map(str::to_owned),
+            fallback: may_return.then_some(moving.from),
+            return_reason: moving.return_reason.clone().filter(|_| error.is_none()),
+        };
         for name in moving.volumes.keys() {
-            let error = error.map(str::to_owned);
             self.edit_volume(index, at, name, |volume| {
-                volume.last_move = Some(MoveResult { id, at, error });
+                volume.last_move = Some(result.clone())
             });
         }
         self.touched.everything(index);

@@ -1,14 +1,16 @@
-//! Bindings after `restore` or `recover`, when the nodes' disks may be ahead of the state.
+//! How bindings follow the nodes' records, above all after `restore` or `recover`, when the disks may
+//! be ahead of the state.
 
-use swarmr_spec::Timestamp;
+use swarmr_spec::{NodeId, Timestamp};
 
 use crate::State;
-use crate::objects::volume::{BindCause, BindProgress};
+use crate::objects::volume::{BindCause, BindProgress, CopyRecord, NodeVolume};
 
 impl State {
     /// Marks every binding as restored, and ends the moves in progress. They may have finished in
     /// log entries that are lost, and repeating one would overwrite newer data.
     pub(in crate::apply) fn recover_volumes(&mut self, index: u64, at: Timestamp, recovery: u64) {
+        self.recovered_at = Some(at);
         let moves: Vec<u64> = self.volume_moves().map(|moving| moving.id).collect();
         for id in moves {
             self.abandon_move(index, at, id, "the cluster's state was restored");
@@ -20,6 +22,39 @@ impl State {
                     binding.recovery = Some(recovery);
                 }
             });
+        }
+    }
+
+    /// Returns whether the cluster was restored or recovered after `time`. A deletion that was requested
+    /// then may have finished in lost log entries, and its volume may hold new data.
+    pub fn was_recovered_since(&self, time: Timestamp) -> bool {
+        self.recovered_at.is_some_and(|recovered| recovered >= time)
+    }
+
+    /// Takes over what a node's record of its copy shows, and the state may not know.
+    pub(super) fn track_record(
+        &mut self,
+        index: u64,
+        at: Timestamp,
+        copy: &NodeVolume,
+        node: NodeId,
+    ) {
+        let name = copy.name.as_str();
+        let Some(binding) = self.volume_binding(name).filter(|it| it.node == node) else {
+            let is_in_use = self
+                .volume(name)
+                .is_some_and(|volume| volume.separate.values().any(|bound| *bound == Some(node)));
+            if !is_in_use && copy.record.is_some_and(CopyRecord::is_outdated) {
+                self.mark_outdated(index, at, name, [node]);
+            }
+            return;
+        };
+        // An older record may be that of data which has been replaced since.
+        let is_current = matches!(copy.record, Some(CopyRecord::Current { bound_at }) if bound_at >= binding.since);
+        if binding.identity.is_none() && is_current {
+            self.set_identity(index, at, name, copy.identity);
+        } else if self.is_volume_recreated(name) {
+            self.copy_disappeared(index, at, name, node);
         }
     }
 

@@ -45,6 +45,8 @@ pub struct Service {
     /// Whether the service is stopped. It then has no tasks until it is started again, but keeps
     /// its spec, ports and addresses.
     pub stopped: bool,
+    /// The manager that has stopped the service for a backup or restore of one of its volumes.
+    pub suspended_by: Option<swarmr_spec::NodeId>,
     /// When the service was last started after a stop. Tasks that were created before then do not
     /// prevent their slots from getting new tasks.
     pub started_at: Option<Timestamp>,

@@ -41,6 +41,8 @@ pub(super) struct Stored {
     rollout: Option<Rollout>,
     #[serde(default)]
     stopped: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    suspended_by: Option<swarmr_spec::NodeId>,
     #[serde(default)]
     started_at: Option<Timestamp>,
     #[serde(default)]
@@ -108,6 +110,7 @@ impl From<Service> for Stored {
             endpoint: service.endpoint,
             rollout: service.rollout,
             stopped: service.stopped,
+            suspended_by: service.suspended_by,
             started_at: service.started_at,
             renewed: service.renewed,
             job: service.job,
@@ -176,6 +179,7 @@ impl TryFrom<Stored> for Service {
             endpoint: stored.endpoint,
             rollout: stored.rollout,
             stopped: stored.stopped,
+            suspended_by: stored.suspended_by,
             started_at: stored.started_at,
             renewed: stored.renewed,
             job: stored.job,
@@ -232,6 +236,7 @@ mod tests {
             endpoint: Endpoint::default(),
             rollout: None,
             stopped: true,
+            suspended_by: None,
             started_at: None,
             renewed: 0,
             rebalance: true,
@@ -286,6 +291,7 @@ mod tests {
             spec_written: now.meta.version,
             revisions: Vec::new(),
             stopped: false,
+            suspended_by: None,
             rebalance: false,
             logins: RegistryAuths::new(),
             scaling: Scaling::default(),

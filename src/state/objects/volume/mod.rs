@@ -1,5 +1,6 @@
 //! Named volumes: the copies that nodes report, and the bindings that keep tasks with their data.
 
+mod deleted;
 mod record;
 mod transfer;
 mod usage;
@@ -10,15 +11,17 @@ use std::sync::Arc;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use swarmr_spec::NodeId;
+use swarmr_spec::nullable::is_default;
+use swarmr_spec::{NodeId, Timestamp};
 
 use super::meta::Meta;
 use super::node::NodeDescription;
 use crate::State;
 
-pub use record::{AssignedVolume, CopyRecord};
+pub use deleted::{DeletedVolume, DeletedVolumes, DeletionReason, NamespaceIdentity};
+pub use record::{AssignedVolume, CopyRecord, StoredRecord};
 pub use transfer::{
-    AssignedTransfer, MoveResult, Pass, TransferReport, TransferStatus, VolumeMove,
+    AssignedImage, AssignedTransfer, MoveResult, Pass, TransferReport, TransferStatus, VolumeMove,
 };
 pub use usage::{Affinity, VolumeUse};
 pub use wait::{VolumeProblem, VolumeWait};
@@ -27,7 +30,7 @@ pub use wait::{VolumeProblem, VolumeWait};
 pub const NODE_VOLUMES_MAX: usize = 2_000;
 
 /// A named volume in a node's engine.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct NodeVolume {
     pub name: String,
     pub driver: String,
@@ -39,6 +42,15 @@ pub struct NodeVolume {
     /// `None` if the copy was never bound, and below format level 4.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub record: Option<CopyRecord>,
+    /// See [`StoredRecord::identity`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub identity: Option<u64>,
+    /// See [`StoredRecord::since`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recorded_at: Option<Timestamp>,
+    /// Whether this is another volume than the one of this name that is bound to the node.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_recreated: bool,
 }
 
 /// The binding of a volume name to the node that holds its data. It outlives the services that mount it.
@@ -73,6 +85,9 @@ pub struct Binding {
     /// The value identifies that recovery.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovery: Option<u64>,
+    /// The identity of the bound copy, once its node has reported it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub identity: Option<u64>,
 }
 
 /// How a volume came to be bound to its node.
@@ -128,6 +143,12 @@ pub enum VolumeAction {
     Restore {
         node: NodeId,
     },
+    /// Checks and records that a node brings deleted data back. It is refused during a move.
+    Undelete {
+        node: NodeId,
+    },
+    /// Records in the audit log that deleted data is purged. It changes nothing.
+    Purge,
 }
 
 impl NodeDescription {
@@ -201,15 +222,29 @@ impl State {
         }
     }
 
-    /// Whether a bound volume has disappeared from its node.
+    /// Whether a bound volume has disappeared from its node, even if another has taken its name.
     pub fn is_volume_missing(&self, name: &str) -> bool {
-        self.volume_binding(name).is_some_and(|binding| {
+        let is_absent = self.volume_binding(name).is_some_and(|binding| {
             binding.progress == BindProgress::Listed
                 && !self.volume_copies(name).any(|node| node == binding.node)
                 && self
                     .node(binding.node)
                     .is_some_and(|it| it.description.lacks_volume(name))
+        });
+        is_absent || self.is_volume_recreated(name)
+    }
+
+    /// Whether the node of a bound volume has a different volume under its name.
+    pub fn is_volume_recreated(&self, name: &str) -> bool {
+        self.volume_binding(name).is_some_and(|binding| {
+            let copy = self.reported_copy(name, binding.node);
+            binding.identity.is_some() && copy.is_some_and(|it| it.is_recreated)
         })
+    }
+
+    /// Returns what `node` last reported about its copy.
+    pub fn reported_copy(&self, name: &str, node: NodeId) -> Option<&NodeVolume> {
+        self.node(node)?.description.volume(name)
     }
 
     /// The names of the volumes whose data is bound to a node.

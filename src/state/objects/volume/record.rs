@@ -7,13 +7,24 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use swarmr_spec::NodeId;
 use swarmr_spec::kubernetes::claim_volume;
+use swarmr_spec::{NodeId, Timestamp};
 
-use super::{BindCause, BindProgress, Binding};
+use super::{BindCause, BindProgress, Binding, NamespaceIdentity};
 use crate::State;
 use crate::objects::document::CLAIMS;
 use crate::objects::level::ClusterVersion;
+
+/// The content of the file beside a copy's data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredRecord {
+    pub state: CopyRecord,
+    /// A random number that the copies of one volume share. A volume that is created again under the
+    /// same name gets a new one.
+    pub identity: u64,
+    /// When the copy entered `state`, by its node's clock.
+    pub since: Timestamp,
+}
 
 /// What a node knows about its copy of a volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -32,12 +43,19 @@ pub enum CopyRecord {
     Released,
     /// The target of a move that has not finished.
     Partial,
+    /// An outdated copy whose content was replaced by a restore or an undelete.
+    Restored,
 }
 
 impl CopyRecord {
     /// Returns whether a move may overwrite the copy.
     pub const fn is_disposable(self) -> bool {
         matches!(self, Self::Moved | Self::Partial)
+    }
+
+    /// Returns whether the node knows that tasks no longer use the copy, or never did.
+    pub const fn is_outdated(self) -> bool {
+        !matches!(self, Self::Current { .. } | Self::Sending { .. })
     }
 
     /// Returns whether tasks may use the copy, given that `binding` names its node.
@@ -47,7 +65,7 @@ impl CopyRecord {
             Self::Current { .. } => true,
             // A state that was restored during the move does not know whether it finished.
             Self::Sending { recovery, .. } => !is_restored || recovery == binding.recovery,
-            Self::Moved | Self::Released => !is_restored,
+            Self::Moved | Self::Released | Self::Restored => !is_restored,
             Self::Partial => !is_restored && binding.cause == BindCause::Move,
         }
     }
@@ -66,6 +84,7 @@ pub struct AssignedVolume {
     pub completed_move: Option<u64>,
     /// The service or claim that needs this copy, such as `service db`.
     pub owner: Option<String>,
+    pub namespace: NamespaceIdentity,
 }
 
 impl AssignedVolume {
@@ -109,8 +128,33 @@ impl AssignedVolume {
             Some(record @ CopyRecord::Current { bound_at }) if is_newer_than_state(bound_at) => {
                 record
             }
-            Some(record) if record.is_disposable() => record,
+            Some(record) if record.is_outdated() => record,
             _ => CopyRecord::Released,
+        }
+    }
+
+    /// Returns the identity of the bound copy, if it is known.
+    pub fn identity(&self) -> Option<u64> {
+        self.binding.as_ref()?.identity
+    }
+
+    /// Returns whether the volume is bound to `node`, but the copy with `record` is another volume.
+    pub fn is_recreated(&self, node: NodeId, record: Option<StoredRecord>) -> bool {
+        self.binding.as_ref().is_some_and(|binding| {
+            // The target of a move takes the identity when the move has finished.
+            let is_target = record.is_some_and(|it| it.state == CopyRecord::Partial);
+            binding.node == node
+                && !is_target
+                && binding.identity.is_some()
+                && binding.identity != record.map(|it| it.identity)
+        })
+    }
+
+    /// Returns the state of the copy on `node` after a user has replaced its content.
+    pub fn restored_record(&self, node: NodeId) -> Option<CopyRecord> {
+        match &self.binding {
+            Some(binding) if binding.node == node => Some(self.bound_record(binding, None)),
+            _ => self.is_outdated.then_some(CopyRecord::Restored),
         }
     }
 
@@ -125,7 +169,7 @@ impl AssignedVolume {
 impl State {
     /// Returns the record that `node` last reported for its copy.
     pub fn copy_record(&self, name: &str, node: NodeId) -> Option<CopyRecord> {
-        self.node(node)?.description.volume(name)?.record
+        self.reported_copy(name, node)?.record
     }
 
     /// Returns whether a restored state binds the volume to a copy that its node knows to be
@@ -175,10 +219,16 @@ impl State {
                     .map(|it| it.id),
                 completed_move: last_move.filter(|it| it.error.is_none()).map(|it| it.id),
                 owner,
+                namespace: self.volume_namespace(&name),
                 name,
             });
         }
         assigned
+    }
+
+    /// Returns the service or claim that needs the copy on `node`, such as `service db`.
+    pub fn copy_owner(&self, name: &str, node: NodeId) -> Option<String> {
+        self.copy_owners().remove(&(node, name.to_owned()))?
     }
 
     /// Returns the copies that a service is bound to or a claim owns, each with that owner.
@@ -230,12 +280,32 @@ mod tests {
                 since: 10,
                 progress: BindProgress::Listed,
                 recovery,
+                identity: None,
             }),
             is_outdated: node != HERE,
             stopping_move: None,
             completed_move: None,
             owner: None,
+            namespace: State::default().volume_namespace("rows"),
         }
+    }
+
+    #[test]
+    fn a_copy_without_the_bound_identity_is_another_volume() {
+        let record = |identity| {
+            Some(StoredRecord {
+                state: Current { bound_at: 10 },
+                identity,
+                since: Timestamp(0),
+            })
+        };
+        let mut volume = bound_to(HERE, BindCause::Task, None);
+        assert!(!volume.is_recreated(HERE, None), "it is adopted");
+        volume.binding.as_mut().unwrap().identity = Some(7);
+        assert!(!volume.is_recreated(HERE, record(7)));
+        assert!(volume.is_recreated(HERE, record(8)));
+        assert!(volume.is_recreated(HERE, None));
+        assert!(!volume.is_recreated(THERE, None));
     }
 
     #[test]

@@ -9,9 +9,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use swarmr_spec::{NodeId, Timestamp};
+use swarmr_spec::extension::PullPolicy;
+use swarmr_spec::nullable::is_default;
+use swarmr_spec::{NodeId, ServiceId, ServiceSpec, Timestamp};
 
 use crate::State;
+use crate::objects::level::ClusterVersion;
 
 /// A move in progress. Volumes that a task mounts together move together.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,6 +31,12 @@ pub struct VolumeMove {
     pub stopping_since: Option<Timestamp>,
     /// The latest report of the current pass, by volume.
     pub volumes: BTreeMap<String, Option<TransferStatus>>,
+    /// Whether the move has stopped a task that was serving.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub stopped_serving_task: bool,
+    /// Set if this move undoes another, after which a task did not start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub return_reason: Option<String>,
 }
 
 /// The outcome of a move.
@@ -37,6 +46,12 @@ pub struct MoveResult {
     pub at: Timestamp,
     /// The error that ended the move, or `None` if it succeeded.
     pub error: Option<String>,
+    /// The node to which the volume returns if the tasks that the move stopped do not start again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fallback: Option<NodeId>,
+    /// See [`VolumeMove::return_reason`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub return_reason: Option<String>,
 }
 
 /// One volume that this node sends or receives.
@@ -50,6 +65,17 @@ pub struct AssignedTransfer {
     pub target: NodeId,
     /// The pass that the target should perform. `None` while the tasks are stopping.
     pub pass: Option<Pass>,
+    /// The images that the target fetches in the live pass, before the tasks are stopped.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub images: Vec<AssignedImage>,
+}
+
+/// An image that a node fetches before it has a task that needs it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AssignedImage {
+    pub service: ServiceId,
+    pub reference: String,
+    pub policy: Option<PullPolicy>,
 }
 
 /// A phase of copying a volume.
@@ -123,8 +149,44 @@ impl State {
                 source_addr: source.addr.clone(),
                 target: moving.to,
                 pass,
+                images: images_of(self.incoming_specs(moving, volume, node)),
             }));
         }
         transfers
     }
+
+    /// Returns the specs of the tasks that will run on `node` once the move of `volume` has finished.
+    /// Tasks that do not run now are left out, so that a broken service cannot block the move.
+    pub(crate) fn incoming_specs<'a>(
+        &'a self,
+        moving: &VolumeMove,
+        volume: &'a str,
+        node: NodeId,
+    ) -> Vec<(ServiceId, &'a ServiceSpec)> {
+        if node != moving.to || self.level() < ClusterVersion::FOURTH {
+            return Vec::new();
+        }
+        self.volume_tasks(volume)
+            .filter(|(task, used)| task.is_serving() && used.bound_node() == Some(moving.from))
+            .filter_map(|(task, _)| Some((task.service, &**self.spec_of(task)?)))
+            .collect()
+    }
+}
+
+fn images_of(specs: Vec<(ServiceId, &ServiceSpec)>) -> Vec<AssignedImage> {
+    let mut images: Vec<AssignedImage> = Vec::new();
+    for (service, spec) in specs {
+        for reference in spec.images() {
+            let container = spec.containers().find(|it| it.spec.image == reference);
+            let image = AssignedImage {
+                service,
+                reference: reference.to_owned(),
+                policy: container.and_then(|it| it.options.pull_policy),
+            };
+            if !images.contains(&image) {
+                images.push(image);
+            }
+        }
+    }
+    images
 }

@@ -10,7 +10,7 @@ use swarmr_spec::volume::NameScope;
 use swarmr_spec::{Mode, NodeId, ServiceId, ServiceSpec};
 
 use crate::State;
-use crate::objects::document::{CLAIMS, DocumentKey};
+use crate::objects::document::{CLAIMS, Document, DocumentKey};
 use crate::objects::level::ClusterVersion;
 use crate::objects::service::Service;
 use crate::objects::task::{Slot, Task};
@@ -135,13 +135,23 @@ impl State {
         if service.spec.workload().is_none() {
             return false;
         }
-        let namespace = self.namespace_of(volume);
-        let name = short_name(namespace, volume).strip_prefix("pvc-");
-        let claim = name.and_then(|it| self.document(&DocumentKey::new(CLAIMS, namespace, it)));
-        claim.is_some_and(|it| it.content.deleting)
+        self.claim_of(volume).is_some_and(|it| it.content.deleting)
             && self
                 .tasks_mounting(service, volume)
                 .all(|(task, _)| task.has_ended())
+    }
+
+    /// Returns the Kubernetes claim whose data is in a volume.
+    fn claim_of(&self, volume: &str) -> Option<&Arc<Document>> {
+        let namespace = self.namespace_of(volume);
+        let name = short_name(namespace, volume).strip_prefix("pvc-")?;
+        self.document(&DocumentKey::new(CLAIMS, namespace, name))
+    }
+
+    /// Returns whether a claim that is not being deleted needs a volume. That counts from format level 4.
+    pub(crate) fn is_claimed(&self, volume: &str) -> bool {
+        self.level() >= ClusterVersion::FOURTH
+            && self.claim_of(volume).is_some_and(|it| !it.content.deleting)
     }
 
     /// Returns the tasks that mount a volume and were assigned to a node, including finished ones,

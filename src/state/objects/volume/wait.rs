@@ -38,6 +38,12 @@ pub enum VolumeProblem {
     Rejected(NodeRejection),
     /// The volume is not bound, and every eligible node has a copy that the task must not use.
     Outdated,
+    /// The node's engine has another volume under this name.
+    Recreated,
+    /// A restored state binds the volume to this node, but another node used its copy later.
+    Diverged {
+        hostname: String,
+    },
 }
 
 impl State {
@@ -47,6 +53,18 @@ impl State {
             node,
             hostname: self.volume_host(name, node),
             problem,
+        }
+    }
+
+    /// Returns why tasks must not use the copy that a volume is bound to, if there is a reason.
+    pub fn bound_copy_problem(&self, name: &str) -> Option<VolumeProblem> {
+        if self.is_volume_recreated(name) {
+            Some(VolumeProblem::Recreated)
+        } else if self.is_volume_missing(name) {
+            Some(VolumeProblem::Missing)
+        } else {
+            let hostname = self.volume_host(name, self.newer_copy(name)?);
+            Some(VolumeProblem::Diverged { hostname })
         }
     }
 
@@ -91,6 +109,12 @@ impl VolumeWait {
                     "volume {volume} was released, and node {hostname} has a copy that may be outdated or incomplete"
                 )
             }
+            VolumeProblem::Recreated => format!(
+                "volume {volume} has disappeared from node {hostname}, and another volume has taken its name"
+            ),
+            VolumeProblem::Diverged { hostname } => {
+                format!("{place}, but the copy on node {hostname} was used later")
+            }
             VolumeProblem::Rejected(why) => format!("{place}, which cannot run the task ({why})"),
         }
     }
@@ -120,8 +144,16 @@ impl VolumeWait {
                 format!("run `swarmr volume move {volume} {hostname}`")
             }
             VolumeProblem::Outdated => format!(
-                "use that copy with `swarmr volume bind {volume} {hostname}`, or delete it with \
-                 `swarmr volume rm --node {hostname} {volume}`"
+                "use that copy with `swarmr volume bind {volume} {hostname}`, or make a node without \
+                 a copy available"
+            ),
+            VolumeProblem::Recreated => format!(
+                "accept the new volume with `swarmr volume bind {volume} {hostname}`, or restore the \
+                 data with `swarmr volume restore {volume}`"
+            ),
+            VolumeProblem::Diverged { hostname: later } => format!(
+                "run `swarmr volume bind {volume} {later}` to use the later copy, or name {hostname} to \
+                 keep the earlier one"
             ),
             VolumeProblem::Rejected(_) => format!("change the service or the node, or {moving}"),
         }

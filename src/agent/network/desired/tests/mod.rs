@@ -163,6 +163,7 @@ pub(crate) fn assignment() -> Assignment {
         host_access: false,
         volume_transfers: Vec::new(),
         volumes: Vec::new(),
+        volume_retention: None,
         node_addresses: Vec::new(),
         local_networks: Vec::new(),
         attachments: None,

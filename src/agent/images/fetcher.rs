@@ -1,0 +1,85 @@
+//! The one entry point for obtaining an image, whether or not this node exchanges images with others.
+
+use std::sync::Arc;
+
+use swarmr_runtime::{Runtime, RuntimeError};
+use swarmr_spec::extension::PullPolicy;
+use swarmr_spec::image;
+use swarmr_state::assignment::{AssignedLogin, Assignment};
+use swarmr_state::objects::volume::AssignedImage;
+use tokio::sync::watch;
+
+use super::registry::{self, CredentialCache, Login};
+use super::{DesiredImage, Images, ObtainedImage};
+
+/// Obtains images, also before the node has a task that needs them.
+#[derive(Debug)]
+pub(crate) struct ImageFetcher {
+    pub(crate) runtime: Arc<dyn Runtime>,
+    pub(crate) images: Option<Arc<Images>>,
+    pub(crate) keyring: Arc<CredentialCache>,
+    pub(crate) assignment: watch::Receiver<Option<Arc<Assignment>>>,
+}
+
+impl ImageFetcher {
+    pub(crate) async fn fetch(&self, image: &AssignedImage) -> Result<(), RuntimeError> {
+        let assignment = self.assignment.borrow().clone();
+        let registry = image::registry(&image.reference);
+        let mut logins = assignment.iter().flat_map(|it| &it.logins);
+        let login = logins.find(|it| it.service == image.service && it.registry == registry);
+        let wanted = DesiredImage {
+            service: image.service,
+            reference: image.reference.clone(),
+            login: login.and_then(|login| self.login(login)),
+            policy: image.policy,
+        };
+        self.obtain(&wanted, &watch::Sender::default())
+            .await
+            .map(drop)
+    }
+
+    /// Returns `None` if the credentials have not been sent since the daemon started.
+    pub(crate) fn login(&self, assigned: &AssignedLogin) -> Option<Login> {
+        match &assigned.helper {
+            Some(name) => Some(Login::Helper {
+                name: name.clone(),
+                keyring: self.keyring.clone(),
+            }),
+            None => assigned.auth.clone().map(Login::Known),
+        }
+    }
+
+    pub(crate) async fn obtain(
+        &self,
+        wanted: &DesiredImage,
+        progress: &watch::Sender<String>,
+    ) -> Result<ObtainedImage, RuntimeError> {
+        match &self.images {
+            Some(images) => images.obtain(&*self.runtime, wanted, progress).await,
+            None => pull_only(&*self.runtime, wanted).await,
+        }
+    }
+}
+
+/// Obtains an image on a node that exchanges none with other nodes.
+async fn pull_only(
+    runtime: &dyn Runtime,
+    wanted: &DesiredImage,
+) -> Result<ObtainedImage, RuntimeError> {
+    let (reference, login) = (&wanted.reference, wanted.login.as_ref());
+    let may_skip = wanted.policy.is_some_and(|it| it != PullPolicy::Always);
+    if may_skip && runtime.inspect_image(reference).await?.is_some() {
+        return Ok(ObtainedImage::default());
+    }
+    let policy = match wanted.policy {
+        Some(PullPolicy::Always) => swarmr_runtime::PullPolicy::Always,
+        None | Some(PullPolicy::IfNotPresent) => swarmr_runtime::PullPolicy::Missing,
+        Some(PullPolicy::Never) => {
+            return Err(RuntimeError::NoSuchImage(
+                "this node does not have it".to_owned(),
+            ));
+        }
+    };
+    registry::pull(runtime, reference, policy, login).await?;
+    Ok(ObtainedImage::default())
+}

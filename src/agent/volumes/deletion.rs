@@ -1,0 +1,416 @@
+//! Removes volumes, and keeps their data in the [`Trash`] until it is undeleted, purged or expires.
+
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fs, future};
+
+use nix::sys::statvfs::statvfs;
+use swarmr_protocol::volume::{DeletionRequest, VolumeUser};
+use swarmr_runtime::{EngineVolume, RuntimeError};
+use swarmr_spec::Nanos;
+use swarmr_state::objects::node::NodeDescription;
+use swarmr_state::objects::volume::{CopyRecord, DeletedVolume, DeletedVolumes, DeletionReason};
+use swarmr_volume::archive::Staged;
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+use super::catalog::sizes;
+use super::trash::{Entry, Manifest, Trash};
+use super::{Purpose, Volumes, data_directory, lock};
+
+/// Interval at which a trash that is not empty is checked for expired entries and a low disk.
+const SWEEP_EVERY: Duration = Duration::from_secs(2);
+/// Time between two evictions, in which the file system accounts for the space that was freed.
+const EVICTION_PAUSE: Duration = Duration::from_millis(100);
+/// A disk is low if less than a tenth of it is free, and less than this.
+const ENOUGH_BYTES: u64 = 5 << 30;
+const ENOUGH_INODES: u64 = 100_000;
+
+/// What a sweep of the trash found.
+enum Sweep {
+    Empty,
+    NothingDue,
+    RemovedOne,
+}
+
+impl Volumes {
+    /// Removes a volume, and sets its data aside. Succeeds if the volume does not exist.
+    pub async fn remove(&self, name: &str) -> Result<(), RuntimeError> {
+        self.remove_volume(name, self.keeps_deleted_data()).await
+    }
+
+    pub async fn handle_deletion(&self, request: DeletionRequest) -> Result<(), RuntimeError> {
+        match request {
+            DeletionRequest::RemoveNow { name } => self.remove_volume(&name, false).await,
+            DeletionRequest::Purge { id } => self.purge(id).await,
+            DeletionRequest::Undelete { id, replace } => self.undelete(id, replace).await,
+        }
+    }
+
+    pub(super) fn keeps_deleted_data(&self) -> bool {
+        lock(&self.assigned)
+            .retention
+            .is_some_and(|it| it > Nanos(0))
+    }
+
+    async fn remove_volume(&self, name: &str, keep_data: bool) -> Result<(), RuntimeError> {
+        self.check_not_moving(name).map_err(RuntimeError::Refused)?;
+        let claim = self.claims.claim(name, Purpose::Write);
+        let _claim = claim.map_err(RuntimeError::Refused)?;
+        self.remove_ended_containers(name).await?;
+        let volume = self.runtime.inspect_volume(name).await?;
+        let manifest = match &volume {
+            Some(volume) if keep_data => {
+                self.describe_for_trash(volume, DeletionReason::Removed)
+                    .await?
+            }
+            _ => None,
+        };
+        let (Some(volume), Some(manifest)) = (volume, manifest) else {
+            return self.runtime.remove_volume(name).await;
+        };
+        // Managers learn in one report that the volume is gone and that its data is kept.
+        let _unreported = self.listing.lock().await;
+        let root = volume.mountpoint.clone();
+        let entry = self
+            .with_trash(move |trash| set_aside(trash, manifest, &root))
+            .await?;
+        let removed = self.runtime.remove_volume(name).await;
+        // A container has come to use the volume, or the engine has failed. If it removed the volume
+        // nevertheless, the data stays in the trash.
+        if let (Err(_), Some(entry)) = (&removed, entry) {
+            self.with_trash(
+                move |trash| match fs::rename(entry.data(), volume.mountpoint) {
+                    Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+                    renamed => renamed.and_then(|()| trash.remove(&entry)),
+                },
+            )
+            .await?;
+        }
+        self.trash_changed();
+        removed
+    }
+
+    /// Removes the containers of ended tasks that mount a volume, because the engine refuses to remove
+    /// a volume that a container refers to. Fails if another container mounts it.
+    async fn remove_ended_containers(&self, name: &str) -> Result<(), RuntimeError> {
+        let users = self.users(name).await?;
+        let has_ended = |user: &VolumeUser| {
+            let record = user.task.and_then(|task| self.statuses.record_of(task));
+            !user.running && record.is_some_and(|record| record.has_ended())
+        };
+        if let Some(user) = users.iter().find(|user| !has_ended(user)) {
+            return Err(RuntimeError::Refused(format!(
+                "volume {name} is in use by container {}; remove that or its service first",
+                user.name
+            )));
+        }
+        for user in &users {
+            match self.runtime.remove(&user.id).await {
+                Ok(()) | Err(RuntimeError::NoSuchContainer(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the manifest for a volume's present content, or `None` if that is not worth keeping:
+    /// it is empty, not in the engine's directory, or a moved or partial copy.
+    async fn describe_for_trash(
+        &self,
+        volume: &EngineVolume,
+        reason: DeletionReason,
+    ) -> Result<Option<Manifest>, RuntimeError> {
+        if !volume.is_plain() || matches!(volume.mountpoint.try_exists(), Ok(false)) {
+            return Ok(None);
+        }
+        let root = data_directory(volume).map_err(RuntimeError::Refused)?;
+        // Data whose record cannot be read is kept.
+        let record = self
+            .update_record(volume)
+            .await
+            .ok()
+            .flatten()
+            .map(|it| it.state);
+        let is_empty = swarmr_volume::is_empty(&root).unwrap_or(false);
+        if is_empty || record.is_some_and(CopyRecord::is_disposable) {
+            return Ok(None);
+        }
+        let is_outdated = record.is_some_and(CopyRecord::is_outdated);
+        let reason = if is_outdated {
+            DeletionReason::Outdated
+        } else {
+            reason
+        };
+        Ok(Some(self.manifest(volume, reason).await))
+    }
+
+    async fn manifest(&self, volume: &EngineVolume, reason: DeletionReason) -> Manifest {
+        let size = sizes(vec![Some(volume.mountpoint.clone())])
+            .await
+            .pop()
+            .flatten();
+        Manifest {
+            volume: DeletedVolume {
+                id: format!("{:012x}", rand::random::<u64>() >> 16),
+                name: volume.name.clone(),
+                namespace: self.assigned(&volume.name).map(|it| it.namespace),
+                deleted_at: self.clock.now(),
+                reason,
+                size,
+            },
+            labels: volume.labels.clone(),
+            options: volume.options.clone(),
+        }
+    }
+
+    /// Replaces a volume's content with an extracted archive, and sets the previous content aside.
+    pub(super) async fn replace_content(
+        &self,
+        volume: &EngineVolume,
+        staged: Arc<Staged>,
+    ) -> Result<(), RuntimeError> {
+        let root = volume.mountpoint.clone();
+        let manifest = if self.keeps_deleted_data() {
+            self.describe_for_trash(volume, DeletionReason::Replaced)
+                .await?
+        } else {
+            None
+        };
+        let Some(manifest) = manifest else {
+            return on_disk(move || staged.commit(&root).map_err(io::Error::other)).await;
+        };
+        self.with_trash(move |trash| {
+            let entry = trash.add(manifest.clone(), |data| staged.persist(data))?;
+            trash.exchange(&entry, &root, Some(manifest))
+        })
+        .await?;
+        self.trash_changed();
+        Ok(())
+    }
+
+    /// Empties a volume that a move is about to overwrite, and sets its content aside.
+    pub(super) async fn clear_outdated(&self, volume: &EngineVolume) -> Result<(), RuntimeError> {
+        let manifest = self.manifest(volume, DeletionReason::Outdated).await;
+        let root = volume.mountpoint.clone();
+        let _unreported = self.listing.lock().await;
+        self.with_trash(move |trash| {
+            trash.add(manifest, |data| fs::rename(&root, data))?;
+            fs::create_dir(&root)
+        })
+        .await?;
+        self.trash_changed();
+        Ok(())
+    }
+
+    async fn undelete(&self, id: String, replace: bool) -> Result<(), RuntimeError> {
+        let Entry { manifest, .. } = self.find_entry(id.clone()).await?;
+        let name = manifest.volume.name.as_str();
+        self.check_not_moving(name).map_err(RuntimeError::Refused)?;
+        // A task that waits for the volume must not start between its creation and the exchange.
+        let claims = [Purpose::Write, Purpose::HoldTasks].map(|it| self.claims.claim(name, it));
+        let _claims: Vec<_> = claims
+            .into_iter()
+            .collect::<Result<_, _>>()
+            .map_err(RuntimeError::Refused)?;
+        self.check_unused(name)
+            .await
+            .map_err(RuntimeError::Refused)?;
+
+        let _unreported = self.listing.lock().await;
+        let desired = EngineVolume {
+            labels: manifest.labels,
+            options: manifest.options,
+            ..EngineVolume::local(name)
+        };
+        let volume = self.runtime.create_volume(&desired).await?;
+        if volume.is_plain() && matches!(volume.mountpoint.try_exists(), Ok(false)) {
+            // The daemon was killed in the middle of the removal.
+            let root = volume.mountpoint.clone();
+            on_disk(move || fs::create_dir(root)).await?;
+        }
+        let root = data_directory(&volume).map_err(RuntimeError::Refused)?;
+        let present = self
+            .describe_for_trash(&volume, DeletionReason::Replaced)
+            .await?;
+        if present.is_some() && !replace {
+            return Err(RuntimeError::Refused(format!(
+                "volume {name} exists and is not empty; use --force to set its content aside"
+            )));
+        }
+        self.with_trash(move |trash| {
+            let entry = trash.find(&id).cloned().ok_or_else(|| no_such_entry(&id))?;
+            trash.exchange(&entry, &root, present)
+        })
+        .await?;
+        self.trash_changed();
+        Ok(self.reset_record(&volume).await?)
+    }
+
+    async fn find_entry(&self, id: String) -> Result<Entry, RuntimeError> {
+        self.with_trash(move |trash| trash.find(&id).cloned().ok_or_else(|| no_such_entry(&id)))
+            .await
+    }
+
+    /// Deletes an entry with its files. Succeeds if it does not exist.
+    async fn purge(&self, id: String) -> Result<(), RuntimeError> {
+        self.with_trash(move |trash| match trash.find(&id).cloned() {
+            Some(entry) => trash.remove(&entry),
+            None => Ok(()),
+        })
+        .await?;
+        self.report_changed.notify_one();
+        self.delete_garbage().await
+    }
+
+    pub(super) async fn deleted_volumes(&self) -> Result<DeletedVolumes, RuntimeError> {
+        self.with_trash(|trash| Ok(trash.report())).await
+    }
+
+    /// Purges the entries whose retention has passed, and the oldest ones while the disk is low.
+    pub(crate) async fn expire_deleted(self: Arc<Self>, machine: watch::Receiver<NodeDescription>) {
+        let sweeping = async {
+            loop {
+                // A clock that has jumped ahead must not shorten the retention.
+                let is_clock_wrong = machine.borrow().condition.clock_ahead.is_some();
+                let pause = match self.sweep(is_clock_wrong).await {
+                    Ok(Sweep::Empty) => None,
+                    Ok(Sweep::RemovedOne) => Some(EVICTION_PAUSE),
+                    Ok(Sweep::NothingDue) | Err(RuntimeError::Unavailable(_)) => Some(SWEEP_EVERY),
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot purge deleted volumes");
+                        Some(SWEEP_EVERY * 30)
+                    }
+                };
+                let timer = async {
+                    match pause {
+                        Some(pause) => sleep(pause).await,
+                        None => future::pending().await,
+                    }
+                };
+                tokio::select! {
+                    () = self.sweep_due.notified() => {}
+                    () = timer => {}
+                }
+            }
+        };
+        self.stop.run_until_cancelled(sweeping).await;
+    }
+
+    async fn sweep(&self, is_clock_wrong: bool) -> Result<Sweep, RuntimeError> {
+        self.delete_garbage().await?;
+        let retention = lock(&self.assigned).retention.filter(|_| !is_clock_wrong);
+        let now = self.clock.now();
+        let sweep = self.with_trash(move |trash| {
+            let Some(oldest) = trash.oldest().cloned() else {
+                return Ok(Sweep::Empty);
+            };
+            let volume = &oldest.manifest.volume;
+            let has_expired = retention.is_some_and(|it| now - volume.deleted_at >= it);
+            if !has_expired && !is_disk_low(&oldest.data()) {
+                return Ok(Sweep::NothingDue);
+            }
+            trash.remove(&oldest)?;
+            if !has_expired {
+                trash.note_eviction(volume.clone());
+            }
+            Ok(Sweep::RemovedOne)
+        });
+        let sweep = sweep.await?;
+        if matches!(sweep, Sweep::RemovedOne) {
+            self.report_changed.notify_one();
+            self.delete_garbage().await?;
+        }
+        Ok(sweep)
+    }
+
+    async fn delete_garbage(&self) -> Result<(), RuntimeError> {
+        // A sweep must not evict more while the space of a purged entry is still being freed.
+        let _deleting = self.deleting.lock().await;
+        let garbage: Vec<PathBuf> = self.with_trash(|trash| Ok(trash.take_garbage())).await?;
+        if garbage.is_empty() {
+            return Ok(());
+        }
+        on_disk(move || {
+            let results = garbage
+                .iter()
+                .map(|directory| match fs::remove_dir_all(directory) {
+                    Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+                    removed => removed,
+                });
+            results.collect::<Vec<_>>().into_iter().collect()
+        })
+        .await
+    }
+
+    fn trash_changed(&self) {
+        self.report_changed.notify_one();
+        self.sweep_due.notify_one();
+    }
+
+    /// Runs `work` on a blocking thread, with exclusive access to the trash.
+    async fn with_trash<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Trash) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, RuntimeError> {
+        let open = || async {
+            let directory = self.runtime.volumes_directory().await.ok_or_else(|| {
+                RuntimeError::Unavailable("the engine's directory of volumes is unknown".to_owned())
+            })?;
+            self.directory.get_or_init(|| directory.clone());
+            let trash = on_disk(move || Trash::open(directory)).await?;
+            Ok::<_, RuntimeError>(Arc::new(tokio::sync::Mutex::new(trash)))
+        };
+        let mut trash = self
+            .trash
+            .get_or_try_init(open)
+            .await?
+            .clone()
+            .lock_owned()
+            .await;
+        on_disk(move || work(&mut trash)).await
+    }
+}
+
+/// Moves `root` to the trash. Returns `None` if the disk is too full even for that, in which case the
+/// data counts as evicted: a removal must always be able to free space.
+fn set_aside(trash: &mut Trash, manifest: Manifest, root: &Path) -> io::Result<Option<Entry>> {
+    match trash.add(manifest.clone(), |data| fs::rename(root, data)) {
+        Err(error) if error.kind() == ErrorKind::StorageFull => {
+            trash.note_eviction(manifest.volume);
+            Ok(None)
+        }
+        added => added.map(Some),
+    }
+}
+
+fn is_disk_low(path: &Path) -> bool {
+    let is_low = |free: u64, total: u64, enough: u64| free < (total / 10).min(enough);
+    statvfs(path).is_ok_and(|disk| {
+        let block = disk.fragment_size();
+        is_low(
+            disk.blocks_available() * block,
+            disk.blocks() * block,
+            ENOUGH_BYTES,
+        ) || is_low(disk.files_available(), disk.files(), ENOUGH_INODES)
+    })
+}
+
+fn no_such_entry(id: &str) -> io::Error {
+    io::Error::new(
+        ErrorKind::NotFound,
+        format!("the deleted volume {id} has been purged or undeleted"),
+    )
+}
+
+async fn on_disk<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> Result<T, RuntimeError> {
+    let result = spawn_blocking(work)
+        .await
+        .unwrap_or_else(|error| Err(io::Error::other(error)));
+    result.map_err(|error| RuntimeError::Refused(error.to_string()))
+}

@@ -1,0 +1,287 @@
+//! The directory in which a node keeps the data of deleted volumes. All calls block.
+//!
+//! Each entry is a directory with the data in `_data` and its description in `manifest.json`. Data
+//! arrives and leaves by renaming, so it is always either in its volume or in a complete entry.
+
+use std::collections::BTreeMap;
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{CWD, RenameFlags};
+use serde::{Deserialize, Serialize};
+use swarmr_state::objects::volume::{DeletedVolume, DeletedVolumes};
+
+use crate::store::write_whole;
+
+pub(super) const DIRECTORY: &str = "swarmr-deleted-volumes";
+const MANIFEST: &str = "manifest.json";
+const DATA: &str = "_data";
+/// The most entries that a node reports. Older ones appear when newer ones are gone.
+const REPORTED_MAX: usize = 1_000;
+/// The most evictions that a node reports. It only has to cover the time between two reports.
+const EVICTED_MAX: usize = 100;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Manifest {
+    pub(super) volume: DeletedVolume,
+    /// The labels and driver options with which the volume is created again.
+    pub(super) labels: BTreeMap<String, String>,
+    pub(super) options: BTreeMap<String, String>,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Entry {
+    directory: PathBuf,
+    pub(super) manifest: Manifest,
+}
+
+impl Entry {
+    pub(super) fn data(&self) -> PathBuf {
+        self.directory.join(DATA)
+    }
+
+    fn write_manifest(&self) -> io::Result<()> {
+        let bytes = serde_json::to_vec(&self.manifest)?;
+        write_whole(&self.directory.join(MANIFEST), &bytes)
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Trash {
+    /// The engine's directory of volumes.
+    volumes: PathBuf,
+    /// Oldest first.
+    entries: Vec<Entry>,
+    evicted: Vec<DeletedVolume>,
+    /// Directories that are no longer entries, and whose files have yet to be deleted.
+    garbage: Vec<PathBuf>,
+}
+
+impl Trash {
+    pub(super) fn open(volumes: PathBuf) -> io::Result<Self> {
+        let mut trash = Self {
+            volumes,
+            entries: Vec::new(),
+            evicted: Vec::new(),
+            garbage: Vec::new(),
+        };
+        for location in trash.locations() {
+            let directories = match fs::read_dir(location) {
+                Err(error)
+                    if matches!(
+                        error.kind(),
+                        ErrorKind::NotFound | ErrorKind::PermissionDenied
+                    ) =>
+                {
+                    continue;
+                }
+                listed => listed?,
+            };
+            for directory in directories {
+                trash.load(directory?.path());
+            }
+        }
+        trash
+            .entries
+            .sort_by_key(|it| it.manifest.volume.deleted_at);
+        Ok(trash)
+    }
+
+    /// Returns the possible places of the trash. The first is preferred, because the engine takes every
+    /// directory in the second for a volume. That is used if it is a file system of its own.
+    fn locations(&self) -> [PathBuf; 2] {
+        [
+            self.volumes.with_file_name(DIRECTORY),
+            self.volumes.join(DIRECTORY),
+        ]
+    }
+
+    fn load(&mut self, directory: PathBuf) {
+        let is_absent = |name| matches!(directory.join(name).try_exists(), Ok(false));
+        if is_absent(MANIFEST) || is_absent(DATA) {
+            // The daemon was killed while it added or removed this entry.
+            self.garbage.push(directory);
+            return;
+        }
+        let manifest = fs::read(directory.join(MANIFEST))
+            .and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
+        match manifest {
+            Ok(manifest) => self.entries.push(Entry {
+                directory,
+                manifest,
+            }),
+            Err(error) => tracing::warn!(
+                directory = %directory.display(),
+                %error,
+                "cannot read the manifest of a deleted volume; its data is left alone"
+            ),
+        }
+    }
+
+    /// Adds an entry. `place_data` must rename a directory to the path that it is given, or create
+    /// one there.
+    pub(super) fn add(
+        &mut self,
+        manifest: Manifest,
+        place_data: impl Fn(&Path) -> io::Result<()>,
+    ) -> io::Result<Entry> {
+        let [preferred, fallback] = self.locations();
+        let entry = match create_entry(&preferred, manifest.clone(), &place_data) {
+            Err(error) if error.kind() == ErrorKind::CrossesDevices => {
+                create_entry(&fallback, manifest, &place_data)?
+            }
+            created => created?,
+        };
+        self.entries.push(entry.clone());
+        Ok(entry)
+    }
+
+    /// Exchanges an entry's data with the directory `root`, whose previous content `manifest` describes.
+    /// The entry is removed if that content is empty, or if there is no manifest for it.
+    pub(super) fn exchange(
+        &mut self,
+        entry: &Entry,
+        root: &Path,
+        manifest: Option<Manifest>,
+    ) -> io::Result<()> {
+        let is_empty = fs::read_dir(root)?.next().is_none();
+        rustix::fs::renameat_with(CWD, entry.data(), CWD, root, RenameFlags::EXCHANGE)?;
+        sync_parent(root)?;
+        let Some(manifest) = manifest.filter(|_| !is_empty) else {
+            return self.remove(entry);
+        };
+        self.entries.retain(|it| it.directory != entry.directory);
+        let directory = entry.directory.clone();
+        let entry = Entry {
+            directory,
+            manifest,
+        };
+        self.entries.push(entry.clone());
+        entry.write_manifest()
+    }
+
+    /// Removes an entry. Its files stay until they are deleted as [`Self::take_garbage`] describes.
+    pub(super) fn remove(&mut self, entry: &Entry) -> io::Result<()> {
+        match fs::remove_file(entry.directory.join(MANIFEST)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            removed => removed?,
+        }
+        // A power loss must not bring back an entry whose data is partly deleted.
+        if let Ok(directory) = File::open(&entry.directory) {
+            directory.sync_all()?;
+        }
+        self.entries.retain(|it| it.directory != entry.directory);
+        self.garbage.push(entry.directory.clone());
+        Ok(())
+    }
+
+    /// Records that a volume's data was deleted before its retention had passed.
+    pub(super) fn note_eviction(&mut self, volume: DeletedVolume) {
+        tracing::warn!(
+            volume = volume.name,
+            "purged a deleted volume early, because the disk is low"
+        );
+        if self.evicted.len() == EVICTED_MAX {
+            self.evicted.remove(0);
+        }
+        self.evicted.push(volume);
+    }
+
+    /// Returns the directories that the caller must delete. That can take long, so it should first
+    /// release its lock on the trash.
+    pub(super) fn take_garbage(&mut self) -> Vec<PathBuf> {
+        std::mem::take(&mut self.garbage)
+    }
+
+    pub(super) fn find(&self, id: &str) -> Option<&Entry> {
+        self.entries.iter().find(|it| it.manifest.volume.id == id)
+    }
+
+    pub(super) fn oldest(&self) -> Option<&Entry> {
+        self.entries.first()
+    }
+
+    pub(super) fn report(&self) -> DeletedVolumes {
+        let newest = &self.entries[self.entries.len().saturating_sub(REPORTED_MAX)..];
+        DeletedVolumes {
+            retained: newest.iter().map(|it| it.manifest.volume.clone()).collect(),
+            evicted: self.evicted.clone(),
+        }
+    }
+}
+
+fn create_entry(
+    location: &Path,
+    manifest: Manifest,
+    place_data: impl Fn(&Path) -> io::Result<()>,
+) -> io::Result<Entry> {
+    let entry = Entry {
+        directory: location.join(&manifest.volume.id),
+        manifest,
+    };
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(&entry.directory)?;
+    let created = entry
+        .write_manifest()
+        .and_then(|()| sync_parent(&entry.directory))
+        .and_then(|()| sync_parent(location))
+        .and_then(|()| place_data(&entry.data()));
+    if created.is_err() {
+        // It has no data yet. If this fails too, the next start deletes it.
+        let _ = fs::remove_dir_all(&entry.directory);
+    }
+    created.map(|()| entry)
+}
+
+fn sync_parent(path: &Path) -> io::Result<()> {
+    path.parent()
+        .map_or(Ok(()), |parent| File::open(parent)?.sync_all())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A manifest as format level 4 writes it.
+    const STORED: &str = r#"{"volume": {"id": "kept", "name": "rows", "namespace": {"name": "default", "created_at": null},
+        "deleted_at": "2026-01-02T03:04:05Z", "reason": "removed", "size": 5}, "labels": {}, "options": {}}"#;
+
+    #[test]
+    fn only_unfinished_entries_are_garbage() {
+        let root = tempfile::tempdir().unwrap();
+        let location = root.path().join(DIRECTORY);
+        for (name, manifest, has_data) in [
+            ("kept", Some(STORED), true),
+            ("unreadable", Some("{"), true),
+            ("not-yet-filled", Some(STORED), false),
+            ("partly-purged", None, true),
+        ] {
+            let entry = location.join(name);
+            fs::create_dir_all(if has_data {
+                entry.join(DATA)
+            } else {
+                entry.clone()
+            })
+            .unwrap();
+            if let Some(manifest) = manifest {
+                fs::write(entry.join(MANIFEST), manifest).unwrap();
+            }
+        }
+        let mut trash = Trash::open(root.path().join("volumes")).unwrap();
+        assert_eq!(trash.report().retained.len(), 1);
+        assert_eq!(
+            trash.find("kept").unwrap().data(),
+            location.join("kept/_data")
+        );
+        let mut garbage = trash.take_garbage();
+        garbage.sort();
+        assert_eq!(
+            garbage,
+            ["not-yet-filled", "partly-purged"].map(|name| location.join(name))
+        );
+    }
+}

@@ -1,0 +1,304 @@
+//! Removing volumes, and undeleting or purging the data that their nodes keep afterwards.
+
+use std::time::Duration;
+
+use hyper::StatusCode;
+use swarmr_api_types::volume::render_deleted;
+use swarmr_control::request::RequestContext;
+use swarmr_protocol::volume::DeletionRequest;
+use swarmr_spec::NodeId;
+use swarmr_state::objects::volume::{CopyRecord, DeletedVolume, DeletionReason, VolumeAction};
+use swarmr_state::{ClusterVersion, Op, Rejected, State};
+use tokio::time::timeout;
+
+use super::node;
+use crate::HandlerResult;
+use crate::context::Api;
+use crate::http::error::ApiError;
+use crate::http::reply;
+use crate::http::request::BufferedRequest;
+
+/// How long a request waits for a node's new list of volumes to be replicated.
+const REPORTED_WITHIN: Duration = Duration::from_secs(10);
+
+pub(crate) async fn list(api: &Api) -> HandlerResult {
+    reply::ok(&render_deleted(&*api.read().await?))
+}
+
+/// Removes one copy of a volume, or all.
+pub(crate) async fn remove(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
+    let state = api.read().await?;
+    let only = node(req, &state)?;
+    let purges = req.query.strict_flag("purge")?;
+    let earlier = if purges {
+        retained(&state, name, only, None)
+    } else {
+        Vec::new()
+    };
+    let has_copy = state
+        .volume_copies(name)
+        .any(|it| only.is_none_or(|only| only == it));
+    if !has_copy && !earlier.is_empty() {
+        return purge(api, req, name).await;
+    }
+    api.propose(change(name, VolumeAction::Remove { node: only }))
+        .await?;
+    remove_copies(api, &state, name, only, purges).await?;
+    purge_all(api, &state, name, &earlier).await?;
+    reply::empty(StatusCode::NO_CONTENT)
+}
+
+/// Has the nodes delete their copies of a volume whose removal has been committed.
+pub async fn delete_copies(
+    api: &RequestContext,
+    state: &State,
+    name: &str,
+    only: Option<NodeId>,
+) -> Result<(), Rejected> {
+    remove_copies(api, state, name, only, false).await
+}
+
+async fn remove_copies(
+    api: &RequestContext,
+    state: &State,
+    name: &str,
+    only: Option<NodeId>,
+    purges: bool,
+) -> Result<(), Rejected> {
+    let copies = state
+        .volume_copies(name)
+        .filter(|id| only.is_none_or(|only| only == *id));
+    let nodes: Vec<_> = copies.filter_map(|id| state.node(id)).cloned().collect();
+    let mut removed = Vec::new();
+    let mut errors = Vec::new();
+    for node in nodes {
+        let result = if !node.responds() {
+            Err("the node does not respond".to_owned())
+        } else if purges && node.description.level() >= ClusterVersion::FOURTH {
+            let request = DeletionRequest::RemoveNow {
+                name: name.to_owned(),
+            };
+            api.control.volume_deletion(node.id, request).await
+        } else {
+            api.control.remove_volume(node.id, name).await
+        };
+        match result {
+            Ok(()) => removed.push(node.id),
+            Err(error) => errors.push(format!("node {}: {error}", node.description.hostname)),
+        }
+    }
+    wait_until_unlisted(api, name, &removed).await;
+    if errors.is_empty() {
+        return Ok(());
+    }
+    Err(refused(
+        name,
+        format!("cannot remove it from {}", errors.join("; ")),
+    ))
+}
+
+/// Waits until the state no longer lists removed copies, so that a service which is created right
+/// afterwards is not bound to one of them. The nodes have confirmed the removal, so a timeout is no error.
+async fn wait_until_unlisted(api: &RequestContext, name: &str, nodes: &[NodeId]) {
+    wait_for_report(api, |state| {
+        !state.volume_copies(name).any(|it| nodes.contains(&it))
+    })
+    .await;
+}
+
+async fn wait_for_report(api: &RequestContext, is_reported: impl Fn(&State) -> bool) {
+    let mut states = api.control.watch_state();
+    let reported = async { drop(states.wait_for(|state| is_reported(state)).await) };
+    let _ = timeout(REPORTED_WITHIN, reported).await;
+}
+
+/// Handles Docker's request to remove a volume of this node. Returns whether that is done. If not, the
+/// cluster has no interest in the volume, and the request is for the engine.
+pub(crate) async fn remove_local(api: &Api, name: &str) -> Result<bool, ApiError> {
+    let conflict = |reason: &str| {
+        ApiError::new(
+            StatusCode::CONFLICT,
+            format!("remove {name}: {}", api.conceal(reason)),
+        )
+    };
+    // The engine protects a volume only while a container refers to it.
+    if let Some(user) = api.control.protected_volumes().get(name) {
+        return Err(conflict(&format!("volume is in use by {user}")));
+    }
+    let Some(here) = api
+        .here()
+        .filter(|_| api.control.managed_volumes().contains(name))
+    else {
+        return Ok(false);
+    };
+    // A manager knows of a new service or claim before its own agent does.
+    if let Some(user) = api.control.local_state().copy_owner(name, here) {
+        return Err(conflict(&format!("volume is in use by {user}")));
+    }
+    let removed = api.control.remove_volume(here, name).await;
+    removed.map_err(|error| conflict(&error))?;
+    wait_until_unlisted(api, name, &[here]).await;
+    Ok(true)
+}
+
+/// Sets aside the data that keeps a volume from moving to `target`.
+pub(super) async fn clear_move_target(
+    api: &Api,
+    state: &State,
+    name: &str,
+    target: NodeId,
+) -> Result<(), ApiError> {
+    let is_in_the_way = state
+        .reported_copy(name, target)
+        .is_some_and(|copy| !copy.record.is_some_and(CopyRecord::is_disposable));
+    // If the bound copy is lost or in doubt, the move is refused, and the target's may be the best.
+    let has_source = state.volume_node(name).is_some_and(|source| {
+        source != target && state.node(source).is_some_and(|it| it.responds())
+    });
+    let is_source_sound = state.bound_copy_problem(name).is_none() && !state.is_binding_stale(name);
+    if is_in_the_way && has_source && is_source_sound {
+        propose_again(
+            api,
+            change(name, VolumeAction::Remove { node: Some(target) }),
+        )
+        .await?;
+        delete_copies(api, state, name, Some(target)).await?;
+    }
+    Ok(())
+}
+
+pub(crate) async fn undelete(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
+    let state = api.read().await?;
+    api.check_policy(|policy| policy.change_volume(name))
+        .await?;
+    let replace = req.query.strict_flag("force")?;
+    // Removing a volume also removes its outdated copies, so the newest entry can be one of those.
+    let (node, deleted) = retained(&state, name, None, req.query.get("id"))
+        .into_iter()
+        .max_by_key(|(_, it)| (it.reason != DeletionReason::Outdated, it.deleted_at))
+        .ok_or_else(|| not_retained(name))?;
+    if let Some(namespace) = &deleted.namespace
+        && state.namespace(&namespace.name).is_none()
+    {
+        let problem = format!(
+            "its namespace has been removed. Run `swarmr namespace create {}` first",
+            namespace.name
+        );
+        return Err(refused(name, problem).into());
+    }
+    let elsewhere = state
+        .volume_holders(name)
+        .into_iter()
+        .find(|it| *it != node);
+    if let Some(other) = elsewhere.filter(|_| !replace) {
+        let problem = format!(
+            "node {} has a volume of this name now. Use --force to release that one",
+            state.volume_host(name, other)
+        );
+        return Err(refused(name, problem).into());
+    }
+    api.propose(change(name, VolumeAction::Undelete { node }))
+        .await?;
+    let id = deleted.id.clone();
+    request(
+        api,
+        &state,
+        name,
+        node,
+        DeletionRequest::Undelete { id, replace },
+    )
+    .await?;
+    wait_for_report(api, |state| {
+        !state.deleted_volumes().any(|(_, it)| it.id == deleted.id)
+    })
+    .await;
+    propose_again(api, change(name, VolumeAction::Bind { node })).await?;
+    reply::empty(StatusCode::OK)
+}
+
+pub(crate) async fn purge(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
+    let state = api.read().await?;
+    api.check_policy(|policy| policy.change_volume(name))
+        .await?;
+    let entries = retained(&state, name, node(req, &state)?, req.query.get("id"));
+    if entries.is_empty() {
+        return Err(not_retained(name));
+    }
+    purge_all(api, &state, name, &entries).await?;
+    reply::empty(StatusCode::NO_CONTENT)
+}
+
+async fn purge_all(
+    api: &Api,
+    state: &State,
+    name: &str,
+    entries: &[(NodeId, &DeletedVolume)],
+) -> Result<(), ApiError> {
+    if entries.is_empty() {
+        return Ok(());
+    }
+    propose_again(api, change(name, VolumeAction::Purge)).await?;
+    for (node, deleted) in entries {
+        let id = deleted.id.clone();
+        request(api, state, name, *node, DeletionRequest::Purge { id }).await?;
+    }
+    wait_for_report(api, |state| {
+        !state.deleted_volumes().any(|it| entries.contains(&it))
+    })
+    .await;
+    Ok(())
+}
+
+/// Returns the deleted volumes of this name, optionally only those on one node or with one ID.
+fn retained<'a>(
+    state: &'a State,
+    name: &str,
+    node: Option<NodeId>,
+    id: Option<&str>,
+) -> Vec<(NodeId, &'a DeletedVolume)> {
+    state
+        .deleted_volumes()
+        .filter(|(holder, _)| node.is_none_or(|node| node == *holder))
+        .filter(|(_, it)| it.name == name && id.is_none_or(|id| id == it.id))
+        .collect()
+}
+
+async fn request(
+    api: &Api,
+    state: &State,
+    name: &str,
+    node: NodeId,
+    request: DeletionRequest,
+) -> Result<(), Rejected> {
+    let result = if state.node(node).is_some_and(|it| it.responds()) {
+        api.control.volume_deletion(node, request).await
+    } else {
+        Err("the node does not respond".to_owned())
+    };
+    let hostname = state.volume_host(name, node);
+    result.map_err(|error| refused(name, format!("node {hostname}: {}", api.conceal(&error))))
+}
+
+/// Proposes a further operation of a request. Only one operation can have the request's idempotency key.
+async fn propose_again(api: &Api, op: Op) -> Result<(), ApiError> {
+    let mut api = api.clone();
+    api.request.write = None;
+    api.propose(op).await?;
+    Ok(())
+}
+
+pub(super) fn change(name: &str, action: VolumeAction) -> Op {
+    let name = name.to_owned();
+    Op::ChangeVolume { name, action }
+}
+
+fn refused(name: &str, problem: String) -> Rejected {
+    let name = name.to_owned();
+    Rejected::Volume { name, problem }
+}
+
+fn not_retained(name: &str) -> ApiError {
+    let message =
+        format!("no such deleted volume: {name}; `swarmr volume ls --deleted` lists them");
+    ApiError::new(StatusCode::NOT_FOUND, message)
+}

@@ -1,0 +1,165 @@
+//! The test of the whole system: random sequences of commands and faults on real daemons, checked against
+//! a model of what a user may expect. `docs/design/testing.md` describes its invariants and variables.
+
+mod cluster;
+mod engine;
+mod invariants;
+mod model;
+mod run;
+mod shrink;
+mod step;
+mod workload;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::str::FromStr;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use testhosts::Output;
+
+use self::cluster::Cluster;
+use self::engine::Engine;
+use self::model::Violation;
+use self::run::Run;
+use self::shrink::shrink;
+use self::step::{Action, Step, generate, parse_script, script};
+use crate::cluster::look::SOON;
+
+const STEPS: usize = 30;
+
+#[test]
+fn random_sequences_keep_their_data_on_the_fake_engine() {
+    Harness::new(Engine::Fake).run_seeds(4, 4);
+}
+
+mod real {
+    use super::{Engine, Harness};
+
+    #[test]
+    fn extended_random_sequences_keep_the_rows_of_postgresql() {
+        Harness::new(Engine::Docker).run_seeds(2, 2);
+    }
+}
+
+struct Harness {
+    engine: Engine,
+    swarmr: PathBuf,
+    kubectl: PathBuf,
+    /// How often the commands of each action have succeeded, which shows what a run has covered.
+    successes: Mutex<BTreeMap<Action, u32>>,
+}
+
+struct Failure {
+    /// `None` if the test itself could not go on.
+    violation: Option<Violation>,
+    summary: String,
+    details: String,
+}
+
+impl Harness {
+    fn new(engine: Engine) -> Self {
+        let tool = Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts/tool");
+        let directory = Output::of(Command::new(tool).arg("kubectl")).and_then(Output::ok);
+        Self {
+            engine,
+            swarmr: variable("SWARMR_TEST_BINARY", env!("CARGO_BIN_EXE_swarmr").into()),
+            kubectl: Path::new(&directory.unwrap()).join("kubectl"),
+            successes: Mutex::default(),
+        }
+    }
+
+    /// Runs `sequences` seeds, `parallel` of them at a time, unless the environment has other numbers.
+    fn run_seeds(&self, sequences: u64, parallel: usize) {
+        if let Ok(text) = std::env::var("SWARMR_TEST_SCRIPT") {
+            assert!(self.passes("the script", &parse_script(&text).unwrap()));
+            return;
+        }
+        let first: u64 = variable("SWARMR_TEST_SEED", 1);
+        let sequences = variable("SWARMR_TEST_SEQUENCES", sequences);
+        let next = AtomicU64::new(first);
+        let began = Instant::now();
+        let run_some = || {
+            let seeds = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
+            seeds
+                .take_while(|seed| *seed < first + sequences)
+                .filter(|seed| !self.passes(&format!("seed {seed}"), &generate(*seed, STEPS)))
+                .collect::<Vec<u64>>()
+        };
+        let failed: Vec<u64> = thread::scope(|scope| {
+            let threads: Vec<_> = (0..variable("SWARMR_TEST_PARALLEL", parallel))
+                .map(|_| scope.spawn(run_some))
+                .collect();
+            threads
+                .into_iter()
+                .flat_map(|thread| thread.join().unwrap())
+                .collect()
+        });
+        let rate = sequences as f64 * 60.0 / began.elapsed().as_secs_f64();
+        println!("{sequences} sequences of {STEPS} steps, {rate:.1} per minute");
+        println!("successful commands: {:?}", self.successes.lock().unwrap());
+        assert!(failed.is_empty(), "these seeds failed: {failed:?}");
+    }
+
+    /// Runs a sequence. If it fails, prints why, and a shorter script that fails in the same way.
+    fn passes(&self, name: &str, steps: &[Step]) -> bool {
+        let Some(failure) = self.run(steps) else {
+            println!("{name} passed");
+            return true;
+        };
+        println!("{name} failed: {}\n{}", failure.summary, failure.details);
+        let deadline =
+            Instant::now() + Duration::from_secs(variable("SWARMR_TEST_SHRINK_SECONDS", 90));
+        let fails = |steps: &[Step]| {
+            self.run(steps)
+                .is_some_and(|it| it.violation == failure.violation)
+        };
+        let shortest = script(&shrink(steps, deadline, fails));
+        println!("{name} shrinks to SWARMR_TEST_SCRIPT='{shortest}'");
+        false
+    }
+
+    fn run(&self, steps: &[Step]) -> Option<Failure> {
+        let mut details = String::new();
+        let mut play = || -> Result<()> {
+            let mut run = Run::new(Cluster::start(&self.swarmr, self.engine, &self.kubectl)?)?;
+            run.play(steps).inspect_err(|_| details = describe(&run))?;
+            let mut successes = self.successes.lock().unwrap();
+            for action in run.effective {
+                *successes.entry(action).or_default() += 1;
+            }
+            Ok(())
+        };
+        let error = play().err()?;
+        Some(Failure {
+            violation: error.downcast_ref().copied(),
+            summary: format!("{error:#}"),
+            details,
+        })
+    }
+}
+
+fn describe(run: &Run) -> String {
+    let script = "swarmr volume ls; swarmr volume ls --deleted; swarmr status";
+    let state = run
+        .cluster
+        .run(script, SOON / 6)
+        .map(|it| it.stdout)
+        .unwrap_or_default();
+    let logs: String = run.cluster.hosts.iter().map(|host| host.logs(12)).collect();
+    format!("{}{state}{logs}", run.transcript)
+}
+
+fn variable<T: FromStr>(name: &str, default: T) -> T {
+    match std::env::var(name) {
+        Ok(text) => text
+            .parse()
+            .ok()
+            .unwrap_or_else(|| panic!("{name} has the invalid value {text:?}")),
+        Err(_) => default,
+    }
+}

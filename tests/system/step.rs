@@ -1,0 +1,279 @@
+//! The steps of a sequence: their text form, and their random generation.
+
+use std::fmt;
+use std::str::FromStr;
+
+use anyhow::{Context as _, Result};
+
+use super::cluster::HOSTS;
+use super::workload::Workload;
+use crate::cluster::random::Random;
+
+/// Declares [`Action`], with what each variant applies to and how often it is chosen.
+macro_rules! actions {
+    ($($(#[$doc:meta])* $name:ident: $target:ident, $weight:literal;)*) => {
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+        pub(super) enum Action {
+            $($(#[$doc])* $name,)*
+        }
+
+        const ACTIONS: &[(Action, Target, usize)] = &[$((Action::$name, Target::$target, $weight),)*];
+    };
+}
+
+actions! {
+    /// Creates or starts the workload.
+    Deploy: Workload, 12;
+    Update: Workload, 2;
+    Rollback: Workload, 1;
+    Stop: Workload, 4;
+    /// Removes the workload, but not its volume or claim.
+    Remove: Workload, 4;
+    /// Writes several megabytes, so that copies and backups take a while.
+    Grow: Workload, 5;
+
+    Move: Copy, 8;
+    MoveDetached: Copy, 6;
+    MoveForced: Copy, 3;
+    CancelMove: Workload, 8;
+    Bind: Copy, 4;
+    Release: Workload, 8;
+    RemoveVolume: Workload, 6;
+    RemoveCopy: Copy, 2;
+    Purge: Workload, 1;
+    Undelete: Workload, 6;
+    DockerRemove: Copy, 2;
+    DockerPrune: Host, 2;
+    /// Deletes a Kubernetes workload with its claim.
+    DeleteClaim: Workload, 4;
+    DeleteNamespace: Workload, 4;
+
+    BackUpStopped: Workload, 4;
+    BackUpPaused: Workload, 2;
+    /// A backup with a slow reader, which overlaps the following steps.
+    BackUpSlowly: Workload, 4;
+    BackUpStoppedSlowly: Workload, 2;
+    Restore: Workload, 4;
+    RestoreCopy: Copy, 2;
+
+    /// `node drain --move-volumes`.
+    Drain: Host, 3;
+    /// The node leaves the cluster, and joins it again with its volumes.
+    Rejoin: Host, 1;
+    Promote: Host, 1;
+    Demote: Host, 1;
+    BackUpCluster: Cluster, 6;
+    RestoreCluster: Cluster, 6;
+    Recover: Cluster, 1;
+
+    /// Kills the daemon until the next [`Action::Settle`], as the following faults last until then.
+    Kill: Host, 1;
+    Partition: Host, 1;
+    /// Partitions a worker, and waits until it is declared down.
+    Lose: Host, 2;
+    Throttle: Host, 3;
+    /// Leaves the manager's state little space.
+    LowStateDisk: Cluster, 2;
+    FullVolumeDisk: Host, 1;
+    StopEngine: Host, 1;
+    HangEngine: Host, 1;
+    /// Kills the daemon, and starts it again.
+    Restart: Host, 3;
+    /// Removes the volume directly on the engine.
+    RemoveOnEngine: Copy, 3;
+    RecreateOnEngine: Copy, 2;
+    /// Ends all faults and drains, and checks that the cluster converges.
+    Settle: Cluster, 8;
+}
+
+/// Actions that have little effect without an earlier one of another kind.
+const PREREQUISITES: [(Action, Action); 8] = [
+    (Action::RestoreCluster, Action::BackUpCluster),
+    (Action::Restore, Action::BackUpStopped),
+    (Action::RestoreCopy, Action::BackUpStopped),
+    (Action::Undelete, Action::RemoveVolume),
+    (Action::RemoveVolume, Action::Remove),
+    (Action::CancelMove, Action::MoveDetached),
+    (Action::CancelMove, Action::Grow),
+    (Action::BackUpSlowly, Action::Grow),
+];
+
+/// What an action applies to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Target {
+    Cluster,
+    Host,
+    Workload,
+    /// A workload's volume on one host.
+    Copy,
+}
+
+/// One action. `workload` and `host` have default values if it does not apply to them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Step {
+    pub(super) action: Action,
+    pub(super) workload: Workload,
+    pub(super) host: usize,
+}
+
+impl Step {
+    fn new(action: Action, workload: Workload, host: usize) -> Self {
+        let target = action.target();
+        let has_workload = matches!(target, Target::Workload | Target::Copy);
+        let has_host = matches!(target, Target::Host | Target::Copy);
+        Self {
+            action,
+            workload: if has_workload {
+                workload
+            } else {
+                Workload::Service
+            },
+            host: if has_host { host } else { 0 },
+        }
+    }
+}
+
+impl Action {
+    fn target(self) -> Target {
+        ACTIONS.iter().find(|it| it.0 == self).unwrap().1
+    }
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            action,
+            workload,
+            host,
+        } = self;
+        match action.target() {
+            Target::Cluster => write!(f, "{action:?}"),
+            Target::Host => write!(f, "{action:?} h{}", host + 1),
+            Target::Workload => write!(f, "{action:?} {workload:?}"),
+            Target::Copy => write!(f, "{action:?} {workload:?} h{}", host + 1),
+        }
+    }
+}
+
+impl FromStr for Step {
+    type Err = anyhow::Error;
+
+    fn from_str(text: &str) -> Result<Self> {
+        let mut steps = ACTIONS.iter().flat_map(|(action, ..)| {
+            let on_hosts =
+                move |workload| (0..HOSTS).map(move |host| Self::new(*action, workload, host));
+            Workload::ALL.into_iter().flat_map(on_hosts)
+        });
+        let step = steps.find(|step| step.to_string() == text.trim());
+        step.with_context(|| format!("{text:?} is not a step"))
+    }
+}
+
+/// Returns the steps as a script that [`parse_script`] reads.
+pub(super) fn script(steps: &[Step]) -> String {
+    let texts: Vec<String> = steps.iter().map(Step::to_string).collect();
+    texts.join("; ")
+}
+
+pub(super) fn parse_script(text: &str) -> Result<Vec<Step>> {
+    text.split(';').map(str::parse).collect()
+}
+
+/// Generates a sequence for one or two workloads. Each seed leaves out about three fifths of the actions, which
+/// makes long chains of the others likelier.
+pub(super) fn generate(seed: u64, length: usize) -> Vec<Step> {
+    let mut random = Random::new(seed);
+    let workloads = [(); 2].map(|()| Workload::ALL[random.below(Workload::ALL.len())]);
+    let mut actions = Vec::new();
+    for (action, _, weight) in ACTIONS {
+        let is_essential = matches!(action, Action::Deploy | Action::Stop | Action::Settle);
+        if is_essential || random.below(5) < 2 {
+            actions.extend(std::iter::repeat_n(*action, *weight));
+        }
+    }
+    for (action, prerequisite) in PREREQUISITES {
+        if actions.contains(&action) && !actions.contains(&prerequisite) {
+            actions.extend([prerequisite; 4]);
+        }
+    }
+    let mut steps = vec![Step::new(Action::Deploy, workloads[0], 0)];
+    while steps.len() < length {
+        // The first workload gets three quarters of the steps.
+        let workload = workloads[random.below(4) / 3];
+        let step = Step::new(
+            actions[random.below(actions.len())],
+            workload,
+            random.below(HOSTS),
+        );
+        // A step that will probably be refused is still taken now and then.
+        if is_promising(step, &steps) || random.below(12) == 0 {
+            steps.push(step);
+        }
+    }
+    steps
+}
+
+/// Guesses whether `step` can have an effect after `earlier`.
+fn is_promising(step: Step, earlier: &[Step]) -> bool {
+    use Action::*;
+    let own = || {
+        earlier
+            .iter()
+            .rev()
+            .filter(|it| it.workload == step.workload)
+            .map(|it| it.action)
+    };
+    let phase =
+        own().find(|it| matches!(it, Deploy | Stop | Remove | DeleteClaim | DeleteNamespace));
+    let mut since_settle = earlier
+        .iter()
+        .rev()
+        .map(|it| it.action)
+        .take_while(|it| *it != Settle);
+    match step.action {
+        Deploy => phase != Some(Deploy),
+        _ if step.action.target() != Target::Host
+            && step.action.target() != Target::Cluster
+            && phase.is_none() =>
+        {
+            false
+        }
+        Update | Rollback | Stop | Grow => phase == Some(Deploy),
+        Remove => matches!(phase, Some(Deploy | Stop)),
+        RemoveVolume | Purge => phase == Some(Remove),
+        Release => phase != Some(Deploy) || since_settle.any(|it| matches!(it, Lose | Drain)),
+        RemoveOnEngine | RecreateOnEngine | DockerRemove => phase != Some(Deploy),
+        Undelete => {
+            phase != Some(Deploy)
+                && own().any(|it| {
+                    matches!(
+                        it,
+                        RemoveVolume | DockerRemove | DeleteClaim | DeleteNamespace | Restore
+                    )
+                })
+        }
+        CancelMove => own().take(2).any(|it| it == MoveDetached),
+        DeleteClaim => step.workload.is_kubernetes(),
+        DeleteNamespace => step.workload == Workload::Claim,
+        Restore | RestoreCopy => own().any(|it| matches!(it, BackUpStopped | BackUpPaused)),
+        RestoreCluster => earlier.iter().any(|it| it.action == BackUpCluster),
+        BackUpCluster => !earlier
+            .iter()
+            .rev()
+            .take(8)
+            .any(|it| it.action == BackUpCluster),
+        Rejoin | Promote | Demote | Lose => step.host != 0,
+        Settle => since_settle.count() > 2,
+        _ => true,
+    }
+}
+
+#[test]
+fn a_script_reproduces_its_steps() {
+    for seed in 0..5 {
+        let steps = generate(seed, 30);
+        assert_eq!(steps.len(), 30);
+        assert_eq!(parse_script(&script(&steps)).unwrap(), steps);
+    }
+    assert!(parse_script("Deploy h1").is_err());
+}
