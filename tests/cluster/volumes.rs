@@ -361,6 +361,30 @@ fn a_volume_returns_if_its_task_does_not_start_on_the_target() {
 }
 
 #[test]
+fn a_namespace_that_a_restore_has_lost_is_created_again_with_its_volumes() {
+    let local = cluster(1, 1).unwrap();
+    let manager = &local[0];
+    let backup = ClusterBackup::create(manager);
+    run(manager, "namespace create team");
+    run(manager, &format!("-n team {CREATE}"));
+    let volume = manager.state_dir().join("fake-volumes/team_rows");
+    eventually("the copy has a record", SOON, || {
+        Ok(fs::metadata(volume.join("swarmr.json"))?)
+    })
+    .unwrap();
+    fs::write(volume.join("_data/row"), "precious").unwrap();
+
+    backup.restore(manager);
+    listed(manager, &format!("{} unbound", hostname(manager)));
+    eventually("the namespace is created", SOON, || {
+        manager.swarmr(&["namespace", "create", "team"])?.ok()
+    })
+    .unwrap();
+    assert_eq!(run(manager, "-n team volume ls -q"), "rows");
+    assert!(volume.join("_data/row").exists());
+}
+
+#[test]
 fn a_task_waits_if_two_copies_may_have_been_written() {
     let local = two_named_nodes();
     let (manager, worker) = (&local[0], &local[1]);

@@ -52,6 +52,9 @@ impl Cluster {
         };
         cluster.hosts.each(|host| {
             let volumes = engine.volumes_directory(host);
+            // Unless its data directory is a shared mount, the engine covers it with one.
+            let data = host.folder().join("engine");
+            shell(host, &format!("mount --bind --make-shared {0} {0}", data.display()))?;
             host.sh(&format!(
                 "for disk in {STATE_DIR} {volumes}; do \
                      mkdir -p $disk && mount -t tmpfs -o size={DISK_SIZE},mode=700 disk $disk || exit; \

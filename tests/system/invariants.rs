@@ -254,7 +254,8 @@ impl Run {
             let deleted: Vec<DeletedVolume> =
                 serde_json::from_value(self.cluster.get("/swarmr/v1/deleted-volumes")?)?;
             let free = format!(
-                "{{ {}; swarmr namespace create team; }} &>/dev/null",
+                "{{ {}; swarmr namespace inspect team || swarmr namespace create team || \
+                 {{ swarmr volume rm team_pvc-app; swarmr volume release team_pvc-app; }}; }} &>/dev/null",
                 workload.remove()
             );
             for DeletedVolume { id, node, .. } in deleted.iter().filter(|it| it.name == volume) {

@@ -144,7 +144,7 @@ impl Harness {
 }
 
 fn describe(run: &Run) -> String {
-    let script = "swarmr volume ls; swarmr volume ls --deleted; swarmr status";
+    let script = "swarmr volume ls; swarmr volume ls --deleted; swarmr status; swarmr service ls -q | xargs -r swarmr service ps --no-trunc";
     let state = run
         .cluster
         .run(script, SOON / 6)

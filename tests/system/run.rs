@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Output, eventually};
 
-use super::cluster::{Cluster, Fault};
+use super::cluster::{Cluster, Fault, HOSTS, KILLED};
 use super::engine::{Engine, FIND_ROWS, Rows, parse_rows};
 use super::model::{Desired, Model, Violation};
 use super::step::{Action, Step};
@@ -213,8 +213,8 @@ impl Run {
             Kill => self.inject(Fault::DaemonKilled, host),
             Partition => self.inject(Fault::Partitioned, host),
             Lose => self.lose(host),
-            Throttle => self.inject(Fault::Throttled, host),
-            LowStateDisk => self.inject(Fault::LowStateDisk, 0),
+            Throttle => (0..HOSTS).try_for_each(|host| self.inject(Fault::Throttled, host)),
+            LowStateDisk => self.lower_state_disk(),
             FullVolumeDisk => self.inject(Fault::FullVolumeDisk, host),
             StopEngine => self.inject(Fault::EngineStopped, host),
             HangEngine => self.inject(Fault::EngineHung, host),
@@ -269,6 +269,10 @@ impl Run {
         self.excuse_replica();
         self.is_calm &= !is_detached;
         let output = self.command(&format!("swarmr volume move {flags} {volume} {node}"))?;
+        // A move that does not end in a calm cluster is suspect, so check before other steps excuse it.
+        if was_calm && output.code == Some(KILLED) {
+            return self.settle();
+        }
         if output.succeeded() && was_calm && !is_detached && !self.model(workload).may_wait {
             let bound = text(&self.volume(workload)?, "/Node");
             // A move to the only node that has an unbound volume has nothing to do.
@@ -353,7 +357,7 @@ impl Run {
             // A node that is cut off may not know of the volume's latest user.
             model.may_wait |= !self.is_calm && host != 0;
             if !self.can_undelete {
-                model.recoverable.clone_from(&model.visible);
+                model.recoverable = &model.recoverable & &model.visible;
             }
         }
         Ok(output)
@@ -390,7 +394,7 @@ impl Run {
         let output = self.command(&format!(
             "swarmr volume backup {flag} {volume} -o new.tar && mv new.tar {volume}.tar && {FIND_ROWS} <{volume}.tar"
         ))?;
-        if is_sound && !before.may_wait && output.code == Some(4) {
+        if is_sound && !before.may_wait && matches!(output.code, Some(1 | 4)) {
             return Err(Violation::Refused).context(output.to_string());
         }
         if output.succeeded() {
@@ -530,6 +534,17 @@ impl Run {
         selected
             .into_iter()
             .try_for_each(|(fault, host)| self.cluster.repair(fault, host))
+    }
+
+    fn lower_state_disk(&mut self) -> Result<()> {
+        self.inject(Fault::LowStateDisk, 0)?;
+        // A manager that is down reports nothing.
+        let _ = eventually("the manager notices", Duration::from_secs(4), || {
+            let status = self.cluster.get("/swarmr/v1/status")?;
+            ensure!(status["problems"].to_string().contains("MiB free"));
+            Ok(())
+        });
+        Ok(())
     }
 
     fn lose(&mut self, host: usize) -> Result<()> {

@@ -28,21 +28,21 @@ actions! {
     Rollback: Workload, 1;
     Stop: Workload, 4;
     /// Removes the workload, but not its volume or claim.
-    Remove: Workload, 4;
+    Remove: Workload, 6;
     /// Writes several megabytes, so that copies and backups take a while.
-    Grow: Workload, 5;
+    Grow: Workload, 8;
 
     Move: Copy, 8;
     MoveDetached: Copy, 6;
     MoveForced: Copy, 3;
-    CancelMove: Workload, 8;
-    Bind: Copy, 4;
-    Release: Workload, 8;
-    RemoveVolume: Workload, 6;
+    CancelMove: Workload, 30;
+    Bind: Copy, 8;
+    Release: Workload, 12;
+    RemoveVolume: Workload, 24;
     RemoveCopy: Copy, 2;
-    Purge: Workload, 1;
-    Undelete: Workload, 6;
-    DockerRemove: Copy, 2;
+    Purge: Workload, 3;
+    Undelete: Workload, 16;
+    DockerRemove: Copy, 6;
     DockerPrune: Host, 2;
     /// Deletes a Kubernetes workload with its claim.
     DeleteClaim: Workload, 4;
@@ -51,7 +51,7 @@ actions! {
     BackUpStopped: Workload, 4;
     BackUpPaused: Workload, 2;
     /// A backup with a slow reader, which overlaps the following steps.
-    BackUpSlowly: Workload, 4;
+    BackUpSlowly: Workload, 10;
     BackUpStoppedSlowly: Workload, 2;
     Restore: Workload, 4;
     RestoreCopy: Copy, 2;
@@ -71,23 +71,23 @@ actions! {
     Partition: Host, 1;
     /// Partitions a worker, and waits until it is declared down.
     Lose: Host, 2;
-    Throttle: Host, 3;
+    Throttle: Cluster, 4;
     /// Leaves the manager's state little space.
-    LowStateDisk: Cluster, 2;
+    LowStateDisk: Cluster, 5;
     FullVolumeDisk: Host, 1;
     StopEngine: Host, 1;
     HangEngine: Host, 1;
     /// Kills the daemon, and starts it again.
     Restart: Host, 3;
     /// Removes the volume directly on the engine.
-    RemoveOnEngine: Copy, 3;
-    RecreateOnEngine: Copy, 2;
+    RemoveOnEngine: Copy, 12;
+    RecreateOnEngine: Copy, 8;
     /// Ends all faults and drains, and checks that the cluster converges.
     Settle: Cluster, 8;
 }
 
-/// Actions that have little effect without an earlier one of another kind.
-const PREREQUISITES: [(Action, Action); 8] = [
+/// Actions that show little unless the sequence also has another kind.
+const COMPANIONS: [(Action, Action); 13] = [
     (Action::RestoreCluster, Action::BackUpCluster),
     (Action::Restore, Action::BackUpStopped),
     (Action::RestoreCopy, Action::BackUpStopped),
@@ -95,6 +95,11 @@ const PREREQUISITES: [(Action, Action); 8] = [
     (Action::RemoveVolume, Action::Remove),
     (Action::CancelMove, Action::MoveDetached),
     (Action::CancelMove, Action::Grow),
+    (Action::CancelMove, Action::Throttle),
+    (Action::CancelMove, Action::Bind),
+    (Action::LowStateDisk, Action::BackUpStopped),
+    (Action::Purge, Action::Remove),
+    (Action::Release, Action::Move),
     (Action::BackUpSlowly, Action::Grow),
 ];
 
@@ -191,9 +196,9 @@ pub(super) fn generate(seed: u64, length: usize) -> Vec<Step> {
             actions.extend(std::iter::repeat_n(*action, *weight));
         }
     }
-    for (action, prerequisite) in PREREQUISITES {
-        if actions.contains(&action) && !actions.contains(&prerequisite) {
-            actions.extend([prerequisite; 4]);
+    for (action, companion) in COMPANIONS {
+        if actions.contains(&action) && !actions.contains(&companion) {
+            actions.extend([companion; 4]);
         }
     }
     let mut steps = vec![Step::new(Action::Deploy, workloads[0], 0)];
@@ -252,6 +257,7 @@ fn is_promising(step: Step, earlier: &[Step]) -> bool {
                     )
                 })
         }
+        BackUpSlowly => own().any(|it| it == Grow),
         CancelMove => own().take(2).any(|it| it == MoveDetached),
         DeleteClaim => step.workload.is_kubernetes(),
         DeleteNamespace => step.workload == Workload::Claim,

@@ -133,10 +133,11 @@ impl Workload {
         }
     }
 
+    /// Returns the command that deletes everything but the namespace, as `kubectl delete -f` would.
     pub(super) fn delete_claim(self) -> String {
         let (_, name) = self.object();
         format!(
-            "kubectl delete --wait=false --ignore-not-found {} pvc/{name}",
+            "kubectl delete --wait=false --ignore-not-found {} pvc/{name} storageclass/{name}",
             self.deployment()
         )
     }
@@ -158,7 +159,7 @@ impl Workload {
             "selector": {"matchLabels": {"app": name}},
             "template": {"metadata": {"labels": {"app": name}}, "spec": {
                 "terminationGracePeriodSeconds": 2,
-                "securityContext": {"runAsUser": 999},
+                "securityContext": {"runAsUser": 999, "fsGroup": 999},
                 "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": name}}],
                 "containers": [{
                     "name": "main",

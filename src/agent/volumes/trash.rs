@@ -230,11 +230,16 @@ fn create_entry(
         .and_then(|()| sync_parent(&entry.directory))
         .and_then(|()| sync_parent(location))
         .and_then(|()| place_data(&entry.data()));
-    if created.is_err() {
+    if let Err(error) = created {
         // It has no data yet. If this fails too, the next start deletes it.
         let _ = fs::remove_dir_all(&entry.directory);
+        return Err(error);
     }
-    created.map(|()| entry)
+    // The rename must be durable before the engine removes the volume's directory.
+    if let Err(error) = sync_parent(&entry.data()) {
+        tracing::warn!(%error, "cannot flush the data of a deleted volume");
+    }
+    Ok(entry)
 }
 
 fn sync_parent(path: &Path) -> io::Result<()> {

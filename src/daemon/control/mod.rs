@@ -316,11 +316,12 @@ impl Control for Daemon {
         let Ok(here) = self.here() else {
             return BTreeSet::new();
         };
+        let assigned = here.agent.volume_service().assigned_names();
+        let volumes = here.agent.describe().volumes.into_iter().flatten();
         // After a restore of the cluster, a copy can have a record although the state does not know it.
-        let described = here.agent.describe().volumes.into_iter().flatten();
-        let recorded = described.filter(|it| it.record.is_some()).map(|it| it.name);
-        recorded
-            .chain(here.agent.volume_service().assigned_names())
+        volumes
+            .filter(|it| it.record.is_some() || assigned.contains(&it.name))
+            .map(|it| it.name)
             .collect()
     }
 

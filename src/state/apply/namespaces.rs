@@ -11,6 +11,7 @@ use super::{Applied, not_found, written_meta};
 use crate::State;
 use crate::command::Reply;
 use crate::objects::document::DocumentKey;
+use crate::objects::level::ClusterVersion;
 use crate::objects::meta::Meta;
 use crate::objects::namespace::{Namespace, prefix_of};
 use crate::objects::rejected::{Kind, Rejected};
@@ -64,7 +65,7 @@ impl State {
                 command: format!("kubectl delete namespace {name}"),
             });
         }
-        let mut users = self.objects_with_prefix(name);
+        let mut users = self.objects_with_prefix(name, |_| true);
         let clients = self.clients().filter(|it| it.expires_at > at);
         let clients = clients.map(|it| (Kind::Client, &it.name, &it.namespaces));
         let people = self
@@ -103,7 +104,7 @@ impl State {
                 problem: "it must have no upper-case letter and no underscore".to_owned(),
             });
         }
-        let mut found = self.objects_with_prefix(name);
+        let mut found = self.objects_with_prefix(name, |volume| !self.may_join_namespace(volume));
         for service in self.services().filter(|it| !has_prefix(it.name(), name)) {
             let mut names = self.referenced_names(service).into_iter();
             let used = names.find(|it| has_prefix(it, name));
@@ -121,8 +122,23 @@ impl State {
         }
     }
 
-    /// Describes the objects that belong to a namespace, or would if it existed.
-    fn objects_with_prefix(&self, namespace: &str) -> Vec<String> {
+    /// Returns whether a new namespace may take a volume over: it has no data, or it was bound in log
+    /// entries that a restore has lost, together with its namespace.
+    fn may_join_namespace(&self, volume: &str) -> bool {
+        let is_from_lost_entries =
+            |node| self.recovered_at.is_some() && self.copy_record(volume, node).is_some();
+        self.level() >= ClusterVersion::FOURTH
+            && self.volume_binding(volume).is_none()
+            && self.volume_copies(volume).all(is_from_lost_entries)
+    }
+
+    /// Describes the objects that belong to a namespace, or would if it existed. Of the volumes, it takes
+    /// only those for which `counts_volume` holds.
+    fn objects_with_prefix(
+        &self,
+        namespace: &str,
+        counts_volume: impl Fn(&str) -> bool,
+    ) -> Vec<String> {
         let mut found = Vec::new();
         let mut add = |kind: &str, names: &mut dyn Iterator<Item = &str>| {
             let own = names.filter(|name| has_prefix(name, namespace));
@@ -139,7 +155,13 @@ impl State {
         add("network", &mut self.local_networks().map(|it| it.name()));
         add("secret", &mut self.secrets.names.keys().map(|it| &**it));
         add("config", &mut self.configs.names.keys().map(|it| &**it));
-        add("volume", &mut self.volume_names().into_iter());
+        add(
+            "volume",
+            &mut self
+                .volume_names()
+                .into_iter()
+                .filter(|it| has_prefix(it, namespace) && counts_volume(it)),
+        );
         found
     }
 

@@ -44,7 +44,10 @@ pub(crate) async fn remove(api: &Api, req: &BufferedRequest, name: &str) -> Hand
     api.propose(change(name, VolumeAction::Remove { node: only }))
         .await?;
     remove_copies(api, &state, name, only, purges).await?;
-    purge_all(api, &state, name, &earlier).await?;
+    if !earlier.is_empty() {
+        propose_again(api, change(name, VolumeAction::Purge)).await?;
+        purge_all(api, &state, name, &earlier).await?;
+    }
     reply::empty(StatusCode::NO_CONTENT)
 }
 
@@ -224,6 +227,7 @@ pub(crate) async fn purge(api: &Api, req: &BufferedRequest, name: &str) -> Handl
     if entries.is_empty() {
         return Err(not_retained(name));
     }
+    api.propose(change(name, VolumeAction::Purge)).await?;
     purge_all(api, &state, name, &entries).await?;
     reply::empty(StatusCode::NO_CONTENT)
 }
@@ -234,10 +238,6 @@ async fn purge_all(
     name: &str,
     entries: &[(NodeId, &DeletedVolume)],
 ) -> Result<(), ApiError> {
-    if entries.is_empty() {
-        return Ok(());
-    }
-    propose_again(api, change(name, VolumeAction::Purge)).await?;
     for (node, deleted) in entries {
         let id = deleted.id.clone();
         request(api, state, name, *node, DeletionRequest::Purge { id }).await?;
