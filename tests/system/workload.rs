@@ -40,7 +40,8 @@ impl Workload {
 
     pub(super) const fn service(self) -> &'static str {
         match self {
-            Self::Service => "db",
+            // A shorter name could be taken for the prefix of another service's ID.
+            Self::Service => "database",
             Self::Replica => "pair",
             Self::Stack => "shop_db",
             Self::Claim => "team_app",

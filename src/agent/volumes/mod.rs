@@ -1,8 +1,9 @@
 //! This node's named volumes.
 //!
-//! `catalog` lists and reports them, and `deletion` removes them by way of the `trash`. To move a volume, `receive` on the target node pulls
-//! the data from `send` on the source node: in a live pass while the tasks run, and a final pass
-//! after they have stopped. Each pass consists of one or more rounds of incremental copying.
+//! `catalog` lists and reports them, and `deletion` removes them by way of the `trash`.
+//! To move a volume, `receive` on the target node pulls the data from `send` on the source node: in a
+//! live pass while the tasks run, and a final pass after they have stopped. Each pass consists of one
+//! or more rounds of incremental copying.
 //! `archive` serves backups and restores. `records` decides whether a copy may be used or
 //! overwritten, and `claims` keeps conflicting operations apart. The file operations are in the
 //! `volume` crate, which `blocking` connects to async streams.

@@ -99,7 +99,11 @@ Self::WriteDocuments(write) => match write.changes.as_slice() {
             // What can be stopped must be able to start again, for example after a backup.
             Self::SteerService { steer, .. } => !matches!(
                 steer,
-                ServiceAction::Pause | ServiceAction::Stop | ServiceAction::Start | ServiceAction::Suspend { .. } | ServiceAction::EndSuspension
+                ServiceAction::Pause
+                    | ServiceAction::Stop
+                    | ServiceAction::Start
+                    | ServiceAction::Suspend { .. }
+                    | ServiceAction::EndSuspension
             ),
             Self::InitCluster(_)
             | Self::UpdateCluster { .. }
