@@ -145,12 +145,19 @@ impl Volumes {
         }
     }
 
-    /// Checks that the copy which a move is about to send is the volume that the cluster knows.
+    /// Checks that the copy which a move is about to send has the volume's latest data. A restored
+    /// manager can start a move before this node has reported otherwise.
     pub(super) async fn check_source(&self, volume: &EngineVolume) -> Result<(), CopyError> {
         let record = self.update_record(volume).await?;
-        match self.assigned(&volume.name) {
-            Some(assigned) if assigned.is_recreated(self.node, record) => {
-                Err(CopyError::Recreated(assigned.name))
+        let Some(assigned) = self.assigned(&volume.name) else {
+            return Ok(());
+        };
+        if assigned.is_recreated(self.node, record) {
+            return Err(CopyError::Recreated(assigned.name));
+        }
+        match record.zip(assigned.binding) {
+            Some((record, binding)) if !record.state.is_usable_with(&binding) => {
+                Err(CopyError::Outdated(assigned.name))
             }
             _ => Ok(()),
         }

@@ -381,6 +381,24 @@ async fn a_source_does_not_send_a_recreated_volume() {
 }
 
 #[tokio::test]
+async fn a_source_does_not_send_an_outdated_copy_for_a_restored_manager() {
+    let [source, target] = nodes();
+    source.create(&EngineVolume::local("data")).await;
+    bind(&source, &target);
+    let volume = source.data().await.unwrap();
+    source.volumes.update_record(&volume).await.unwrap();
+
+    bind(&source, &source);
+    let mut restored = source.volumes.assigned("data").unwrap();
+    restored.binding.as_mut().unwrap().recovery = Some(7);
+    let retention = Some(ClusterSpec::VOLUME_RETENTION);
+    source.volumes.assign_copies(retention, &[restored]);
+    assign(&source, &target, Some(Pass::Live));
+    let status = target.reports(Pass::Live, "may be outdated").await;
+    assert!(matches!(status, TransferStatus::Failed(_)), "{status:?}");
+}
+
+#[tokio::test]
 async fn no_task_starts_on_the_copy_of_an_unfinished_move() {
     let [source, target] = nodes();
     source.create(&EngineVolume::local("data")).await;

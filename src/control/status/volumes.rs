@@ -30,6 +30,7 @@ pub(super) fn describe_volumes(state: &State, report: &mut StatusReport) {
     for volume in state.volumes() {
         if !describe_stale_binding(state, volume, report) {
             describe_loss(state, volume, report);
+            describe_unknown_copies(state, volume, report);
         }
         describe_upgrade(state, volume, report);
         if state.volume_move(&volume.name).is_none() {
@@ -109,6 +110,26 @@ fn describe_stale_binding(state: &State, volume: &Volume, report: &mut StatusRep
     };
     report.problem(VOLUME_LOST, (name, None), what, next);
     true
+}
+
+/// Warns about copies that tasks used in log entries which a restore has lost, if the volume was bound
+/// again before their nodes reported them.
+fn describe_unknown_copies(state: &State, volume: &Volume, report: &mut StatusReport) {
+    let (name, Some(binding)) = (&volume.name, &volume.binding) else {
+        return;
+    };
+    for node in state.volume_holders(name) {
+        let was_in_use = state
+            .copy_record(name, node)
+            .is_some_and(|it| !it.is_outdated());
+        if was_in_use && node != binding.node {
+            let host = state.volume_host(name, node);
+            report.warnings.push(format!(
+                "node {host} has another copy of volume {name} that tasks have used, and that may hold \
+                 later data: swarmr volume backup --node {host} {name} saves it"
+            ));
+        }
+    }
 }
 
 fn describe_loss(state: &State, volume: &Volume, report: &mut StatusReport) {

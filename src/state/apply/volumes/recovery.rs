@@ -64,8 +64,10 @@ impl State {
         let Some(node) = self.newer_copy(name) else {
             return;
         };
-        let is_given_up = self.is_binding_stale(name) || self.is_volume_missing(name);
-        if !is_given_up || self.volume_move(name).is_some() {
+        if let Some(id) = self.volume_move(name).map(|moving| moving.id) {
+            self.abandon_move(index, at, id, "another node has a newer copy");
+        }
+        if !self.is_binding_stale(name) && !self.is_volume_missing(name) {
             return;
         }
         let previous = self.volume_node(name);
