@@ -71,7 +71,7 @@ fn replicated(stage: &Stage) -> Result<String> {
             Ok(running)
         })?;
         for container in &both {
-            stage.exec(container, ": >/tmp/go")?;
+            stage.let_finish(container)?;
         }
         stage.until("both end", || {
             let running = stage.ids("import")?;

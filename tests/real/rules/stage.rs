@@ -278,6 +278,13 @@ impl Stage {
             .ok()
     }
 
+    /// Creates the file for which a container waits before it exits. The command is detached, because
+    /// that exit would kill it.
+    pub(super) fn let_finish(&self, container: &Container) -> Result<()> {
+        let words = ["exec", "--detach", &container.id, "sh", "-c", ": >/tmp/go"];
+        self.hosts[container.host].docker(&words)?.ok().map(drop)
+    }
+
     /// Waits until `service ps` shows this reason for a task of the service.
     pub(super) fn says(&self, service: &str, reason: &str) -> Result<String> {
         self.until(&format!("a task of {service} reports {reason:?}"), || {

@@ -104,13 +104,13 @@ fn completed(stage: &Stage) -> Result<String> {
     )?;
     let two = stage.counted("migrate", "2", |counts| counts.iter().sum::<usize>() == 2)?;
     let running = stage.running("migrate")?;
-    stage.exec(&running[0], ": >/tmp/go")?;
+    stage.let_finish(&running[0])?;
     let reason = stage.says(
         "app",
         "waiting for service migrate to be completed: 1 of 2 tasks so far",
     )?;
     has_not_begun(stage, "app")?;
-    stage.exec(&running[1], ": >/tmp/go")?;
+    stage.let_finish(&running[1])?;
     let (app, _) = stage.lifetime(&stage.only("app")?)?;
     for container in stage.containers("migrate")? {
         let (_, end) = stage.lifetime(&container)?;
@@ -188,7 +188,7 @@ fn inits(stage: &Stage) -> Result<String> {
         ensure!(all.len() == 1, "{all:?} exist while it runs");
         Ok(())
     })?;
-    stage.exec(&init, ": >/tmp/go")?;
+    stage.let_finish(&init)?;
     let own = stage.only("app")?;
     // A container is running before its command has written anything.
     let log = stage.until("all three have written", || {

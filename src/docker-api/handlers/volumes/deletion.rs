@@ -43,7 +43,9 @@ pub(crate) async fn remove(api: &Api, req: &BufferedRequest, name: &str) -> Hand
     }
     api.propose(change(name, VolumeAction::Remove { node: only }))
         .await?;
-    remove_copies(api, &state, name, only, purges).await?;
+    // The removal was checked against a later state, which may list more copies.
+    let latest = api.read().await?;
+    remove_copies(api, &latest, name, only, purges).await?;
     if !earlier.is_empty() {
         propose_again(api, change(name, VolumeAction::Purge)).await?;
         purge_all(api, &state, name, &earlier).await?;
