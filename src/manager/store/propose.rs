@@ -105,6 +105,15 @@ impl Store {
     }
 
     async fn forward(&self, proposal: &Proposal, requested_at: Instant) -> Attempt {
+        // A leader of an older release would accept an operation and ignore its unknown fields.
+        // The local state may lag behind a raise of the level, so catch up before refusing.
+        if self.state().permits(&proposal.op).is_err() {
+            match self.read().await.map(|state| state.permits(&proposal.op)) {
+                Ok(Ok(())) => {}
+                Ok(Err(why)) => return Attempt::Replied(Reply::Rejected(why)),
+                Err(unavailable) => return Attempt::Failed(unavailable.into()),
+            }
+        }
         let deadline = requested_at + self.timeouts().request;
         // Nothing is sent until there is a connection, so a failure here is safe to retry.
         let found = tokio::select! {
@@ -221,12 +230,7 @@ impl Store {
                 Attempt::NotTaken("the leader just changed".to_owned())
             }
             Err(error @ PeerCallError::Unreachable { .. }) => Attempt::NotTaken(error.to_string()),
-            // A leader of an older release also refuses an operation that it cannot decode. Check
-            // whether that was the reason.
-            Ok(ControlResponse::Refused(why)) => match self.state().permits(&proposal.op) {
-                Ok(()) => Attempt::Failed(Unavailable::NoQuorum(why).into()),
-                Err(why) => Attempt::Replied(Reply::Rejected(why)),
-            },
+            Ok(ControlResponse::Refused(why)) => Attempt::Failed(Unavailable::NoQuorum(why).into()),
             Ok(ControlResponse::Unknown(why)) => Attempt::Lost(why),
             Ok(other) => Attempt::Failed(ProposeError::Unknown(format!(
                 "unexpected response from the leader: {other:?}"
