@@ -37,8 +37,8 @@ const NEW_FEATURE: &str = "update --volume-retention 24h";
 const NEW_FEATURE_LEVEL: ClusterVersion = ClusterVersion::FOURTH;
 /// Where `GET /swarm` shows what `NEW_FEATURE` has set.
 const NEW_FEATURE_FIELD: &str = "/Spec/Swarmr/VolumeRetention";
-/// Delay between writes.
-const PAUSE: Duration = Duration::from_millis(100);
+/// Delay between writes. It is short, because a fast host spends most of the test in elections.
+const PAUSE: Duration = Duration::from_millis(25);
 
 pub(crate) fn this() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_swarmr"))
