@@ -43,7 +43,7 @@ const SUBJECTS: &[(&str, &str)] = &[
     ),
     (
         "agent",
-        "backoff network_driver node task store network images usage volumes worker handle session leave fuzzing",
+        "backoff network_driver node task store logs network images usage volumes worker monitor handle session leave fuzzing",
     ),
     (
         "control",

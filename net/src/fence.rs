@@ -5,6 +5,7 @@
 //! on this host's own clock. When it passes, every process of the containers is killed directly,
 //! because the container engine may be hung. Processes that appear later are killed too.
 
+use crate::critical::exit_on_panic;
 use std::collections::BTreeSet;
 use std::fs;
 use std::time::Duration;
@@ -64,7 +65,7 @@ impl Fence {
     /// Must be called in a tokio runtime.
     pub(crate) fn start(desired: DesiredFence) -> Self {
         let desired = watch::Sender::new(desired);
-        let guard = tokio::spawn(guard(desired.subscribe()));
+        let guard = tokio::spawn(exit_on_panic(guard(desired.subscribe())));
         Self {
             desired,
             _guard: AbortOnDropHandle::new(guard),

@@ -6,6 +6,7 @@
 //! - `overlay`, `balance` and `dns`, driven by `datapath`, carry traffic between containers.
 
 pub mod balance;
+pub mod critical;
 pub mod datapath;
 pub mod dataplane;
 pub mod dns;

@@ -249,6 +249,7 @@ fn container_options(options: &ContainerOptions, reasons: &mut Reasons) {
         env_from: _,
         volume_mounts: _,
         ports: _,
+        ephemeral_storage_bytes: _,
         pull_policy: _,
         run_as_non_root: _,
         stdin_once: _,

@@ -106,6 +106,7 @@ const TABLE: &[Rule] = &[
     ("GET",    "/tasks",                             Viewer,   Nothing),
     ("GET",    "/tasks/{}",                          Viewer,   Nothing),
     ("GET",    "/tasks/{}/logs",                     Viewer,   Nothing),
+    ("GET",    "/swarmr/v1/logs",                    Viewer,   Nothing),
     ("GET",    "/swarmr/v1/routes",                  Viewer,   Nothing),
     ("GET",    "/swarmr/v1/routes/ca",               Viewer,   Nothing),
 
@@ -191,6 +192,7 @@ const TABLE: &[Rule] = &[
     ("POST",   "/images/{..}/tag",                   Operator, Image),
     ("DELETE", "/images/{..}",                       Operator, Image),
     ("GET",    "/swarmr/v1/images",                  Viewer,   Nothing),
+    ("POST",   "/swarmr/v1/images/prune",            Operator, Nothing),
     ("DELETE", "/swarmr/v1/images/{}",               Operator, Image),
     // A build's effects on its node cannot be determined from the request.
     ("POST",   "/build",                             Admin,    Nothing),

@@ -7,7 +7,8 @@
 //! `network` reconciles overlays, load balancing and DNS through the
 //! [`NetworkDriver`], and HTTP routes through the [`ProxyDriver`]. `node` monitors the engine and the
 //! host, `images` transfers images between nodes, `volumes` reports and transfers volumes, `usage`
-//! samples resource usage, and `store` persists the agent's state.
+//! samples resource usage, `monitor` reports the node's condition, `logs` retains the logs of removed
+//! containers, and `store` persists the agent's state.
 //!
 //! [`Assignment`]: swarmr_state::assignment::Assignment
 //! [`TaskReport`]: swarmr_state::command::TaskReport
@@ -17,6 +18,8 @@ pub mod fuzzing;
 mod handle;
 mod images;
 mod leave;
+mod logs;
+mod monitor;
 pub mod network;
 pub mod network_driver;
 mod node;
@@ -30,7 +33,7 @@ pub mod worker;
 pub use node::engine::EngineState;
 
 pub use handle::{Agent, AgentConfig, AssignOutcome};
-pub use images::ImageSharing;
+pub use images::{CollectError, ImageSharing};
 pub use network::gossip_health::{GossipHealth, PeerFailure, tasks_to_announce};
 
 pub use leave::remove_everything;

@@ -46,6 +46,12 @@ kinds! {
         "A manager is unreachable."
     NODE_DOWN        "node-down"        Warning  60     30
         "A worker is down or unreachable."
+    ENGINE_DOWN      "engine-down"      Warning  0      10
+        "A node's container engine is down or does not answer, so the node takes no tasks."
+    DISK_PRESSURE    "disk-pressure"    Warning  0      30
+        "A node is low on disk space or inodes, so it gets new tasks only if no other node can take them."
+    MEMORY_PRESSURE  "memory-pressure"  Warning  0      30
+        "A node is low on memory, so it gets new tasks only if no other node can take them."
     NODE_CUT_OFF     "node-cut-off"     Warning  60     30
         "A node missed an emergency root CA rotation and no longer trusts any manager."
     CERTIFICATE      "certificate"      Warning  60     60
@@ -60,8 +66,10 @@ kinds! {
         "An encryption key is stored next to the data that it protects."
     TASKS_PENDING    "tasks-pending"    Warning  120    60
         "Tasks of a service are not running. The alert includes the reason."
+    TASKS_FAILED     "tasks-failed"     Warning  0      0
+        "Tasks of a service have failed, and its restart policy does not restart them."
     CRASH_LOOP       "crash-loop"       Warning  60     300
-        "Tasks of a service repeatedly exit soon after they start."
+        "Tasks of a service repeatedly fail soon after they start."
     TASKS_NOT_READY  "tasks-not-ready"  Warning  120    60
         "Tasks of a service are not ready, so they receive no traffic. The alert includes the reason."
     REFERENCE_MISSING "reference-missing" Warning 120   0
@@ -73,7 +81,7 @@ kinds! {
     SERVICE_FLAPPING "service-flapping" Warning  0      600
         "Tasks of a service have failed frequently in the last 10 minutes, although they run between failures."
     ROLLOUT_STUCK    "rollout-stuck"    Warning  30     30
-        "An update or rollback was paused, because too many new tasks failed or did not start in time."
+        "An update or rollback was paused because too many new tasks failed, or new tasks have missed its progress deadline."
     JOB_FAILED       "job-failed"       Warning  0      0
         "The last run of a job has failed."
     DRAIN_BLOCKED    "drain-blocked"    Warning  120    60
@@ -90,6 +98,10 @@ kinds! {
         "A node's data path is not working: probes of other nodes fail, or a port is not served."
     PROXY_FAILING    "proxy-failing"    Warning  30     60
         "A node's proxy cannot serve HTTP routes, for example because another program uses its port."
+    ROUTE_ERRORS     "route-errors"     Warning  60     60
+        "On at least one node, 10% or more of the responses of a service's route have a 5xx status."
+    ROUTE_WITHOUT_BACKENDS "route-without-backends" Warning 60 30
+        "A service has a route but no ready task, so requests to the route fail."
     CERTIFICATE_FAILING "certificate-failing" Warning 60 0
         "The certificate of a route cannot be issued or renewed. The alert includes the reason."
     CERTIFICATE_EXPIRING "certificate-expiring" Warning 30 0

@@ -1,8 +1,8 @@
 //! Describes the host problems that a node reports, each with its remedy.
 
 use crate::alert_kind::{
-    CLOCK_OFF, DISK_FILLING, KEY_EXPOSED, Kind, LOOP_FAILING, NETWORK_CONFLICT, NETWORK_FAULT,
-    PROXY_FAILING,
+    CLOCK_OFF, DISK_FILLING, DISK_PRESSURE, ENGINE_DOWN, KEY_EXPOSED, Kind, LOOP_FAILING,
+    MEMORY_PRESSURE, NETWORK_CONFLICT, NETWORK_FAULT, PROXY_FAILING,
 };
 use swarmr_spec::Nanos;
 use swarmr_state::Node;
@@ -23,9 +23,46 @@ pub(crate) fn remarks(node: &Node) -> Vec<String> {
     }
     let clock = node.description.condition.clock_ahead;
     let all = clock.map(clock_skew).into_iter().chain(others(node));
-    let all = all.chain(network_remarks(node));
+    let all = impairments(node)
+        .into_iter()
+        .chain(all)
+        .chain(network_remarks(node));
     all.map(|HostProblem { what, next, .. }| format!("{what}: {next}"))
         .collect()
+}
+
+/// Returns the problems that keep new tasks off a node.
+pub fn impairments(node: &Node) -> Vec<HostProblem> {
+    let condition = &node.description.condition;
+    // A host that shuts down stops its engine on purpose.
+    let outage = condition
+        .engine_outage
+        .as_ref()
+        .filter(|_| !node.goes_down());
+    let engine = outage.map(|outage| HostProblem {
+        kind: ENGINE_DOWN,
+        what: match outage.reason.as_str() {
+            "" => "its container engine is not responding".to_owned(),
+            reason => format!("its container engine is not responding ({reason})"),
+        },
+        next: "check the engine on the node, and restart it if needed: systemctl status docker",
+    });
+    let disks: Vec<_> = condition
+        .low_disks
+        .iter()
+        .map(ToString::to_string)
+        .collect();
+    let disks = (!disks.is_empty()).then(|| HostProblem {
+        kind: DISK_PRESSURE,
+        what: format!("it is low on disk space, with {}", disks.join(" and ")),
+        next: "free up space on the node or enlarge its disk; docker system df on the node shows what takes it",
+    });
+    let memory = condition.memory_pressure.then(|| HostProblem {
+        kind: MEMORY_PRESSURE,
+        what: "it is low on memory".to_owned(),
+        next: "give its services memory reservations and limits, or move some to other nodes",
+    });
+    [engine, disks, memory].into_iter().flatten().collect()
 }
 
 pub fn others(node: &Node) -> Vec<HostProblem> {

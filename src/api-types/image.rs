@@ -71,6 +71,16 @@ pub struct Image {
     pub nodes: Vec<String>,
 }
 
+/// `POST /swarmr/v1/images/prune`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ImagesPruned {
+    /// The images that were removed, or would be in a dry run, each with the nodes concerned.
+    pub images: Vec<Image>,
+    /// Nodes whose images were not pruned.
+    pub errors: Vec<NodeError>,
+}
+
 /// `DELETE /swarmr/v1/images/{name}`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]

@@ -9,6 +9,7 @@ use swarmr_spec::nullable::{is_default, nullable};
 use swarmr_spec::service::{Labels, Platform};
 use swarmr_spec::{NodeId, NodeSpec, Timestamp};
 use swarmr_state::State;
+use swarmr_state::objects::condition::Impairment;
 use swarmr_state::objects::drain_blocker::DrainBlocker;
 use swarmr_state::objects::node::NodeState;
 use swarmr_state::objects::task::{TaskState, Waiting};
@@ -57,6 +58,9 @@ pub struct NodeExtension {
     /// `swarmr.taint.EFFECT.KEY`.
     #[serde(skip_serializing_if = "is_default")]
     pub taints: Vec<String>,
+    /// Those of `engine-down`, `disk-pressure` and `memory-pressure` that the node reports.
+    #[serde(skip_serializing_if = "is_default")]
+    pub conditions: Vec<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
@@ -253,13 +257,28 @@ pub fn render(
             tls_info: roots.of_node(node).clone(),
         },
         status: Status {
-            state: node.status.state,
+            state: shown_state(node),
             message: message(node),
             addr: host_of(&node.addr).to_owned(),
         },
         manager_status: node.member.map(|_| manager_status(node, consensus)),
         swarmr: beyond(node, state),
     }
+}
+
+/// Returns a node's state for clients. As in Docker Swarm, a node is down while its engine is.
+pub const fn shown_state(node: &swarmr_state::Node) -> NodeState {
+    if node.is_engine_down() {
+        NodeState::Down
+    } else {
+        node.status.state
+    }
+}
+
+/// Returns the conditions that a node reports. The last report of a node that is down is out of date.
+pub fn conditions(node: &swarmr_state::Node) -> impl Iterator<Item = Impairment> {
+    let reported = node.description.condition.impairments();
+    reported.filter(|_| !node.is_down())
 }
 
 /// Joins the managers' reason for the node's state with the host problems that the node reports.
@@ -287,6 +306,7 @@ fn beyond(node: &swarmr_state::Node, state: &State) -> Option<NodeExtension> {
         }),
         shutdown: node.goes_down() || node.was_shut_down(),
         taints: node.spec.taints().map(|it| it.to_string()).collect(),
+        conditions: conditions(node).map(|it| it.name().to_owned()).collect(),
     };
     (beyond != NodeExtension::default()).then_some(beyond)
 }
@@ -295,8 +315,8 @@ fn drain(node: &swarmr_state::Node, state: &State) -> Drain {
     let mut tasks: Vec<DrainingTask> = state
         .tasks_on(node.id)
         .filter(|task| !task.has_ended())
-        // A node that is down never reports that its tasks have stopped.
-        .filter(|task| task.is_wanted() || !node.is_down() || state.may_run_unseen(task))
+        // A node that is down, or whose engine is, does not report that its tasks have stopped.
+        .filter(|task| task.is_wanted() || !node.has_lost(task.id) || state.may_run_unseen(task))
         .map(|task| leaving(task, state))
         .collect();
     tasks.sort_by(|left, right| left.name.cmp(&right.name));

@@ -1,6 +1,6 @@
 //! Service types: the response to `GET /services`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use schemars::JsonSchema;
@@ -13,8 +13,8 @@ use swarmr_spec::policy::{
 use swarmr_spec::service::{EndpointSpec, PortConfig};
 use swarmr_spec::{Mode, Nanos, NetworkId, ServiceId, ServiceSpec, Timestamp};
 use swarmr_state::objects::service::{Hold, Rollout, RolloutState};
-use swarmr_state::objects::task::{DesiredState, TaskState, Waiting};
-use swarmr_state::{Job, State};
+use swarmr_state::objects::task::{DesiredState, Slot, TaskState, Waiting};
+use swarmr_state::{Job, State, Task};
 
 use crate::{JobStatus, Meta, task_detail};
 
@@ -148,6 +148,17 @@ pub struct ServiceStatus {
     /// Tasks that were ready and no longer are. `RunningTasks` does not include them.
     #[serde(skip_serializing_if = "is_default")]
     pub not_ready: u64,
+    /// Replicas of a service that is not a job which have exited with 0 and are not restarted.
+    /// `DesiredTasks` includes them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub completed_replicas: u64,
+}
+
+impl ServiceStatus {
+    /// Returns the number of tasks that should be running now.
+    pub const fn expected_tasks(&self) -> u64 {
+        self.desired_tasks.saturating_sub(self.completed_replicas)
+    }
 }
 
 /// The response to a service update.
@@ -223,10 +234,7 @@ pub fn status(service: &swarmr_state::Service, state: &State) -> ServiceStatus {
     let mut counts = ServiceStatus::default();
     for task in state.tasks_of(service.id) {
         let wanted = task.desired == DesiredState::Running;
-        let node_answers = task
-            .node
-            .and_then(|node| state.node(node))
-            .is_some_and(|node| !node.is_down());
+        let node_answers = state.is_on_live_node(task);
         counts.running_tasks += u64::from(task.is_serving() && node_answers);
         counts.desired_tasks += u64::from(wanted && (task.node.is_none() || node_answers));
         let backs_off = matches!(task.waiting.as_deref(), Some(Waiting::CrashLoop(_)))
@@ -235,10 +243,35 @@ pub fn status(service: &swarmr_state::Service, state: &State) -> ServiceStatus {
         let runs = wanted && node_answers && task.status.state == TaskState::Running;
         counts.not_ready += u64::from(runs && !task.is_ready() && !backs_off);
     }
-    if let Some(replicas) = service.spec.replicas() {
-        counts.desired_tasks = replicas;
-    }
+    let completed = final_tasks(service, state).filter(|it| it.status.state == TaskState::Complete);
+    counts.completed_replicas = completed.count() as u64;
+    let global_tasks = counts.desired_tasks + counts.completed_replicas;
+    counts.desired_tasks = service.spec.replicas().unwrap_or(global_tasks);
     counts
+}
+
+/// Returns the tasks that have completed or failed, and that the restart policy does not replace.
+pub fn final_tasks<'a>(
+    service: &swarmr_state::Service,
+    state: &'a State,
+) -> impl Iterator<Item = &'a Task> {
+    let policy = service.spec.task_template.restart_policy.as_ref();
+    let always_restarts = policy
+        .is_none_or(|it| it.condition() == RestartCondition::Any && it.max_attempts().is_none());
+    let mut newest: BTreeMap<Slot, &Task> = BTreeMap::new();
+    if !always_restarts && !service.stopped {
+        let order = |task: &Task| (task.is_wanted(), task.meta.created_at);
+        for task in state.tasks_of(service.id) {
+            let known = newest.entry(task.slot).or_insert(task);
+            if order(task) > order(known) {
+                *known = task;
+            }
+        }
+    }
+    newest.into_values().filter(|task| {
+        let has_slot = task.slot.node().is_none_or(|id| state.node(id).is_some());
+        has_slot && task.ended_by_itself() && task.desired == DesiredState::Shutdown
+    })
 }
 
 /// Counts the tasks that a rollout has brought up to date.
@@ -255,11 +288,7 @@ fn job_counts(service: &swarmr_state::Service, job: &Job, state: &State) -> Serv
     let (mut done, mut wanted) = (BTreeSet::new(), BTreeSet::new());
     let mut counts = ServiceStatus::default();
     for task in state.tasks_of(service.id) {
-        let node_answers = task
-            .node
-            .and_then(|node| state.node(node))
-            .is_some_and(|node| !node.is_down());
-        counts.running_tasks += u64::from(task.is_serving() && node_answers);
+        counts.running_tasks += u64::from(state.is_serving(task));
         if task.slot.run() != Some(job.iteration) || task.desired == DesiredState::Remove {
             continue;
         }

@@ -38,6 +38,15 @@ pub struct StatusReport {
 }
 
 impl StatusReport {
+    /// Returns whether the cluster has a quorum, and nothing is wrong or in progress.
+    pub fn is_healthy(&self) -> bool {
+        self.has_quorum
+            && self.problems.is_empty()
+            && self.converging.is_empty()
+            && self.alerts.is_empty()
+            && self.are_managers_ready()
+    }
+
     /// Returns whether every manager is ready. A manager that was shut down on purpose is not
     /// listed as a problem, but the cluster is not reported as healthy while it is down.
     pub fn are_managers_ready(&self) -> bool {

@@ -11,6 +11,9 @@ use swarmr_state::objects::task::{ContainerPhase, ContainerReport, TaskState};
 /// The detail of a log line that names its container, with `all-containers=true`.
 pub const CONTAINER_DETAIL: &str = swarmr_spec::container::LABEL_CONTAINER;
 
+/// The detail of a log line that names its task, as in `web.1`, if its container was removed.
+pub const TASK_NAME_DETAIL: &str = "com.docker.swarm.task.name";
+
 /// Number of restarts from which a container that waits for the next one is in a crash loop.
 pub const CRASH_LOOP_RESTARTS: u32 = 2;
 
@@ -75,8 +78,14 @@ pub fn crash_looping(task: &swarmr_state::Task) -> impl Iterator<Item = &Contain
         .detail()
         .filter(|_| task.is_wanted() && !task.has_ended());
     let containers = live.into_iter().flat_map(|detail| &detail.containers);
-    containers
-        .filter(|it| it.phase == ContainerPhase::Waiting && it.restarts >= CRASH_LOOP_RESTARTS)
+    containers.filter(|it| it.phase == ContainerPhase::Waiting && keeps_failing(it))
+}
+
+/// Returns whether a container was restarted repeatedly, the last time after a failure. One that exits
+/// with 0 and is started again does what its restart policy asks for.
+pub fn keeps_failing(container: &ContainerReport) -> bool {
+    let previous = container.previous.as_ref().map(|it| it.exit_code);
+    container.restarts >= CRASH_LOOP_RESTARTS && container.exit_code.or(previous) != Some(0)
 }
 
 pub(crate) fn preemptor<'a>(task: &swarmr_state::Task, state: &'a State) -> Option<&'a str> {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use swarmr_net::critical::SpawnCritical as _;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -23,15 +24,15 @@ pub fn start(
     shutdown: CancellationToken,
 ) -> RequestContext {
     let events = Arc::new(EventHub::default());
-    tasks.spawn(hub::follow(
+    tasks.spawn_critical(hub::follow(
         events.clone(),
         control.clone(),
         shutdown.clone(),
     ));
     let (denials, denied) = mpsc::channel(denials::QUEUE);
-    tasks.spawn(denials::commit(denied, control.clone(), shutdown.clone()));
-    tasks.spawn(alerts::follow(control.clone(), shutdown.clone()));
-    tasks.spawn(certificates::follow(control.clone(), shutdown.clone()));
+    tasks.spawn_critical(denials::commit(denied, control.clone(), shutdown.clone()));
+    tasks.spawn_critical(alerts::follow(control.clone(), shutdown.clone()));
+    tasks.spawn_critical(certificates::follow(control.clone(), shutdown.clone()));
     let context = RequestContext {
         tracer: control
             .traces()
@@ -45,6 +46,6 @@ pub fn start(
         denials,
         restricted: Arc::default(),
     };
-    tasks.spawn(webhooks::follow(context.clone()));
+    tasks.spawn_critical(webhooks::follow(context.clone()));
     context
 }

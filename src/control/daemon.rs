@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use swarmr_api_types::doctor::DriftReport;
 use swarmr_api_types::planning::{DryRun, Explanation};
 use swarmr_api_types::service::Settled;
@@ -13,6 +14,7 @@ use swarmr_io::pipe::Pipe;
 use swarmr_protocol::attachment::{AttachError, OverlayAddress, ReservedAttachment};
 use swarmr_protocol::image::{HeldImage, ImageHolder};
 use swarmr_protocol::load::{HistoryQuery, LoadHistory, Loads};
+use swarmr_protocol::logs::{LogFilter, RetainedLog};
 use swarmr_protocol::status::{
     Consensus, FailingLoop, Lag, LocalNodeState, ProposeError, Unavailable,
 };
@@ -22,7 +24,7 @@ use swarmr_spec::{Availability, ClusterSpec, NodeId, ServiceId, TaskId, Timestam
 use swarmr_state::assignment::Assignment;
 use swarmr_state::backup::Backup;
 use swarmr_state::objects::standalone::AttachRequest;
-use swarmr_state::{Op, Origin, Rejected, Reply, Service, State};
+use swarmr_state::{Node, Op, Origin, Rejected, Reply, Service, State};
 use tokio::sync::watch;
 
 use crate::node_metrics::NodeMetrics;
@@ -185,6 +187,35 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
     /// Removes or untags an image on a node.
     async fn remove_image(&self, node: NodeId, addr: &str, image: &str) -> Result<(), String>;
 
+    /// Has a node remove the images that the cluster has brought there and no longer needs, and returns
+    /// them. With `dry_run`, only returns them.
+    async fn prune_images(
+        &self,
+        _node: &Node,
+        _dry_run: bool,
+    ) -> Result<Vec<HeldImage>, NodeRequestError> {
+        Ok(Vec::new())
+    }
+
+    /// Lists the logs that a node has retained of removed containers.
+    async fn retained_logs(
+        &self,
+        _node: &Node,
+        _filter: LogFilter,
+    ) -> Result<Vec<RetainedLog>, NodeRequestError> {
+        Ok(Vec::new())
+    }
+
+    /// Returns the entries of one part of such a log.
+    async fn retained_log_part(
+        &self,
+        _node: &Node,
+        _container: String,
+        _number: u32,
+    ) -> Result<Bytes, NodeRequestError> {
+        Err(NodeRequestError::new("this daemon retains no logs"))
+    }
+
     /// Lists the named volumes of a node's engine, with their sizes.
     async fn volumes_of(&self, _node: NodeId) -> Result<Vec<HeldVolume>, String> {
         Ok(Vec::new())
@@ -267,6 +298,21 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
     /// Returns the error, if a due renewal of this node's certificate is failing.
     fn certificate_trouble(&self) -> Option<String> {
         None
+    }
+}
+
+/// A request that a node has refused, or that did not reach it.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{reason}")]
+pub struct NodeRequestError {
+    reason: String,
+}
+
+impl NodeRequestError {
+    pub fn new(reason: impl ToString) -> Self {
+        Self {
+            reason: reason.to_string(),
+        }
     }
 }
 

@@ -22,6 +22,7 @@ use anyhow::Context as _;
 use swarmr_agent::TaskSockets;
 use swarmr_io::clock::{Clock, SystemClock};
 use swarmr_io::http::Target;
+use swarmr_net::critical::{SpawnCritical as _, exit_on_panic};
 use swarmr_net::identity::NodeIdentity;
 use swarmr_raft::Timing;
 use swarmr_spec::Nanos;
@@ -36,7 +37,7 @@ use self::host::engine::Engine;
 use self::host::remount;
 use self::lifecycle::clone_detection;
 use self::node::Node;
-use self::process::{logging, runtimes, socket};
+use self::process::{logging, runtimes, socket, watchdog};
 use self::storage::disk::StateDirectory;
 use self::storage::keyring::Keyring;
 
@@ -94,11 +95,15 @@ pub fn run_with_min_election_timeout(
     let raft_timing = Timing::lan().with_lease_at_least(timeout);
     logging::start(&options.log_level, options.log_format)?;
     runtimes::raise_file_limit();
+    if options.engine.is_some() {
+        runtimes::protect_from_oom_killer();
+    }
     let node = runtimes::node().context("cannot start the async runtime")?;
     let api = runtimes::api().context("cannot start the API's async runtime")?;
     // AWS-LC spends about 50 ms collecting entropy on its first use, which `init` and `join` would
     // wait for. A failure here is reported by the operation that needs the randomness.
     node.spawn_blocking(|| aws_lc_rs::rand::fill(&mut [0]));
+    node.spawn(watchdog::run(api.handle().clone()));
     let served = node.block_on(serve(options, raft_timing, api.handle()));
     // `serve` has waited for the requests, and a long computation must not delay the exit further.
     api.shutdown_background();
@@ -125,7 +130,7 @@ async fn serve(
             let (sockets, from_tasks) = TaskSockets::start(&own, &socket, options.alongside_swarm);
             let sockets = Arc::new(sockets);
             engine.set_task_sockets(sockets.clone());
-            let remounting = tokio::spawn(remount::run(socket, own, sockets));
+            let remounting = tokio::spawn(exit_on_panic(remount::run(socket, own, sockets)));
             (from_tasks, Some(AbortOnDropHandle::new(remounting)))
         }
         None => (mpsc::channel(1).1, None),
@@ -148,7 +153,10 @@ async fn serve(
     });
     daemon.resume().await.context("cannot rejoin the cluster")?;
     let stop = CancellationToken::new();
-    let aside = tokio::spawn(clone_detection::follow(daemon.clone(), stop.clone()));
+    let aside = tokio::spawn(exit_on_panic(clone_detection::follow(
+        daemon.clone(),
+        stop.clone(),
+    )));
     let address = daemon.engine.address();
     let api = TaskTracker::new();
     {
@@ -157,8 +165,8 @@ async fn serve(
         let ui = Arc::new(WebUi::default());
         let (docker, serving) =
             swarmr_docker_api::start(listener, from_tasks, request.clone(), address, ui);
-        api.spawn(serving);
-        api.spawn(swarmr_kube_api::serve(request, docker));
+        api.spawn_critical(serving);
+        api.spawn_critical(swarmr_kube_api::serve(request, docker));
     }
     api.close();
     tracing::info!(socket = %options.socket.display(), state_dir = %options.state_dir.display(), "ready");

@@ -139,7 +139,8 @@ fn shown_facts(node: &Node) -> impl PartialEq {
     let (hostname, status) = (&node.description.hostname, &node.status);
     let naming = (hostname, status.has_left(), node.meta.created_at);
     let down_since = node.is_down().then_some(status.since);
-    (naming, node.advertised_addresses(), down_since)
+    let outage = node.description.condition.engine_outage.clone();
+    (naming, node.advertised_addresses(), down_since, outage)
 }
 
 fn stem(node: &Node) -> String {

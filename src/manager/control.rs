@@ -4,6 +4,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use swarmr_net::identity::requested_key;
 use swarmr_protocol::control::{ControlRequest, ControlResponse, PROPOSALS_MAX};
+use swarmr_protocol::image::NeededImages;
 use swarmr_spec::{Nanos, NodeId, Role};
 use swarmr_state::Reply;
 use swarmr_state::command::{NodeObservation, Op};
@@ -55,7 +56,14 @@ pub(crate) async fn answer(
             ControlResponse::SteadyTime(store.clock().steady(&store.state()))
         }
         ControlRequest::SteadyTime => not_leader(store),
+        ControlRequest::NeededImages => match store.read().await {
+            Ok(state) => ControlResponse::NeededImages(NeededImages::of(&state)),
+            Err(unavailable) => ControlResponse::Refused(unavailable.to_string()),
+        },
         ControlRequest::Ping
+        | ControlRequest::PruneImages { .. }
+        | ControlRequest::RetainedLogs(_)
+        | ControlRequest::RetainedLogPart { .. }
         | ControlRequest::Examine { .. }
         | ControlRequest::Images
         | ControlRequest::RemoveImage { .. }

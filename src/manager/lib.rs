@@ -41,6 +41,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use swarmr_io::clock::Clock;
+use swarmr_net::critical::SpawnCritical as _;
 use swarmr_net::gossip;
 use swarmr_net::membership::Membership;
 use swarmr_net::quic::{Connection, Pool};
@@ -142,20 +143,20 @@ impl Manager {
         let here = config.node;
         let store = Store::new(here, raft.clone(), states, pool, clock.clone(), missing);
         let (tracker, stop) = (TaskTracker::new(), CancellationToken::new());
-        tracker.spawn(stop.clone().run_until_cancelled_owned(notifier));
+        tracker.spawn_critical(stop.clone().run_until_cancelled_owned(notifier));
         let expiry = history.clone().expire_when_idle();
-        tracker.spawn(stop.clone().run_until_cancelled_owned(expiry));
+        tracker.spawn_critical(stop.clone().run_until_cancelled_owned(expiry));
         store.clock().load(&config.dir).await;
-        tracker.spawn(clock::follow(
+        tracker.spawn_critical(clock::follow(
             store.clone(),
             config.dir.clone(),
             stop.clone(),
         ));
         let view = membership.view();
-        tracker.spawn(unresponsive::follow(view, clock, missed, stop.clone()));
+        tracker.spawn_critical(unresponsive::follow(view, clock, missed, stop.clone()));
         let (lead, leading) = watch::channel(None);
         let loads = Arc::new(LoadReader::new(config.loads.clone(), store.watch()));
-        tracker.spawn(follow_leadership(
+        tracker.spawn_critical(follow_leadership(
             store.clone(),
             loads.clone(),
             membership,

@@ -124,6 +124,7 @@ mod tests {
     fn member(certificate: Option<NodeCertificate>) -> Node {
         Node {
             id: NodeId::from_bits(1),
+            engine_down_since: None,
             meta: Meta::default(),
             spec: NodeSpec::default(),
             spec_written: 0,

@@ -49,10 +49,12 @@ metrics! {
     Cluster {
         NODES Gauge "swarmr_nodes" [role state availability]
             "Number of nodes."
+        NODE_CONDITION Gauge "swarmr_node_condition" [node condition]
+            "1 for each condition that a node reports: engine-down, disk-pressure or memory-pressure."
         SERVICES Gauge "swarmr_services" [mode]
             "Number of services."
         SERVICE_TASKS_WANTED Gauge "swarmr_service_tasks_wanted" [service]
-            "Desired number of tasks of a service."
+            "Desired number of tasks of a service, without replicas that have completed and are not restarted."
         SERVICE_TASKS_RUNNING Gauge "swarmr_service_tasks_running" [service]
             "Number of running tasks of a service."
         SERVICE_TASKS_NOT_READY Gauge "swarmr_service_tasks_not_ready" [service]

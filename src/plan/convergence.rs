@@ -121,6 +121,6 @@ fn expects_task(reconciler: &ServiceReconciler<'_>, slot: Slot) -> bool {
     reconciler
         .state
         .node(node)
-        .is_some_and(|node| !node.is_down())
+        .is_some_and(|node| !node.is_down() && !node.is_engine_down())
         && (reconciler.in_slot(slot).any(|task| task.is_wanted()) || is_finished())
 }

@@ -8,7 +8,8 @@ use swarmr_state::objects::standalone::{AttachRequest, AttachmentChanges};
 use swarmr_state::{ClusterVersion, Op, Origin, Reply};
 
 use crate::examination::DriftReport;
-use crate::image::HeldImage;
+use crate::image::{HeldImage, NeededImages};
+use crate::logs::{LogFilter, RetainedLog};
 use crate::volume::{DeletionRequest, HeldVolume};
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -80,6 +81,15 @@ pub enum ControlRequest {
     ProposeBatch(Vec<Bytes>),
     /// From a manager to a node of level 4 or higher: make a deletion final, or undo it.
     VolumeDeletion(DeletionRequest),
+    /// From any node to a manager: list the images that services refer to.
+    NeededImages,
+    /// From a manager to a node of level 4 or higher: remove the images that the cluster has brought
+    /// there and no longer needs, and list them.
+    PruneImages { dry_run: bool },
+    /// From a manager to a node of level 4 or higher: list the logs of removed containers.
+    RetainedLogs(LogFilter),
+    /// From a manager to a node of level 4 or higher: return a part of such a log.
+    RetainedLogPart { container: String, number: u32 },
 }
 
 /// Maximum number of requests in a [`ControlRequest::ProposeBatch`].
@@ -123,6 +133,9 @@ pub enum ControlResponse {
     SteadyTime(Timestamp),
     /// The response to each request of a batch, in order.
     Batch(Vec<Self>),
+    NeededImages(NeededImages),
+    RetainedLogs(Vec<RetainedLog>),
+    RetainedLogPart(Bytes),
 }
 
 /// The result of probing a node at its recorded address.

@@ -23,6 +23,7 @@ pub mod examination;
 pub mod image;
 pub mod join;
 pub mod load;
+pub mod logs;
 pub mod session;
 #[doc(hidden)]
 pub mod shared_codecs;

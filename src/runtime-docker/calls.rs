@@ -9,8 +9,8 @@ use bollard::auth::DockerCredentials;
 use bollard::models::NetworkConnectRequest;
 use bollard::query_parameters::{
     CreateContainerOptionsBuilder, CreateImageOptionsBuilder, EventsOptionsBuilder,
-    InspectContainerOptions, ListContainersOptionsBuilder, RemoveContainerOptionsBuilder,
-    StartContainerOptions, StopContainerOptionsBuilder,
+    InspectContainerOptions, InspectContainerOptionsBuilder, ListContainersOptionsBuilder,
+    RemoveContainerOptionsBuilder, StartContainerOptions, StopContainerOptionsBuilder,
 };
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -24,7 +24,7 @@ use swarmr_runtime::listening::listened_ports;
 use swarmr_runtime::probe::{Exec, ExecOutcome, NetworkProbe};
 use swarmr_runtime::{
     ContainerView, DesiredEngineNetwork, EngineNetwork, EngineVolume, ExitRecord, LABEL_CLUSTER,
-    ListedContainer, ListenedPorts, PullPolicy, Runtime, RuntimeError, RuntimeEvent,
+    ListedContainer, ListenedPorts, LogStream, PullPolicy, Runtime, RuntimeError, RuntimeEvent,
     StandaloneContainer, VolumeUsers,
 };
 use swarmr_spec::ClusterId;
@@ -36,7 +36,7 @@ use swarmr_state::objects::task::ContainerStatus;
 
 use crate::create_body::create_request;
 use crate::error::{Call, runtime_error};
-use crate::{Client, Docker, exit, images, observe, probe, sandbox, standalone, volumes};
+use crate::{Client, Docker, exit, images, logs, observe, probe, sandbox, standalone, volumes};
 
 /// Deadline for connecting to a container's metrics port.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(1);
@@ -56,6 +56,13 @@ impl Runtime for Docker {
             engine_dns: client.description.engine_dns.clone(),
             ..observe::description(info)
         })
+    }
+
+    async fn ping(&self) -> Result<(), RuntimeError> {
+        let answer = self.client().await?.bollard.ping().await;
+        answer
+            .map(drop)
+            .map_err(|error| runtime_error(Call::Other, error))
     }
 
     async fn confinement(&self) -> Result<Confinement, RuntimeError> {
@@ -109,7 +116,11 @@ impl Runtime for Docker {
 
     async fn create(&self, want: &DesiredContainer) -> Result<String, RuntimeError> {
         let client = self.client().await?;
-        let request = create_request(want, client.minor)?;
+        let mut request = create_request(want, client.minor)?;
+        if client.has_unbounded_logs {
+            let host_config = request.body.host_config.get_or_insert_default();
+            logs::add_rotation(host_config.log_config.get_or_insert_default());
+        }
         let options = CreateContainerOptionsBuilder::default()
             .name(&want.name)
             .build();
@@ -180,6 +191,21 @@ impl Runtime for Docker {
             Err(RuntimeError::NoSuchContainer(_)) => Ok(None),
             Err(error) => Err(error),
         }
+    }
+
+    async fn read_log(&self, container: &str) -> Result<LogStream, RuntimeError> {
+        Ok(logs::read(&*self.client().await?, container))
+    }
+
+    async fn writable_layer_bytes(&self, container: &str) -> Result<u64, RuntimeError> {
+        let client = self.client().await?;
+        let options = InspectContainerOptionsBuilder::default().size(true).build();
+        let found = client
+            .bollard
+            .inspect_container(container, Some(options))
+            .await;
+        let found = found.map_err(|error| runtime_error(Call::Container, error))?;
+        Ok(u64::try_from(found.size_rw.unwrap_or(0)).unwrap_or(0))
     }
 
     async fn exit_record(&self, container: &str) -> Result<ExitRecord, RuntimeError> {

@@ -6,21 +6,22 @@ use async_trait::async_trait;
 use bollard::errors::Error;
 use bollard::models::{ImageInspect, ImageSummary};
 use bollard::query_parameters::{
-    ImportImageOptionsBuilder, ListImagesOptionsBuilder, RemoveImageOptions, TagImageOptionsBuilder,
+    ImportImageOptionsBuilder, ListContainersOptionsBuilder, ListImagesOptionsBuilder,
+    RemoveImageOptions, TagImageOptionsBuilder,
 };
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::{Map, Value};
 use swarmr_io::fetch::fetch;
 use swarmr_protocol::image::{HeldImage, ImagePlatform};
-use swarmr_runtime::RuntimeError;
 use swarmr_runtime::images::{Archive, ImageConfig, ImageEngine, ImageView};
+use swarmr_runtime::{ListedContainer, RuntimeError};
 use swarmr_spec::image::{self, check_reference};
 use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::{Digest, Timestamp};
 
-use crate::Docker;
 use crate::calls::credentials;
 use crate::error::{Call, runtime_error};
+use crate::{Docker, observe};
 
 /// The placeholder that the engine lists for an untagged image.
 const NAMELESS: &str = "<none>:<none>";
@@ -82,6 +83,17 @@ impl ImageEngine for Docker {
         removed
             .map(drop)
             .map_err(|error| runtime_error(Call::Image, error))
+    }
+
+    async fn containers_of(&self, image: Digest) -> Result<Vec<ListedContainer>, RuntimeError> {
+        let client = self.client().await?;
+        let filters = HashMap::from([("ancestor", vec![image.to_string()])]);
+        let options = ListContainersOptionsBuilder::default()
+            .all(true)
+            .filters(&filters);
+        let listed = client.bollard.list_containers(Some(options.build())).await;
+        let listed = listed.map_err(|error| runtime_error(Call::Other, error))?;
+        Ok(listed.into_iter().map(observe::listed).collect())
     }
 
     async fn platform(&self) -> Result<ImagePlatform, RuntimeError> {

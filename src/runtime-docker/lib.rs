@@ -6,16 +6,17 @@
 
 mod calls;
 mod create_body;
-mod dns_setting;
 mod error;
 mod exit;
 mod images;
+mod logs;
 mod mounts;
 mod network;
 mod network_body;
 mod observe;
 mod probe;
 mod sandbox;
+mod settings;
 mod standalone;
 mod volumes;
 
@@ -56,6 +57,8 @@ struct Client {
     minor: usize,
     /// Whether the engine uses its own nftables tables, which drop traffic that it did not publish.
     is_fenced: bool,
+    /// Whether the engine's default settings let a container's log grow without limit.
+    has_unbounded_logs: bool,
     confinement: Result<Confinement, String>,
     /// The engine's description at `negotiated_at`.
     description: NodeDescription,
@@ -103,19 +106,22 @@ impl Docker {
             )));
         }
         let bollard = with_version_prefix(bollard);
-        let dns = tokio::task::spawn_blocking(dns_setting::find);
+        let settings = tokio::task::spawn_blocking(settings::find);
         let mut info = bollard.info().await.map_err(failed)?;
+        let settings = settings.await.unwrap_or_default();
         let driver = info.firewall_backend.take().and_then(|it| it.driver);
         let client = Arc::new(Client {
             bollard,
             minor: version.minor_version,
             is_fenced: driver.is_some_and(|driver| driver.starts_with("nftables")),
+            has_unbounded_logs: info.logging_driver.as_deref() == Some(logs::JSON_FILE)
+                && !settings.limits_logs,
             confinement: Confinement::of_engine(
                 &info.security_options.take().unwrap_or_default(),
                 &info.docker_root_dir.take().unwrap_or_default(),
             ),
             description: NodeDescription {
-                engine_dns: dns.await.unwrap_or_default(),
+                engine_dns: settings.name_servers,
                 ..observe::description(info)
             },
             negotiated_at: Instant::now(),

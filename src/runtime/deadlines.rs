@@ -24,7 +24,7 @@ use crate::images::ImageConfig;
 use crate::probe::{Exec, ExecOutcome, NetworkProbe};
 use crate::{
     ContainerView, DesiredEngineNetwork, EngineNetwork, EngineVolume, ExitRecord, ListedContainer,
-    ListenedPorts, PullPolicy, Runtime, RuntimeError, RuntimeEvent, StandaloneContainer,
+    ListenedPorts, LogStream, PullPolicy, Runtime, RuntimeError, RuntimeEvent, StandaloneContainer,
     VolumeUsers,
 };
 
@@ -90,6 +90,25 @@ pub(crate) async fn within<T>(
 impl Runtime for Bounded {
     async fn describe(&self) -> Result<NodeDescription, RuntimeError> {
         within("describe", self.deadlines.look, self.inner.describe()).await
+    }
+
+    async fn ping(&self) -> Result<(), RuntimeError> {
+        within("ping", self.deadlines.look, self.inner.ping()).await
+    }
+
+    async fn read_log(&self, container: &str) -> Result<LogStream, RuntimeError> {
+        // The reader of the stream applies its own deadline.
+        within(
+            "read log",
+            self.deadlines.look,
+            self.inner.read_log(container),
+        )
+        .await
+    }
+
+    async fn writable_layer_bytes(&self, container: &str) -> Result<u64, RuntimeError> {
+        let call = self.inner.writable_layer_bytes(container);
+        within("measure container", self.deadlines.list, call).await
     }
 
     async fn confinement(&self) -> Result<crate::confinement::Confinement, RuntimeError> {

@@ -12,8 +12,8 @@ use swarmr_protocol::image::{HeldImage, ImagePlatform};
 use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::{Digest, Timestamp};
 
-use crate::RuntimeError;
 use crate::deadlines::within;
+use crate::{ListedContainer, RuntimeError};
 
 /// An image archive as a stream of bytes.
 pub type Archive = BoxStream<'static, Result<Bytes, RuntimeError>>;
@@ -40,6 +40,11 @@ pub trait ImageEngine: Send + Sync + fmt::Debug {
     /// Removes a tag, and the image if that was its last tag. Fails while a container uses the
     /// image.
     async fn remove(&self, reference: &str) -> Result<(), RuntimeError>;
+
+    /// Lists the containers of an image, including stopped ones and those that are not tasks.
+    async fn containers_of(&self, _image: Digest) -> Result<Vec<ListedContainer>, RuntimeError> {
+        Ok(Vec::new())
+    }
 
     /// Returns the platform for which the engine pulls images.
     async fn platform(&self) -> Result<ImagePlatform, RuntimeError> {
@@ -131,6 +136,10 @@ impl ImageEngine for Bounded {
 
     async fn remove(&self, reference: &str) -> Result<(), RuntimeError> {
         within("remove image", INSPECT, self.0.remove(reference)).await
+    }
+
+    async fn containers_of(&self, image: Digest) -> Result<Vec<ListedContainer>, RuntimeError> {
+        within("list containers", INSPECT, self.0.containers_of(image)).await
     }
 
     async fn platform(&self) -> Result<ImagePlatform, RuntimeError> {

@@ -23,6 +23,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use futures::stream::BoxStream;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::extension::MetricsEndpoint;
@@ -47,6 +48,10 @@ pub const LABEL_CLUSTER: &str = "io.swarmr.cluster";
 pub const LABEL_NETWORK: &str = "io.swarmr.network";
 /// Docker's label that holds the ID of the container's task.
 pub const LABEL_TASK: &str = "com.docker.swarm.task.id";
+/// Label that holds the revision of the service when the container was created.
+pub const LABEL_REVISION: &str = "io.swarmr.revision";
+/// Label that holds the service's namespace, unless that is `default`.
+pub const LABEL_NAMESPACE: &str = "io.swarmr.namespace";
 /// The image of sandbox containers. No registry can have this name.
 pub const SANDBOX_IMAGE: &str = "swarmr.invalid/sandbox:1";
 /// The only file in the sandbox image, a program that sleeps until it is killed.
@@ -57,6 +62,11 @@ pub const SANDBOX_PROGRAM: &str = "/sandbox";
 pub trait Runtime: Send + Sync + fmt::Debug {
     /// Returns the engine's description of itself and the host. `hostname` is left empty.
     async fn describe(&self) -> Result<NodeDescription, RuntimeError>;
+
+    /// Checks that the engine answers, as cheaply as possible.
+    async fn ping(&self) -> Result<(), RuntimeError> {
+        self.describe().await.map(drop)
+    }
 
     /// Returns whether the engine uses user namespace remapping and whether it uses SELinux.
     async fn confinement(&self) -> Result<confinement::Confinement, RuntimeError> {
@@ -103,6 +113,16 @@ pub trait Runtime: Send + Sync + fmt::Debug {
 
     /// Inspects a container by ID or name. Returns `None` if it does not exist.
     async fn inspect(&self, container: &str) -> Result<Option<ContainerView>, RuntimeError>;
+
+    /// Streams what a container has logged so far. Fails if its log driver cannot be read.
+    async fn read_log(&self, _container: &str) -> Result<LogStream, RuntimeError> {
+        Ok(Box::pin(futures::stream::empty()))
+    }
+
+    /// Returns the size of the files that a container has written outside its mounts.
+    async fn writable_layer_bytes(&self, _container: &str) -> Result<u64, RuntimeError> {
+        Ok(0)
+    }
 
     /// Returns the engine's record of how a container exited. The default implementation is for
     /// engines that keep no history.
@@ -253,6 +273,16 @@ pub enum PullPolicy {
     /// Only if the engine has no image of that name.
     Missing,
     Always,
+}
+
+pub type LogStream = BoxStream<'static, Result<LogEntry, RuntimeError>>;
+
+/// One entry of a container's log, usually a line.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LogEntry {
+    pub is_stderr: bool,
+    /// An RFC 3339 timestamp, a space, and the output.
+    pub bytes: Bytes,
 }
 
 /// A container in a listing.

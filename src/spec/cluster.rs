@@ -10,8 +10,10 @@ use crate::autopilot::Autopilot;
 use crate::nullable::{is_default, nullable};
 use crate::remote::{ClusterExtension, RemoteApi};
 use crate::routing::Routing;
-use crate::service::Labels;
+use crate::service::{Labels, LogDriver};
 use crate::time::Nanos;
+
+const TASK_DEFAULTS: &str = "TaskDefaults";
 
 /// `SwarmSpec` of the Engine API. Parts that swarmr does not act on are kept in `other`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -65,6 +67,22 @@ impl ClusterSpec {
     pub fn volume_retention(&self) -> Nanos {
         let retention = self.swarmr.as_ref().and_then(|it| it.volume_retention);
         retention.unwrap_or(Self::VOLUME_RETENTION)
+    }
+
+    /// Returns `TaskDefaults.LogDriver`, which applies to services that have no log settings.
+    pub fn default_log_driver(&self) -> Option<LogDriver> {
+        let driver = self.other.get(TASK_DEFAULTS)?.get("LogDriver")?;
+        let driver = LogDriver::deserialize(driver).ok()?;
+        (driver != LogDriver::default()).then_some(driver)
+    }
+
+    pub fn set_default_log_driver(&mut self, driver: &LogDriver) {
+        if *driver == LogDriver::default() {
+            self.other.remove(TASK_DEFAULTS);
+        } else {
+            let defaults = serde_json::json!({ "LogDriver": driver });
+            self.other.insert(TASK_DEFAULTS.to_owned(), defaults);
+        }
     }
 
     /// Returns the settings of the managers' TLS listener for remote clients, if it is enabled.

@@ -23,4 +23,4 @@ mod writer;
 pub use error::{Error, Result};
 pub use group::set_group;
 pub use sub_path::open_sub_path;
-pub use walk::{disk_usage, is_empty};
+pub use walk::{TreeUsage, allocated, disk_usage, is_empty};

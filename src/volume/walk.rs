@@ -72,6 +72,29 @@ pub fn disk_usage(root: &Path, proceed: &mut dyn FnMut() -> io::Result<()>) -> R
     })
 }
 
+/// What a tree takes of its file system.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct TreeUsage {
+    pub bytes: u64,
+    pub inodes: u64,
+}
+
+/// Counts the blocks and inodes of a tree, as `du` does. After an error, the result is a lower bound.
+pub fn allocated(root: &Path) -> TreeUsage {
+    const BLOCK_BYTES: u64 = 512;
+    let mut usage = TreeUsage::default();
+    let _ = Inode::root(root).and_then(|root| {
+        walk(&root, &mut |visit| {
+            if visit.link_to.is_none() {
+                usage.bytes += visit.inode.stat.blocks() * BLOCK_BYTES;
+                usage.inodes += 1;
+            }
+            Ok(())
+        })
+    });
+    usage
+}
+
 pub(crate) fn data_bytes(root: &Inode, proceed: &mut dyn FnMut() -> Result<()>) -> Result<u64> {
     let mut total = 0_u64;
     walk(root, &mut |visit| {

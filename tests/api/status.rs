@@ -72,13 +72,11 @@ async fn a_service_that_has_run_once_is_not_converging() {
     let report = server.get("/swarmr/v1/status").await.expect(200).json();
     let mut converging: Vec<String> = serde_json::from_value(report["converging"].clone()).unwrap();
     converging.sort();
-    assert_eq!(
-        converging,
-        [
-            "again: 0/1 running",
-            "failed: 0/1 running",
-            "half: 0/2 running"
-        ]
+    assert_eq!(converging, ["again: 0/1 running", "half: 0/1 running"]);
+    let problems = report["problems"].to_string();
+    assert!(
+        problems.contains("1 task of failed has failed"),
+        "{problems}"
     );
 }
 

@@ -148,6 +148,15 @@ impl Thief {
                     id: "0123456789ab".to_owned(),
                 })
             }
+            Request::NeededImages => ControlRequest::NeededImages,
+            Request::PruneImages => ControlRequest::PruneImages { dry_run: false },
+            Request::RetainedLogs => {
+                ControlRequest::RetainedLogs(swarmr_protocol::logs::LogFilter::All)
+            }
+            Request::RetainedLogPart => ControlRequest::RetainedLogPart {
+                container: "../../etc/shadow".to_owned(),
+                number: 0,
+            },
             Request::Missing => ControlRequest::Missing {
                 paths: vec!["/etc/shadow".to_owned()],
             },

@@ -30,6 +30,7 @@ use swarmr::state::level::ClusterVersion;
 use swarmr::state::node::NodeDescription;
 use swarmr::state::task::TaskState;
 use swarmr::state::{Op, Reply};
+use swarmr_protocol::logs::{LogFilter, LogOwner, LogPart, RetainedLog};
 
 use super::networking::{attach_request, attachment_changes};
 use super::samples::{description, network, node, origin};
@@ -120,6 +121,13 @@ fn calls_are_written_as_their_releases_understand_them() {
             id: text("0123456789ab"),
             replace: true,
         }),
+        ControlRequest::NeededImages,
+        ControlRequest::PruneImages { dry_run: true },
+        ControlRequest::RetainedLogs(LogFilter::Named(vec![text("web")])),
+        ControlRequest::RetainedLogPart {
+            container: text("ab"),
+            number: 2,
+        },
     ];
     let drift = Drift {
         part: text("overlay"),
@@ -183,6 +191,30 @@ fn calls_are_written_as_their_releases_understand_them() {
         }]),
         ControlResponse::SteadyTime(Timestamp(5_000)),
         ControlResponse::Batch(vec![ControlResponse::Done]),
+        ControlResponse::NeededImages(swarmr_protocol::image::NeededImages {
+            required: [text("web:2")].into(),
+            history: [text("web:1")].into(),
+        }),
+        ControlResponse::RetainedLogs(vec![RetainedLog {
+            owner: LogOwner {
+                container_id: text("ab"),
+                container_name: text("main"),
+                task: TaskId::from_bits(1),
+                task_name: text("team_web.1"),
+                service: swarmr_spec::ServiceId::from_bits(2),
+                service_name: text("team_web"),
+                revision: 3,
+                stack: text("team"),
+                namespace: text("team"),
+            },
+            parts: vec![LogPart {
+                number: 2,
+                first_at: Timestamp(1_000),
+                last_at: Timestamp(2_000),
+                bytes: 9,
+            }],
+        }]),
+        ControlResponse::RetainedLogPart(b"ab".to_vec().into()),
     ];
     hold_all(&mut group, ("protocol/control.rs", "Ask"), &asks);
     hold_all(&mut group, ("protocol/control.rs", "Answer"), &answers);

@@ -2,6 +2,7 @@
 //! `tests/golden` explains how. Formats that are private to a crate or module are checked in its
 //! own tests.
 
+mod conditions;
 mod isolation;
 mod kubernetes;
 mod later;

@@ -6,6 +6,7 @@ mod clients;
 mod containers;
 mod doctor;
 mod encryption;
+mod housekeeping;
 mod image_sources;
 mod import;
 mod kubernetes;

@@ -10,7 +10,7 @@ use std::thread;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
-use testhosts::Host;
+use testhosts::{Host, Output};
 
 /// `ann:correct-horse`
 pub(super) const LOGIN: &str = "YW5uOmNvcnJlY3QtaG9yc2U=";
@@ -49,7 +49,18 @@ impl Registry {
     /// Publishes an image of a tar file of `docker save` as `private:1`, for amd64 and arm64. Its label
     /// `build` is `ARCHITECTURE-VERSION`. Returns the digest.
     pub(super) fn publish(&self, archive: &Path, image: &str, version: u32) -> Result<String> {
-        let (pages, digest) = pages(archive, image, version)?;
+        self.publish_padded(archive, image, version, 0)
+    }
+
+    /// Like [`Self::publish`], with a layer of `padding` bytes that no other version has.
+    pub(super) fn publish_padded(
+        &self,
+        archive: &Path,
+        image: &str,
+        version: u32,
+        padding: u64,
+    ) -> Result<String> {
+        let (pages, digest) = pages(archive, image, version, padding)?;
         self.pages.lock().unwrap().extend(pages);
         Ok(digest)
     }
@@ -60,7 +71,7 @@ impl Registry {
     }
 }
 
-fn pages(archive: &Path, image: &str, version: u32) -> Result<(Pages, String)> {
+fn pages(archive: &Path, image: &str, version: u32, padding: u64) -> Result<(Pages, String)> {
     let file = |path: &str| -> Result<Vec<u8>> {
         let path = format!("./{path}");
         let mut tar = Command::new("tar");
@@ -84,10 +95,32 @@ fn pages(archive: &Path, image: &str, version: u32) -> Result<(Pages, String)> {
     };
     let content = |path: &Value| file(path.as_str().context("a path")?);
     let layers = image["Layers"].as_array().context("layers")?.iter();
-    let layers: Vec<Value> = layers
+    let mut layers: Vec<Value> = layers
         .map(|path| add("blobs", LAYER, content(path)?))
         .collect::<Result<_>>()?;
     let mut config: Value = serde_json::from_slice(&content(&image["Config"])?)?;
+    if padding > 0 {
+        let directory = tempfile::tempdir()?;
+        let script = format!(
+            "head -c {padding} /dev/zero >padding-{version} && tar -cf layer padding-{version} && \
+             sha256sum layer && gzip -1 layer"
+        );
+        let sum = Output::of(
+            Command::new("sh")
+                .args(["-c", &script])
+                .current_dir(&directory),
+        )?
+        .ok()?;
+        layers.push(add(
+            "blobs",
+            LAYER,
+            std::fs::read(directory.path().join("layer.gz"))?,
+        )?);
+        let ids = config["rootfs"]["diff_ids"]
+            .as_array_mut()
+            .context("diff_ids")?;
+        ids.push(json!(format!("sha256:{}", &sum[..64])));
+    }
     let mut manifests = Vec::new();
     for architecture in ["amd64", "arm64"] {
         config["architecture"] = json!(architecture);

@@ -27,9 +27,37 @@ pub(super) enum Fault {
     Partitioned,
     Throttled,
     LowStateDisk,
+    FullStateDisk,
     FullVolumeDisk,
+    /// Its containers keep running.
     EngineStopped,
+    /// Its containers die with it.
+    EngineCrashed,
     EngineHung,
+}
+
+impl Fault {
+    /// Returns the condition that the node must report.
+    pub(super) const fn condition(self) -> Option<&'static str> {
+        match self {
+            Self::DaemonKilled | Self::Partitioned | Self::Throttled => None,
+            Self::LowStateDisk | Self::FullStateDisk | Self::FullVolumeDisk => {
+                Some("disk-pressure")
+            }
+            Self::EngineStopped | Self::EngineCrashed | Self::EngineHung => Some("engine-down"),
+        }
+    }
+
+    pub(super) const fn is_of_engine(self) -> bool {
+        matches!(
+            self,
+            Self::EngineStopped | Self::EngineCrashed | Self::EngineHung
+        )
+    }
+
+    pub(super) const fn is_of_state_disk(self) -> bool {
+        matches!(self, Self::LowStateDisk | Self::FullStateDisk)
+    }
 }
 
 pub(super) struct Cluster {
@@ -183,6 +211,8 @@ impl Cluster {
                 "tc qdisc add dev eth0 root tbf rate 16mbit burst 64kb latency 50ms",
             ),
             Fault::LowStateDisk => shrink_disk(host, STATE_DIR, 100 << 10),
+            Fault::FullStateDisk => shrink_disk(host, STATE_DIR, 0),
+            Fault::EngineCrashed => self.engine.crash(host),
             Fault::FullVolumeDisk => shrink_disk(host, &self.engine.volumes_directory(host), 0),
             Fault::EngineStopped => self.engine.set_stopped(host, true),
             Fault::EngineHung => self.engine.set_hung(host, true),
@@ -196,9 +226,9 @@ impl Cluster {
             Fault::DaemonKilled => self.engine.start_daemon(host),
             Fault::Partitioned => host.link_up(),
             Fault::Throttled => shell(host, "tc qdisc del dev eth0 root"),
-            Fault::LowStateDisk => grow(STATE_DIR),
+            Fault::LowStateDisk | Fault::FullStateDisk => grow(STATE_DIR),
             Fault::FullVolumeDisk => grow(&self.engine.volumes_directory(host)),
-            Fault::EngineStopped => self.engine.set_stopped(host, false),
+            Fault::EngineStopped | Fault::EngineCrashed => self.engine.set_stopped(host, false),
             Fault::EngineHung => self.engine.set_hung(host, false),
         }
     }

@@ -91,6 +91,12 @@ impl Engine {
             host.start_engine()?;
             host.docker(&["import", "-c", "ENV PATH=/bin", &archive, POSTGRES_IMAGE])?
                 .ok()?;
+        } else {
+            // The test reads the fake engine's state, which must stay current on a full disk.
+            host.sh(&format!(
+                "ln -s ../../../run/fake-engine {STATE_DIR}/fake-engine"
+            ))?
+            .ok()?;
         }
         Ok(())
     }
@@ -104,10 +110,26 @@ impl Engine {
 
     pub(super) fn set_stopped(self, host: &Host, is_stopped: bool) -> Result<()> {
         match self {
-            Self::Fake => set_marker(host, "down", is_stopped),
+            Self::Fake => {
+                set_marker(host, "crashed", false)?;
+                set_marker(host, "down", is_stopped)
+            }
             Self::Docker if is_stopped => host.kill_engine(),
             Self::Docker => host.start_engine(),
         }
+    }
+
+    pub(super) fn crash(self, host: &Host) -> Result<()> {
+        if self == Self::Fake {
+            set_marker(host, "crashed", true)?;
+            return set_marker(host, "down", true);
+        }
+        let script = "export DOCKER_HOST=unix:///run/docker.sock; \
+                      docker ps -q | xargs -r docker inspect -f '{{.State.Pid}}' | grep -vx 0";
+        let pids = host.sh(script)?.stdout.replace('\n', " ");
+        host.kill_engine()?;
+        // Some may have exited meanwhile.
+        host.sh(&format!("kill -KILL {pids}")).map(drop)
     }
 
     pub(super) fn set_hung(self, host: &Host, is_hung: bool) -> Result<()> {
@@ -254,9 +276,10 @@ fn fake_state(host: &Host) -> Result<FakeState> {
 
 fn set_marker(host: &Host, extension: &str, exists: bool) -> Result<()> {
     let path = host.path(&format!("{STATE_DIR}/fake-engine.{extension}"))?;
-    Ok(if exists {
-        fs::write(path, "")
-    } else {
-        fs::remove_file(path)
-    }?)
+    if exists {
+        fs::write(path, "")?;
+    } else if path.exists() {
+        fs::remove_file(path)?;
+    }
+    Ok(())
 }

@@ -5,7 +5,7 @@ use serde_json::Value;
 use swarmr_api_types::volume::{DeletedVolume, Volume};
 use testhosts::eventually;
 
-use super::cluster::HOSTS;
+use super::cluster::{Fault, HOSTS};
 use super::engine::{Container, FIND_ROWS, Rows, parse_rows};
 use super::model::{Desired, Model, Violation};
 use super::run::Run;
@@ -135,6 +135,32 @@ impl Run {
         if is_copy_known && !missing.is_empty() && !is_overtaken {
             return Err(Violation::IncompleteBackup)
                 .context(format!("{workload:?}, rows {missing:?}"));
+        }
+        Ok(())
+    }
+
+    /// Checks that each fault of an engine or a disk is reported as a condition of its node.
+    pub(super) fn check_conditions(&self) -> Result<()> {
+        // A node that is cut off reports nothing, and without a quorum nothing is recorded.
+        let silences = |fault: Fault| matches!(fault, Fault::DaemonKilled | Fault::Partitioned);
+        if self.faults.iter().any(|(fault, _)| silences(*fault)) {
+            return Ok(());
+        }
+        for (fault, host) in &self.faults {
+            let Some(condition) = fault.condition() else {
+                continue;
+            };
+            let reported = eventually(&format!("h{} reports {fault:?}", host + 1), SOON, || {
+                let node = self.cluster.get(&format!("/nodes/h{}", host + 1))?;
+                let conditions = node["Swarmr"]["Conditions"].to_string();
+                ensure!(conditions.contains(condition), "it has {conditions}");
+                Ok(())
+            });
+            reported.context(Violation::FalseHealth)?;
+            let status = self.cluster.run("swarmr status", SOON)?.stdout;
+            if status.contains("The cluster is healthy") {
+                return Err(Violation::FalseHealth).context(format!("{fault:?} on h{}", host + 1));
+            }
         }
         Ok(())
     }

@@ -37,6 +37,17 @@ fn random_sequences_keep_their_data_on_the_fake_engine() {
     Harness::new(Engine::Fake).run_seeds(4, 4);
 }
 
+#[test]
+fn a_manager_on_a_full_disk_stops_services_and_then_recovers() {
+    let harness = Harness::new(Engine::Fake);
+    let script = "Deploy Service; FullStateDisk h1; Observe; Restart h1; Observe; Stop Service; Settle; \
+                  Deploy Service";
+    assert!(harness.passes("the script", &parse_script(script).unwrap()));
+    let successes = harness.successes.into_inner().unwrap();
+    assert_eq!(successes.get(&Action::Stop), Some(&1));
+    assert_eq!(successes.get(&Action::Deploy), Some(&2));
+}
+
 mod real {
     use super::{Engine, Harness};
 

@@ -19,7 +19,7 @@ pub(super) enum Violation {
     IncompleteBackup,
     /// A valid command was refused in a sound cluster.
     Refused,
-    /// The status is healthy, but a workload does not run.
+    /// The status is healthy although a workload does not run, or a node's fault is not reported.
     FalseHealth,
     /// The cluster neither converges nor has a reason to wait that it names.
     NotConverged,

@@ -216,6 +216,9 @@ impl Run {
             Throttle => (0..HOSTS).try_for_each(|host| self.inject(Fault::Throttled, host)),
             LowStateDisk => self.lower_state_disk(),
             FullVolumeDisk => self.inject(Fault::FullVolumeDisk, host),
+            FullStateDisk => self.inject(Fault::FullStateDisk, host),
+            CrashEngine => self.inject(Fault::EngineCrashed, host),
+            Observe => self.check_conditions(),
             StopEngine => self.inject(Fault::EngineStopped, host),
             HangEngine => self.inject(Fault::EngineHung, host),
             Restart => {
@@ -504,8 +507,16 @@ impl Run {
     }
 
     fn inject(&mut self, fault: Fault, host: usize) -> Result<()> {
-        let is_engine_fault = matches!(fault, Fault::EngineStopped | Fault::EngineHung);
-        if self.faults.contains(&(fault, host)) || (is_engine_fault && !self.has_engine(host)) {
+        let excludes = |other: Fault| {
+            other == fault
+                || (other.is_of_engine() && fault.is_of_engine())
+                || (other.is_of_state_disk() && fault.is_of_state_disk())
+        };
+        if self
+            .faults
+            .iter()
+            .any(|(other, at)| *at == host && excludes(*other))
+        {
             return Ok(());
         }
         self.is_calm = false;
@@ -514,9 +525,10 @@ impl Run {
     }
 
     pub(super) fn has_engine(&self, host: usize) -> bool {
-        ![Fault::EngineStopped, Fault::EngineHung]
+        !self
+            .faults
             .iter()
-            .any(|fault| self.faults.contains(&(*fault, host)))
+            .any(|(fault, at)| *at == host && fault.is_of_engine())
     }
 
     pub(super) fn repair(&mut self, is_selected: impl Fn((Fault, usize)) -> bool) -> Result<()> {
@@ -525,12 +537,7 @@ impl Run {
             .extract_if(.., |fault| is_selected(*fault))
             .collect();
         // Engines and daemons may need disk space to start.
-        selected.sort_by_key(|(fault, _)| {
-            (
-                *fault == Fault::DaemonKilled,
-                *fault == Fault::EngineStopped,
-            )
-        });
+        selected.sort_by_key(|(fault, _)| (*fault == Fault::DaemonKilled, fault.is_of_engine()));
         selected
             .into_iter()
             .try_for_each(|(fault, host)| self.cluster.repair(fault, host))

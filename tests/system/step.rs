@@ -74,9 +74,14 @@ actions! {
     Throttle: Cluster, 4;
     /// Leaves the manager's state little space.
     LowStateDisk: Cluster, 5;
+    /// Leaves no free block for a node's state.
+    FullStateDisk: Host, 3;
     FullVolumeDisk: Host, 1;
     StopEngine: Host, 1;
+    CrashEngine: Host, 2;
     HangEngine: Host, 1;
+    /// Checks that the nodes report their faults, and that the status is not healthy.
+    Observe: Cluster, 6;
     /// Kills the daemon, and starts it again.
     Restart: Host, 3;
     /// Removes the volume directly on the engine.
@@ -269,6 +274,12 @@ fn is_promising(step: Step, earlier: &[Step]) -> bool {
             .take(8)
             .any(|it| it.action == BackUpCluster),
         Rejoin | Promote | Demote | Lose => step.host != 0,
+        Observe => since_settle.take_while(|it| *it != Observe).any(|it| {
+            matches!(
+                it,
+                FullStateDisk | FullVolumeDisk | StopEngine | CrashEngine | HangEngine
+            )
+        }),
         Settle => since_settle.count() > 2,
         _ => true,
     }

@@ -21,6 +21,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::balance::{DesiredBalancing, DesiredPolicies};
+use crate::critical::exit_on_panic;
 use crate::dataplane::{Launch, Plane, Remote, Services};
 use crate::dns::Table;
 use crate::fence::DesiredFence;
@@ -100,7 +101,7 @@ impl DataPath {
             requests,
             problems,
             called,
-            _worker: AbortOnDropHandle::new(tokio::spawn(worker.run(inbox))),
+            _worker: AbortOnDropHandle::new(tokio::spawn(exit_on_panic(worker.run(inbox)))),
         })
     }
 

@@ -16,6 +16,8 @@ use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 use super::datagrams::{self, Reply};
 use super::handler::Handler;
 use super::streams;
+use crate::critical::SpawnCritical as _;
+use crate::critical::exit_on_panic;
 
 /// Maximum time that a closing listener waits for the queries in flight.
 const DRAIN_DEADLINE: Duration = Duration::from_secs(5);
@@ -36,7 +38,7 @@ impl Listener {
         tcp.listen(128)?;
         let tcp = TcpListener::from_std(tcp.into())?;
         let (tracker, closing) = (TaskTracker::new(), CancellationToken::new());
-        tracker.spawn(streams::serve(
+        tracker.spawn_critical(streams::serve(
             tcp,
             handler.clone(),
             tracker.clone(),
@@ -47,7 +49,7 @@ impl Listener {
             address,
             tracker,
             closing,
-            datagrams: AbortOnDropHandle::new(tokio::spawn(answering)),
+            datagrams: AbortOnDropHandle::new(tokio::spawn(exit_on_panic(answering))),
         })
     }
 

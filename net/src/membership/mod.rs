@@ -26,6 +26,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use self::driver::{Driver, Input};
+use crate::critical::SpawnCritical as _;
 use crate::gossip::{NodeId, Phase, TaskId, Timing};
 use crate::quic::{Connection, Pool};
 
@@ -83,7 +84,7 @@ impl Membership {
             tracker.clone(),
             stop.clone(),
         );
-        tracker.spawn(driver.run(received, members, told));
+        tracker.spawn_critical(driver.run(received, members, told));
         Self {
             inputs,
             view,

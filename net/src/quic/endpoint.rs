@@ -29,6 +29,7 @@ use super::router::{Access, Admission, Router, check_access};
 use super::socket;
 use super::tls;
 use super::verify::Expect;
+use crate::critical::SpawnCritical as _;
 use crate::identity::{IdentityError, NodeIdentity, PeerIdentity};
 
 /// The node's QUIC endpoint. Cheap to clone. Dropping the last clone closes everything immediately,
@@ -167,7 +168,9 @@ impl Endpoint {
         shared.router.store(Arc::new(router));
         shared.endpoint.set_server_config(Some(config));
         if !shared.accepting.swap(true, Ordering::SeqCst) {
-            shared.tracker.spawn(accept_loop(Arc::clone(shared)));
+            shared
+                .tracker
+                .spawn_critical(accept_loop(Arc::clone(shared)));
         }
         Ok(())
     }

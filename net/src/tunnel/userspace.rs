@@ -3,6 +3,7 @@
 use std::fmt;
 use std::io;
 use std::net::{Ipv4Addr, UdpSocket};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::thread::JoinHandle;
@@ -21,6 +22,7 @@ use super::peers::Peers;
 use super::pump::{self, Shared};
 use super::send_batch::Socket;
 use super::{DEVICE, DesiredTunnel, Traffic};
+use crate::critical::{exit_after_panic, exit_on_panic};
 use crate::overlay::NetlinkError;
 
 /// Interval at which WireGuard's timers are checked. Their timeouts are measured in seconds.
@@ -79,10 +81,15 @@ impl Tunnel {
         });
         let pumped = Arc::clone(&shared);
         let thread = std::thread::Builder::new().name("tunnel".to_owned());
-        let thread = thread.spawn(move || pump::run(&pumped));
+        let thread = thread.spawn(move || {
+            let result = catch_unwind(AssertUnwindSafe(|| pump::run(&pumped)));
+            result.unwrap_or_else(|_| exit_after_panic())
+        });
         let tunnel = Self {
             thread: Some(thread.map_err(TunnelError::Threads)?),
-            _timer: AbortOnDropHandle::new(tokio::spawn(keep_time(Arc::clone(&shared)))),
+            _timer: AbortOnDropHandle::new(tokio::spawn(exit_on_panic(keep_time(Arc::clone(
+                &shared,
+            ))))),
             shared,
             desired: desired.clone(),
         };

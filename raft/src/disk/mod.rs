@@ -70,6 +70,12 @@ pub trait DiskFile: Debug + Send + Sync + 'static {
 
     fn set_length(&self, bytes: u64) -> io::Result<()>;
 
+    /// Allocates blocks for `bytes` at `offset` without changing the file's length, so that writes
+    /// there succeed on a full disk.
+    fn preallocate(&self, _offset: u64, _bytes: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     /// Blocks until the file's data and length are durable.
     fn sync_data(&self) -> io::Result<()>;
 

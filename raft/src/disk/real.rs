@@ -7,7 +7,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
-use rustix::fs::{Advice, fadvise, statvfs};
+use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate, statvfs};
 use rustix::process::geteuid;
 
 use super::{Disk, DiskFile, Open};
@@ -84,6 +84,10 @@ impl DiskFile for File {
 
     fn set_length(&self, bytes: u64) -> io::Result<()> {
         self.set_len(bytes)
+    }
+
+    fn preallocate(&self, offset: u64, bytes: u64) -> io::Result<()> {
+        Ok(fallocate(self, FallocateFlags::KEEP_SIZE, offset, bytes)?)
     }
 
     fn sync_data(&self) -> io::Result<()> {

@@ -54,6 +54,8 @@ pub(super) struct Writer {
     number: u64,
     file: Arc<dyn DiskFile>,
     offset: u64,
+    /// The end of the blocks that are preallocated for the active segment.
+    reserved_until: u64,
     batch: u32,
     /// The latest vote, purge and commit index that were written. They are repeated at the start of
     /// each segment.
@@ -100,6 +102,7 @@ impl Writer {
             number,
             file,
             offset,
+            reserved_until: 0,
             batch: recovered.next_batch,
             vote,
             purged,
@@ -177,7 +180,24 @@ impl Writer {
         if self.offset >= self.segment_bytes {
             self.begin_segment()?;
         }
+        self.extend_reserve();
         self.put(records)
+    }
+
+    /// Returns how much space the log keeps for a full disk. It belongs to the active segment,
+    /// because whatever has filled the disk would also take the space of a deleted spare file.
+    const fn reserve_bytes(&self) -> u64 {
+        self.segment_bytes / 4
+    }
+
+    fn extend_reserve(&mut self) {
+        let bytes = self.reserve_bytes();
+        // If this fails, what is left of the reserve is in use, and the next batch tries again.
+        if self.offset + bytes / 2 > self.reserved_until
+            && self.file.preallocate(self.offset, bytes).is_ok()
+        {
+            self.reserved_until = self.offset + bytes;
+        }
     }
 
     fn put(&mut self, records: &[Record]) -> io::Result<()> {
@@ -253,10 +273,28 @@ impl Writer {
         Ok(())
     }
 
-    /// Starts a new segment. The previous one is complete and durable.
+    /// Starts a new segment. The previous one is complete and durable. On a full disk, the log
+    /// continues in the previous one instead, which has the reserve.
     fn begin_segment(&mut self) -> io::Result<()> {
+        let has_reserve = self.reserved_until > self.offset;
+        let is_disk_full = || {
+            let free = self.dir.free_bytes();
+            free.is_some_and(|free| free < 2 * self.reserve_bytes())
+        };
+        if has_reserve && is_disk_full() {
+            return Ok(());
+        }
         let number = self.number + 1;
-        let file = create(&self.dir, number, self.batch)?;
+        let file = match create(&self.dir, number, self.batch) {
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => {
+                return self.discard_segment(number);
+            }
+            created => created?,
+        };
+        if has_reserve {
+            // Truncation frees the unused blocks. Otherwise they are freed with the segment.
+            let _ = self.file.set_length(self.offset);
+        }
         self.index
             .lock()
             .expect("index lock poisoned")
@@ -264,8 +302,18 @@ impl Writer {
         self.number = number;
         self.file = file;
         self.offset = SEGMENT_HEADER_BYTES as u64;
+        self.reserved_until = 0;
+        self.extend_reserve();
         let head = self.head();
         self.put(&head)
+    }
+
+    /// Removes what exists of a segment that could not be created.
+    fn discard_segment(&self, number: u64) -> io::Result<()> {
+        match self.dir.join(segment::file_name(number)).remove() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed.and_then(|()| self.dir.sync_dir()),
+        }
     }
 
     /// Returns the records that make a segment readable without its predecessors.

@@ -13,7 +13,7 @@ const AWARE: &[(&str, &[&str])] = &[
         "/swarmr/v1/status", "/swarmr/v1/load", "/swarmr/v1/openapi.json", "/swarmr/v1/operations/{}",
         "/services", "/services/{}", "/services/{}/logs", "/swarmr/v1/services/{}/explain",
         "/swarmr/v1/services/{}/revisions", "/swarmr/v1/services/{}/revisions/{}",
-        "/tasks", "/tasks/{}", "/tasks/{}/logs", "/swarmr/v1/routes", "/swarmr/v1/routes/ca",
+        "/tasks", "/tasks/{}", "/tasks/{}/logs", "/swarmr/v1/logs", "/swarmr/v1/routes", "/swarmr/v1/routes/ca",
         "/networks", "/networks/{}", "/configs", "/configs/{}", "/secrets", "/secrets/{}",
         "/swarmr/v1/volumes", "/swarmr/v1/volumes/{}", "/swarmr/v1/deleted-volumes",
         "/swarmr/v1/namespaces", "/swarmr/v1/namespaces/{}",

@@ -72,8 +72,15 @@ pub fn own_description(
     }
     let volumes = reported.volumes.take();
     let deleted = std::mem::take(&mut reported.deleted_volumes);
+    let running_tasks = reported.condition.engine_outage.as_mut();
+    let running_tasks = running_tasks.map(|it| std::mem::take(&mut it.running_tasks));
     if codec::encode(&reported).ok()?.len() > DESCRIPTION_BYTES_MAX {
         return None;
+    }
+    if let (Some(outage), Some(mut tasks)) = (&mut reported.condition.engine_outage, running_tasks)
+    {
+        tasks.retain(|task| state.task(*task).is_some_and(|it| it.node == Some(node)));
+        outage.running_tasks = tasks;
     }
     reported.volumes =
         volumes.filter(|it| codec::encode(it).is_ok_and(|it| it.len() <= VOLUMES_BYTES_MAX));

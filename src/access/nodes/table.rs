@@ -77,6 +77,7 @@ table! {
         ShutDown         Member    Own
         ReserveAttachment Member   Own
         ChangeAttachments Member   Own
+        NeededImages     Member    Any
         Propose          Manager   Any
         ProposeFor       Manager   Any
         HandOver         Manager   Any
@@ -89,6 +90,9 @@ table! {
         Volumes          Manager   Any
         RemoveVolume     Manager   Any
         VolumeDeletion   Manager   Any
+        PruneImages      Manager   Any
+        RetainedLogs     Manager   Any
+        RetainedLogPart  Manager   Any
         Missing          Manager   Any
         HasTwin          Manager   Any
         SteadyTime       Manager   Any
@@ -196,6 +200,10 @@ impl From<&ControlRequest> for Request {
             ControlRequest::Volumes => Self::Volumes,
             ControlRequest::RemoveVolume { .. } => Self::RemoveVolume,
             ControlRequest::VolumeDeletion(_) => Self::VolumeDeletion,
+            ControlRequest::NeededImages => Self::NeededImages,
+            ControlRequest::PruneImages { .. } => Self::PruneImages,
+            ControlRequest::RetainedLogs(_) => Self::RetainedLogs,
+            ControlRequest::RetainedLogPart { .. } => Self::RetainedLogPart,
             ControlRequest::Missing { .. } => Self::Missing,
             ControlRequest::Start => Self::Start,
             ControlRequest::FindMe { .. } => Self::FindMe,
@@ -269,6 +277,7 @@ mod tests {
                 ShutDown,
                 ReserveAttachment,
                 ChangeAttachments,
+                NeededImages,
                 Hello,
                 Heartbeat,
                 Reports,
@@ -303,6 +312,9 @@ mod tests {
                 Volumes,
                 RemoveVolume,
                 VolumeDeletion,
+                PruneImages,
+                RetainedLogs,
+                RetainedLogPart,
                 BackUpVolume,
                 RestoreVolume,
                 Missing,
@@ -353,6 +365,7 @@ mod tests {
         let common = [
             Ping,
             Start,
+            NeededImages,
             Called,
             Gossip,
             MeasurePath,

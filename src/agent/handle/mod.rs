@@ -3,14 +3,18 @@
 mod start;
 
 use std::collections::BTreeSet;
+use std::io;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use bytes::Bytes;
+use swarmr_net::critical::SpawnCritical as _;
 use swarmr_net::fence::Moment;
 use swarmr_net::quic::Connection;
 use swarmr_protocol::examination::DriftReport;
 use swarmr_protocol::image::{HeldImage, ImageHolder};
 use swarmr_protocol::load::{HistoryQuery, LoadHistory, NodeLoad, ProxyStatus};
+use swarmr_protocol::logs::{LogFilter, RetainedLog};
 use swarmr_protocol::volume::HeldVolume;
 use swarmr_runtime::RuntimeError;
 use swarmr_spec::{ClusterId, NodeId, ServiceId, TaskId, Timestamp};
@@ -24,7 +28,9 @@ use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
-use crate::images::Images;
+use crate::images::{CollectError, ImageCollector, Images};
+use crate::logs::RetainedLogs;
+use crate::monitor;
 use crate::network::desired::{Paths, restrict_to_host};
 use crate::network::drift::DriftChecker;
 use crate::network::gossip_health::GossipHealth;
@@ -67,6 +73,8 @@ pub struct Agent {
     drift_checker: DriftChecker,
     standalone: Arc<Tracker>,
     images: Option<Arc<Images>>,
+    collector: Option<Arc<ImageCollector>>,
+    logs: Arc<RetainedLogs>,
     volumes: Arc<Volumes>,
     meter: Arc<Meter>,
     sockets: Option<Arc<TaskSockets>>,
@@ -91,6 +99,11 @@ impl Group {
             _stop_on_drop: stop.clone().drop_guard(),
             stop,
         }
+    }
+
+    fn spawn_until_stopped(&self, work: impl Future<Output = ()> + Send + 'static) {
+        let work = self.stop.clone().run_until_cancelled_owned(work);
+        self.tasks.spawn_critical(work);
     }
 
     async fn close(&self) {
@@ -268,6 +281,24 @@ impl Agent {
         }
     }
 
+    /// Removes the images that the cluster has brought here and that no service refers to, and returns
+    /// them. With `dry_run`, only returns them.
+    pub async fn prune_images(&self, dry_run: bool) -> Result<Vec<HeldImage>, CollectError> {
+        match &self.collector {
+            Some(collector) => collector.prune(dry_run).await,
+            None => Ok(Vec::new()),
+        }
+    }
+
+    /// Lists the logs that this node has retained of removed containers.
+    pub async fn retained_logs(&self, filter: LogFilter) -> io::Result<Vec<RetainedLog>> {
+        self.logs.list(filter).await
+    }
+
+    pub async fn retained_log_part(&self, container: String, number: u32) -> io::Result<Bytes> {
+        self.logs.read_part(container, number).await
+    }
+
     /// Lists the named volumes in this node's engine, with their sizes and the containers that use
     /// them.
     pub async fn volumes(&self) -> Result<Vec<HeldVolume>, RuntimeError> {
@@ -365,11 +396,7 @@ impl Agent {
 
     /// Applies `change` to the host problems that this node's description reports.
     pub fn found(&self, change: impl FnOnce(&mut Condition)) {
-        self.outputs.machine.send_if_modified(|machine| {
-            let before = machine.condition.clone();
-            change(&mut machine.condition);
-            machine.condition != before
-        });
+        monitor::update(&self.outputs.machine, change);
     }
 
     /// Records the outcome of a background loop's attempt in this node's description. A failure

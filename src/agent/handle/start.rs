@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use swarmr_io::clock::{Clock, SystemClock};
 use swarmr_io::own_thread;
+use swarmr_net::critical::SpawnCritical as _;
 use swarmr_net::quic::Pool;
 use swarmr_runtime::Runtime;
 use swarmr_runtime::deadlines::{Bounded, Deadlines};
-use swarmr_spec::{ClusterId, NodeId, Timestamp};
+use swarmr_spec::{ClusterId, NodeId, TaskId, Timestamp};
 use swarmr_state::assignment::Assignment;
 use swarmr_state::objects::host_network::HostNetwork;
 use swarmr_state::objects::level::Release;
@@ -17,7 +18,12 @@ use swarmr_state::objects::node::NodeDescription;
 use tokio::sync::{mpsc, watch};
 
 use super::{Agent, Group, Outputs};
-use crate::images::{ImageSharing, Images};
+use crate::images::{ImageCollector, ImageSharing, Images};
+use crate::logs::RetainedLogs;
+use crate::monitor;
+use crate::monitor::engine::EngineMonitor;
+use crate::monitor::eviction::Evictor;
+use crate::monitor::resources::ResourceMonitor;
 use crate::network::desired::{Paths, Underlay, restrict_to_host};
 use crate::network::drift::DriftChecker;
 use crate::network::gossip_health::GossipHealth;
@@ -142,9 +148,14 @@ impl Agent {
         let paths = watch::Sender::new(Arc::default());
         let heard = (gossip.subscribe(), paths.subscribe());
         let runtime: Arc<dyn Runtime> = Arc::new(Bounded::new(runtime, config.deadlines));
+        let logs = Arc::new(RetainedLogs::new(
+            runtime.clone(),
+            config.clock.clone(),
+            config.state_dir.join("agent/logs"),
+        ));
         let volumes = Arc::new(Volumes::new(
             config.node,
-            runtime.clone(),
+            logs.clone(),
             statuses.clone(),
             config.clock.clone(),
             config.pool.clone(),
@@ -165,11 +176,12 @@ impl Agent {
                 store: store.clone(),
                 keys,
                 fence: fence.clone(),
+                logs: logs.clone(),
                 volumes: volumes.clone(),
             },
         );
         let (outputs, drift_checker) = (parts.outputs(), parts.drift_checker(&assignment));
-        storing.tasks.spawn(store::keep(
+        storing.tasks.spawn_critical(store::keep(
             store,
             known,
             assignment.subscribe(),
@@ -178,6 +190,7 @@ impl Agent {
             storing.stop.clone(),
         ));
         let images = parts.supervisor.shared.images.clone();
+        let collector = parts.supervisor.shared.collector.clone();
         let standalone = parts.standalone.clone();
         let meter = Arc::new(Meter::new(
             config.clock.clone(),
@@ -188,16 +201,21 @@ impl Agent {
             assignment.subscribe(),
             config.state_dir.clone(),
         ));
-        work.tasks.spawn(meter.clone().run(work.stop.clone()));
         work.tasks
-            .spawn(volumes.clone().report(outputs.machine.clone()));
+            .spawn_critical(meter.clone().run(work.stop.clone()));
         work.tasks
-            .spawn(volumes.clone().expire_deleted(outputs.machine.subscribe()));
+            .spawn_critical(volumes.clone().report(outputs.machine.clone()));
+        work.tasks
+            .spawn_critical(volumes.clone().expire_deleted(outputs.machine.subscribe()));
         volumes.fetch_images_with(parts.supervisor.shared.image_fetcher());
-        work.tasks.spawn(volumes.clone().receive_transfers());
-        work.tasks.spawn(volumes.clone().recover());
+        work.tasks
+            .spawn_critical(volumes.clone().receive_transfers());
+        work.tasks.spawn_critical(volumes.clone().recover());
+        work.spawn_until_stopped(monitor::routes::run(meter.clone(), outputs.machine.clone()));
+        parts.spawn_monitors(&config, &work);
         parts.spawn(&work);
-        work.tasks.spawn(fence.clone().run(work.stop.clone()));
+        work.tasks
+            .spawn_critical(fence.clone().run(work.stop.clone()));
         Ok(Self {
             node: config.node,
             cluster: config.cluster,
@@ -211,6 +229,8 @@ impl Agent {
             drift_checker,
             standalone,
             images,
+            collector,
+            logs,
             volumes,
             meter,
             sockets: config.sockets,
@@ -225,6 +245,7 @@ struct Resources {
     store: Store,
     keys: Arc<TunnelKeys>,
     fence: Arc<Fence>,
+    logs: Arc<RetainedLogs>,
     volumes: Arc<Volumes>,
 }
 
@@ -237,6 +258,7 @@ struct Parts {
     watcher: Watcher,
     prober: Arc<Prober>,
     standalone: Arc<Tracker>,
+    evictions: watch::Sender<BTreeMap<TaskId, String>>,
 }
 
 impl Parts {
@@ -256,6 +278,7 @@ impl Parts {
             store,
             keys,
             fence,
+            logs,
             volumes,
         } = resources;
         let (sender, updates) = mpsc::channel::<EngineUpdate>(ENGINE_QUEUE);
@@ -302,9 +325,21 @@ impl Parts {
                 assignment.subscribe(),
             ))
         });
+        let collector = images.clone().map(|images| {
+            Arc::new(ImageCollector::new(
+                images,
+                logs.clone(),
+                statuses.clone(),
+                config.clock.clone(),
+            ))
+        });
+        let evictions = watch::Sender::default();
         let supervisor = Supervisor {
             shared: Shared {
                 images,
+                collector,
+                logs,
+                evictions: evictions.subscribe(),
                 keyring: Arc::default(),
                 cluster: config.cluster,
                 runtime: runtime.clone(),
@@ -372,6 +407,7 @@ impl Parts {
             watcher,
             prober,
             standalone,
+            evictions,
         }
     }
 
@@ -397,22 +433,65 @@ impl Parts {
         }
     }
 
+    fn spawn_monitors(&self, config: &AgentConfig, group: &Group) {
+        let shared = &self.supervisor.shared;
+        let engine = EngineMonitor {
+            runtime: shared.runtime.clone(),
+            engine: shared.engine.clone(),
+            statuses: shared.statuses.clone(),
+            description: self.watcher.machine.clone(),
+        };
+        group.spawn_until_stopped(engine.run());
+        let resources = ResourceMonitor {
+            runtime: shared.runtime.clone(),
+            engine: shared.engine.clone(),
+            state_dir: config.state_dir.clone(),
+            description: self.watcher.machine.clone(),
+        };
+        group.spawn_until_stopped(resources.run());
+        let evictor = Evictor {
+            runtime: shared.runtime.clone(),
+            storage: shared.storage.clone(),
+            statuses: shared.statuses.clone(),
+            assignment: shared.assignment.clone(),
+            description: shared.machine.clone(),
+            evictions: self.evictions.clone(),
+        };
+        group.spawn_until_stopped(evictor.run());
+        group
+            .tasks
+            .spawn_critical(shared.logs.clone().trim_periodically(group.stop.clone()));
+        if let Some(collector) = shared.collector.clone() {
+            group
+                .tasks
+                .spawn_critical(collector.run(group.stop.clone()));
+        }
+    }
+
     fn spawn(self, group: &Group) {
         let health = HealthCheck {
             prober: self.prober,
             proxy: self.routes.status.subscribe(),
             machine: self.watcher.machine.clone(),
         };
-        group.tasks.spawn(health.run(group.stop.clone()));
+        group.tasks.spawn_critical(health.run(group.stop.clone()));
         // Its tables cover the tasks of the whole cluster.
         let reconciler = self.reconciler.run(group.stop.clone());
-        group.tasks.spawn(own_thread::run(reconciler));
-        group.tasks.spawn(self.routes.run(group.stop.clone()));
-        group.tasks.spawn(self.key_rotator.run(group.stop.clone()));
+        group.tasks.spawn_critical(own_thread::run(reconciler));
+        group
+            .tasks
+            .spawn_critical(self.routes.run(group.stop.clone()));
+        group
+            .tasks
+            .spawn_critical(self.key_rotator.run(group.stop.clone()));
         if let Some(images) = self.supervisor.shared.images.clone() {
-            group.tasks.spawn(images.tidy(group.stop.clone()));
+            group.tasks.spawn_critical(images.tidy(group.stop.clone()));
         }
-        group.tasks.spawn(self.supervisor.run(group.stop.clone()));
-        group.tasks.spawn(self.watcher.run(group.stop.clone()));
+        group
+            .tasks
+            .spawn_critical(self.supervisor.run(group.stop.clone()));
+        group
+            .tasks
+            .spawn_critical(self.watcher.run(group.stop.clone()));
     }
 }

@@ -10,13 +10,14 @@ use swarmr_state::objects::volume::AssignedImage;
 use tokio::sync::watch;
 
 use super::registry::{self, CredentialCache, Login};
-use super::{DesiredImage, Images, ObtainedImage};
+use super::{DesiredImage, ImageCollector, Images, ObtainedImage};
 
 /// Obtains images, also before the node has a task that needs them.
 #[derive(Debug)]
 pub(crate) struct ImageFetcher {
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) images: Option<Arc<Images>>,
+    pub(crate) collector: Option<Arc<ImageCollector>>,
     pub(crate) keyring: Arc<CredentialCache>,
     pub(crate) assignment: watch::Receiver<Option<Arc<Assignment>>>,
 }
@@ -54,10 +55,11 @@ impl ImageFetcher {
         wanted: &DesiredImage,
         progress: &watch::Sender<String>,
     ) -> Result<ObtainedImage, RuntimeError> {
-        match &self.images {
-            Some(images) => images.obtain(&*self.runtime, wanted, progress).await,
-            None => pull_only(&*self.runtime, wanted).await,
-        }
+        let (Some(images), Some(collector)) = (&self.images, &self.collector) else {
+            return pull_only(&*self.runtime, wanted).await;
+        };
+        let obtain = || images.obtain(&*self.runtime, wanted, progress);
+        collector.bring(&wanted.reference, obtain).await
     }
 }
 

@@ -178,7 +178,7 @@ fn has_room(folder: &Path, bytes: u64) -> io::Result<()> {
     }
     Err(io::Error::other(format!(
         "{} has {} MB free, but the image needs {} MB in addition to a reserve of {} MB: free up disk space, for \
-         example with \"docker image prune\"",
+         example with \"swarmr image prune\"",
         folder.display(),
         free / 1_000_000,
         bytes / 1_000_000,

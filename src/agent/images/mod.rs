@@ -5,7 +5,8 @@
 //! others, and `records` for the origin of each image. `fetch` downloads the layers from the nodes
 //! that `choose` (pure) picks, and loads them into the engine. `serve` answers other nodes:
 //! `export` splits the engine's archive with `archive`, `manifest` and `tar` (pure), and `layer_cache`
-//! caches the layers, so that a node that has received one can pass it on.
+//! caches the layers, so that a node that has received one can pass it on. `collect` removes
+//! the images that are no longer needed.
 //!
 //! Any node of the cluster may request any image, because a worker does not know other nodes'
 //! assignments.
@@ -13,6 +14,7 @@
 mod archive;
 mod arrival;
 mod choose;
+mod collect;
 mod export;
 mod fetch;
 mod fetcher;
@@ -52,6 +54,8 @@ use self::layer_cache::LayerCache;
 use self::peers::Peers;
 use self::records::Records;
 
+pub use collect::CollectError;
+pub(crate) use collect::ImageCollector;
 pub(crate) use fetcher::ImageFetcher;
 pub(crate) use obtain::{DesiredImage, ObtainedImage};
 

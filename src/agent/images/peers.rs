@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use swarmr_net::in_words;
 use swarmr_net::quic::Pool;
-use swarmr_protocol::IMAGE;
-use swarmr_protocol::image::{ImageRequest, ImageResponse};
+use swarmr_protocol::control::{ControlRequest, ControlResponse};
+use swarmr_protocol::image::{ImageRequest, ImageResponse, NeededImages};
+use swarmr_protocol::{CONTROL, IMAGE};
 use swarmr_spec::NodeId;
 use swarmr_state::assignment::Assignment;
 use swarmr_state::encoding::codec;
@@ -21,6 +23,7 @@ const ANSWER_BYTES_MAX: usize = 8 << 20;
 const AT_ONCE: usize = 64;
 /// Deadline for a request that is served from memory or by one engine inspection.
 const QUERY_DEADLINE: Duration = Duration::from_secs(2);
+const MANAGER_DEADLINE: Duration = Duration::from_secs(5);
 /// How long a node that did not respond is skipped.
 const SKIP_DURATION: Duration = Duration::from_secs(10);
 
@@ -74,6 +77,28 @@ impl Peers {
         let silent = self.silent.lock().unwrap_or_else(PoisonError::into_inner);
         let lately = silent.values().filter(|at| at.elapsed() < SKIP_DURATION);
         lately.count()
+    }
+
+    /// Queries the managers in turn for the images that services refer to.
+    pub(super) async fn needed_images(&self) -> Option<NeededImages> {
+        let assignment = self.assignment.borrow().clone()?;
+        let request = Bytes::from(codec::encode(&ControlRequest::NeededImages).ok()?);
+        for manager in &assignment.managers {
+            let node = manager.node.to_string();
+            let call = self.pool.call(
+                &node,
+                CONTROL,
+                request.clone(),
+                MANAGER_DEADLINE,
+                ANSWER_BYTES_MAX,
+            );
+            if let Ok(response) = call.await
+                && let Ok(ControlResponse::NeededImages(needed)) = codec::decode(&response)
+            {
+                return Some(needed);
+            }
+        }
+        None
     }
 
     /// Sends one request to several nodes, and omits those that do not respond.

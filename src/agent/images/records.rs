@@ -34,6 +34,18 @@ struct RecordFile {
     untracked_until: Option<Timestamp>,
     /// The records, keyed by the image's ID in this node's engine.
     images: BTreeMap<Digest, Provenance>,
+    /// The images that the cluster has brought to this node. No others are ever collected.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    brought: BTreeMap<Digest, BroughtImage>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct BroughtImage {
+    /// The references for which tasks have used it.
+    pub(super) references: Vec<String>,
+    pub(super) used_at: Timestamp,
+    pub(super) bytes: u64,
 }
 
 #[derive(Debug)]
@@ -56,7 +68,7 @@ impl Records {
             }
             let empty = RecordFile {
                 untracked_until,
-                images: BTreeMap::new(),
+                ..RecordFile::default()
             };
             write(&path, &empty);
             empty
@@ -111,12 +123,56 @@ impl Records {
         }
     }
 
+    pub(super) fn brought(&self) -> BTreeMap<Digest, BroughtImage> {
+        self.lock().brought.clone()
+    }
+
+    /// Records that a task uses an image, if the cluster has brought it here. `is_new` means that it
+    /// has just done so.
+    pub(super) async fn note_use(
+        &self,
+        view: &ImageView,
+        reference: &str,
+        is_new: bool,
+        now: Timestamp,
+    ) {
+        let _writing = self.writing.lock().await;
+        let is_changed = {
+            let brought = &mut self.lock().brought;
+            if !is_new && !brought.contains_key(&view.id) {
+                return;
+            }
+            let record = brought.entry(view.id).or_default();
+            let is_changed = !record.references.iter().any(|it| it == reference);
+            if is_changed {
+                record.references.push(reference.to_owned());
+                latest(&mut record.references);
+            }
+            record.used_at = now;
+            record.bytes = view.bytes;
+            is_changed
+        };
+        // The time of use is saved with the next change, because it only orders the collection.
+        if is_changed {
+            self.save().await;
+        }
+    }
+
+    /// Drops the records of an image that is no longer in the engine.
+    pub(super) async fn forget(&self, id: Digest) {
+        let _writing = self.writing.lock().await;
+        self.lock().brought.remove(&id);
+        self.lock().images.remove(&id);
+        self.save().await;
+    }
+
     /// Drops the records of removed images, so that the file's size is bounded by the number of
     /// images in the engine.
     pub(super) async fn prune(&self, engine: &dyn ImageEngine) {
         // Read the keys before listing the engine's images, so that a record added in between is
         // kept.
         let mut removed: BTreeSet<Digest> = self.lock().images.keys().copied().collect();
+        removed.extend(self.lock().brought.keys());
         if removed.len() <= PRUNE_ABOVE {
             return;
         }
@@ -129,6 +185,7 @@ impl Records {
         if !removed.is_empty() {
             let _writing = self.writing.lock().await;
             self.lock().images.retain(|id, _| !removed.contains(id));
+            self.lock().brought.retain(|id, _| !removed.contains(id));
             self.save().await;
         }
     }
@@ -144,15 +201,16 @@ impl Records {
     }
 }
 
-/// Removes duplicate aliases and repositories, and keeps the latest `NAMES_MAX` of each.
 fn normalize(provenance: &mut Provenance) {
-    fn latest<T: Ord + Clone>(list: &mut Vec<T>) {
-        let mut seen = BTreeSet::new();
-        list.retain(|entry| seen.insert(entry.clone()));
-        list.drain(..list.len().saturating_sub(NAMES_MAX));
-    }
     latest(&mut provenance.aliases);
     latest(&mut provenance.repositories);
+}
+
+/// Removes duplicates, and keeps the latest `NAMES_MAX` entries.
+fn latest<T: Ord + Clone>(list: &mut Vec<T>) {
+    let mut seen = BTreeSet::new();
+    list.retain(|entry| seen.insert(entry.clone()));
+    list.drain(..list.len().saturating_sub(NAMES_MAX));
 }
 
 fn write(path: &Path, content: &RecordFile) {
@@ -210,6 +268,7 @@ mod tests {
         let file = RecordFile {
             untracked_until: Some(Timestamp(7)),
             images: BTreeMap::from([(digest, provenance)]),
+            ..RecordFile::default()
         };
         let mut group = golden::Group::open("image-records", golden::Form::Named);
         group.hold("file", codec::encode(&file).unwrap(), |bytes| {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use swarmr_spec::engine_network::engine_name;
 use swarmr_spec::extension::init::InitContainer;
 use swarmr_spec::generic::GenericResource;
-use swarmr_spec::service::{PortConfig, Protocol, PublishMode};
+use swarmr_spec::service::{LogDriver, PortConfig, Protocol, PublishMode};
 use swarmr_spec::{ClusterId, ContainerSpec, NetworkId, NodeId, ServiceSpec, TaskId, image};
 use swarmr_state::assignment::{
     AssignedDevice, AssignedFile, AssignedLogin, AssignedNetwork, AssignedSpec, Assignment,
@@ -71,6 +71,9 @@ pub(crate) struct TaskConfig {
     pub(crate) slot: Slot,
     /// Its namespace, or empty for `default`.
     pub(crate) namespace: String,
+    /// The service's revision, or 0 if it is unknown.
+    pub(crate) revision: u64,
+    pub(crate) default_log_driver: Option<LogDriver>,
     pub(crate) want: DesiredPhase,
     /// Set while a restart delay prevents the task from being prepared.
     pub(crate) delay: Option<PreparationDelay>,
@@ -216,6 +219,8 @@ pub(crate) fn task_configs(
                 service: task.service,
                 slot: task.slot,
                 namespace: spec.namespace.clone(),
+                revision: spec.revision,
+                default_log_driver: assignment.default_log_driver.clone(),
                 want: task.want,
                 delay: task.delay,
                 spec: spec.spec.clone(),

@@ -299,6 +299,7 @@ impl Fixture {
             cluster: self.cluster,
             node: self.node,
             role: Role::Worker,
+            default_log_driver: None,
             managers: Vec::new(),
             specs: self
                 .services
@@ -306,6 +307,7 @@ impl Fixture {
                 .map(|(service, spec)| AssignedSpec {
                     service: *service,
                     spec_version: 1,
+                    revision: 1,
                     spec: Arc::new(spec.clone()),
                     host_ports: Vec::new(),
                     namespace: String::new(),

@@ -76,6 +76,7 @@ mod tests {
             namespace: String::new(),
             service: ServiceId::from_bits(1),
             spec_version: 1,
+            revision: 1,
             spec: Arc::new(spec),
             host_ports: Vec::new(),
         }];

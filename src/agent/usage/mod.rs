@@ -16,10 +16,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use nix::sys::statvfs::statvfs;
 use swarmr_io::clock::Clock;
 use swarmr_protocol::load::{
-    DiskLoad, HistoryQuery, LoadHistory, NodeLoad, Subject, TaskLoad, Usage, WINDOW_S,
+    DiskLoad, HistoryQuery, LoadHistory, NodeLoad, RouteLoad, Subject, TaskLoad, Usage, WINDOW_S,
 };
 use swarmr_runtime::Runtime;
 use swarmr_runtime::counters::kernel::Kernel;
@@ -37,6 +36,7 @@ use self::scraped::ScrapedMetrics;
 use self::traffic::TrafficGauge;
 use crate::network::proxy::ProxyDriver;
 use crate::network_driver::NetworkDriver;
+use crate::node::disk::Disk;
 use crate::task::status_table::TaskStatusTable;
 
 const WINDOW: Duration = Duration::from_secs(WINDOW_S);
@@ -146,6 +146,13 @@ impl Meter {
             routes: routes.unwrap_or_default(),
             proxy: None,
         }
+    }
+
+    /// Returns the requests that the proxy has served for each route.
+    pub(crate) fn routes(&self) -> Vec<RouteLoad> {
+        let readings = self.readings();
+        let current = readings.traffic.current(self.window());
+        current.map(|(_, routes)| routes).unwrap_or_default()
     }
 
     /// Returns past usage, going back at most one day.
@@ -346,12 +353,10 @@ impl Meter {
 
 /// Returns the usage of the file system that contains `folder`, as `df` reports it.
 fn disk(folder: &Path) -> Option<DiskLoad> {
-    let disk = statvfs(folder).ok()?;
-    let bytes = |blocks: u64| blocks.saturating_mul(disk.fragment_size());
-    let used_bytes = bytes(disk.blocks().saturating_sub(disk.blocks_free()));
+    let bytes = Disk::of(folder)?.bytes;
     Some(DiskLoad {
-        used_bytes,
-        total_bytes: used_bytes.saturating_add(bytes(disk.blocks_available())),
+        used_bytes: bytes.total - bytes.free,
+        total_bytes: bytes.total,
     })
 }
 

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, future};
 
-use nix::sys::statvfs::statvfs;
 use swarmr_protocol::volume::{DeletionRequest, VolumeUser};
 use swarmr_runtime::{EngineVolume, RuntimeError};
 use swarmr_spec::Nanos;
@@ -20,14 +19,12 @@ use tokio::time::sleep;
 use super::catalog::sizes;
 use super::trash::{Entry, Manifest, Trash};
 use super::{Purpose, Volumes, data_directory, lock};
+use crate::node::disk::Disk;
 
 /// Interval at which a trash that is not empty is checked for expired entries and a low disk.
 const SWEEP_EVERY: Duration = Duration::from_secs(2);
 /// Time between two evictions, in which the file system accounts for the space that was freed.
 const EVICTION_PAUSE: Duration = Duration::from_millis(100);
-/// A disk is low if less than a tenth of it is free, and less than this.
-const ENOUGH_BYTES: u64 = 5 << 30;
-const ENOUGH_INODES: u64 = 100_000;
 
 /// What a sweep of the trash found.
 enum Sweep {
@@ -109,7 +106,7 @@ impl Volumes {
             )));
         }
         for user in &users {
-            match self.runtime.remove(&user.id).await {
+            match self.logs.remove_container(&user.id).await {
                 Ok(()) | Err(RuntimeError::NoSuchContainer(_)) => {}
                 Err(error) => return Err(error),
             }
@@ -310,7 +307,7 @@ impl Volumes {
             };
             let volume = &oldest.manifest.volume;
             let has_expired = retention.is_some_and(|it| now - volume.deleted_at >= it);
-            if !has_expired && !is_disk_low(&oldest.data()) {
+            if !has_expired && !Disk::of(&oldest.data()).is_some_and(Disk::is_low) {
                 return Ok(Sweep::NothingDue);
             }
             trash.remove(&oldest)?;
@@ -385,18 +382,6 @@ fn set_aside(trash: &mut Trash, manifest: Manifest, root: &Path) -> io::Result<O
         }
         added => added.map(Some),
     }
-}
-
-fn is_disk_low(path: &Path) -> bool {
-    let is_low = |free: u64, total: u64, enough: u64| free < (total / 10).min(enough);
-    statvfs(path).is_ok_and(|disk| {
-        let block = disk.fragment_size();
-        is_low(
-            disk.blocks_available() * block,
-            disk.blocks() * block,
-            ENOUGH_BYTES,
-        ) || is_low(disk.files_available(), disk.files(), ENOUGH_INODES)
-    })
 }
 
 fn no_such_entry(id: &str) -> io::Error {

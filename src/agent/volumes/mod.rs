@@ -40,6 +40,7 @@ use self::pause::Pauser;
 use self::records::AssignedVolumes;
 use self::trash::Trash;
 use crate::images::ImageFetcher;
+use crate::logs::RetainedLogs;
 use crate::task::status_table::TaskStatusTable;
 
 pub use catalog::described_volumes;
@@ -56,6 +57,7 @@ type TransferKey = (String, u64);
 pub struct Volumes {
     node: NodeId,
     runtime: Arc<dyn Runtime>,
+    logs: Arc<RetainedLogs>,
     statuses: Arc<TaskStatusTable>,
     clock: Arc<dyn Clock>,
     /// Set once the agent's other components exist.
@@ -95,15 +97,17 @@ impl Volumes {
     /// ends all work.
     pub(crate) fn new(
         node: NodeId,
-        runtime: Arc<dyn Runtime>,
+        logs: Arc<RetainedLogs>,
         statuses: Arc<TaskStatusTable>,
         clock: Arc<dyn Clock>,
         pool: Option<Pool>,
         directory: PathBuf,
         stop: CancellationToken,
     ) -> Self {
+        let runtime = logs.runtime().clone();
         Self {
             node,
+            logs,
             pauser: Pauser::new(runtime.clone(), directory.join("paused")),
             runtime,
             statuses,

@@ -44,7 +44,7 @@ fn nodes<const COUNT: usize>() -> [Node; COUNT] {
         let (engine, directory) = (FakeRuntime::default(), tempfile::tempdir().unwrap());
         let volumes = Arc::new(Volumes::new(
             id,
-            Arc::new(engine.clone()),
+            RetainedLogs::for_tests(Arc::new(engine.clone()), directory.path()),
             TaskStatusTable::new(id, BTreeMap::new()),
             Arc::new(swarmr_io::clock::SystemClock),
             Some(Pool::new(&door, PoolOptions::default())),

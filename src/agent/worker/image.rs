@@ -26,6 +26,7 @@ impl Shared {
         ImageFetcher {
             runtime: self.runtime.clone(),
             images: self.images.clone(),
+            collector: self.collector.clone(),
             keyring: self.keyring.clone(),
             assignment: self.assignment.clone(),
         }

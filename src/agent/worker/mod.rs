@@ -21,6 +21,7 @@ mod stop;
 pub(crate) mod storage;
 pub(crate) mod supervisor;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,8 +42,9 @@ use self::readiness::ReadinessCheck;
 use self::sockets::TaskSockets;
 use self::storage::TaskStorage;
 use crate::backoff::Backoff;
-use crate::images::Images;
 use crate::images::registry::CredentialCache;
+use crate::images::{ImageCollector, Images};
+use crate::logs::RetainedLogs;
 use crate::network::progress::{Progress, Signals};
 use crate::node::engine::EngineState;
 use crate::task::config::{DesiredTask, SANDBOX, TaskConfig, stage_of};
@@ -87,7 +89,11 @@ pub(crate) struct Shared {
     pub(crate) volumes: Arc<Volumes>,
     /// Peer-to-peer image distribution, or `None` if images come only from registries.
     pub(crate) images: Option<Arc<Images>>,
+    pub(crate) collector: Option<Arc<ImageCollector>>,
     pub(crate) keyring: Arc<CredentialCache>,
+    pub(crate) logs: Arc<RetainedLogs>,
+    /// The tasks that must end because they use too much disk space, each with its error.
+    pub(crate) evictions: watch::Receiver<BTreeMap<TaskId, String>>,
 }
 
 pub(crate) struct Worker {

@@ -84,7 +84,7 @@ impl Worker {
             self.observed = ObservedState::Unknown;
             return;
         };
-        match self.shared.runtime.remove(&container).await {
+        match self.shared.logs.remove_container(&container).await {
             Ok(()) | Err(RuntimeError::NoSuchContainer(_)) => {
                 self.container = None;
                 self.observed = ObservedState::Absent;
@@ -99,7 +99,7 @@ impl Worker {
         while let Some(container) = self.leftovers.last() {
             let stopped = self.shared.runtime.stop(container, ORPHAN_GRACE).await;
             let removed = match stopped {
-                Ok(()) => self.shared.runtime.remove(container).await,
+                Ok(()) => self.shared.logs.remove_container(container).await,
                 Err(error) => Err(error),
             };
             match removed {

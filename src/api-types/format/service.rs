@@ -18,7 +18,14 @@ pub const fn mode(mode: &Mode) -> &'static str {
 /// completed)`.
 pub fn replicas(service: &Service) -> String {
     let status = service.service_status.unwrap_or_default();
-    let mut counts = format!("{}/{}", status.running_tasks, status.desired_tasks);
+    let mut counts = format!("{}/{}", status.running_tasks, status.expected_tasks());
+    if status.completed_replicas > 0 {
+        let completed = status.completed_replicas;
+        counts.push_str(&format!(
+            " ({completed}/{} completed)",
+            status.desired_tasks
+        ));
+    }
     if service.swarmr.stopped {
         counts.push_str(" (stopped)");
     }

@@ -103,6 +103,8 @@ pub const EXAMPLES: &[(&str, &str)] = &[
     ("POST", "/swarmr/v1/network/doctor"),
     ("GET", "/swarmr/v1/images"),
     ("DELETE", "/swarmr/v1/images/a"),
+    ("POST", "/swarmr/v1/images/prune"),
+    ("GET", "/swarmr/v1/logs"),
     ("GET", "/swarmr/v1/volumes"),
     ("GET", "/swarmr/v1/volumes/a"),
     ("DELETE", "/swarmr/v1/volumes/a"),

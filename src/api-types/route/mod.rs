@@ -121,6 +121,9 @@ pub enum Route {
     NetworkDoctor,
     ImageList,
     ImageRemove(String),
+    ImagePrune,
+    /// The logs of a service or a stack, including those of removed containers.
+    LogHistory,
     VolumeList,
     VolumeInspect(String),
     VolumeRemove(String),
@@ -291,6 +294,8 @@ pub fn route(method: &Method, path: &str) -> Route {
         ("GET", ["swarmr", "v1", "audit", "check"]) => Route::AuditCheck,
         ("POST", ["swarmr", "v1", "network", "doctor"]) => Route::NetworkDoctor,
         ("GET", ["swarmr", "v1", "images"]) => Route::ImageList,
+        ("POST", ["swarmr", "v1", "images", "prune"]) => Route::ImagePrune,
+        ("GET", ["swarmr", "v1", "logs"]) => Route::LogHistory,
         ("DELETE", ["swarmr", "v1", "images", name]) => Route::ImageRemove((*name).to_owned()),
         ("GET", ["swarmr", "v1", "services", name, "explain"]) => {
             Route::ServiceExplain((*name).to_owned())

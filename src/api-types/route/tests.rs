@@ -101,6 +101,7 @@ const OTHERS: &[&str] = &[
     "/swarmr/v1/network/doctor",
     "/swarmr/v1/page",
     "/swarmr/v1/images/a",
+    "/swarmr/v1/images/prune",
     "/swarmr/v1/services/a/plan",
     // These are audited, but a stream cannot be replayed under an idempotency key.
     "/swarmr/v1/volumes/a/backup",

@@ -1,12 +1,13 @@
 //! `swarmr image …`: manages images on all nodes. An image on any node can run on every node.
 
 use std::path::Path;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use hyper::Method;
 use serde::Deserialize;
 use swarmr_api_types::format::{age, natural};
-use swarmr_api_types::image::{Image, ImageList, ImageRemoved, NodeError};
+use swarmr_api_types::image::{Image, ImageList, ImageRemoved, ImagesPruned, NodeError};
 use swarmr_client::target;
 use swarmr_spec::Timestamp;
 use tokio_util::io::ReaderStream;
@@ -19,6 +20,9 @@ use crate::output::{Printable as _, SafeText, safe_format, short_id, size};
 
 /// Size of the read buffer for image archives.
 const CHUNK_BYTES: usize = 1 << 18;
+
+/// Engines take seconds to delete a large image, and a node may have hundreds.
+const PRUNE_DEADLINE: Duration = Duration::from_secs(30 * 60);
 
 const COLUMNS: Columns = Columns {
     default: "{{.Name}}\t{{.ID}}\t{{.Created}}\t{{.Size}}\t{{.Nodes}}",
@@ -40,6 +44,8 @@ pub(crate) enum ImageCommand {
     /// List images and the nodes that have them
     #[command(visible_alias = "list")]
     Ls(ListArgs),
+    /// Remove the images that the cluster has pulled and no longer needs, from all nodes
+    Prune(PruneArgs),
     /// Remove one or more images from all nodes
     #[command(visible_alias = "remove")]
     Rm(RemoveArgs),
@@ -63,6 +69,13 @@ pub(crate) struct ListArgs {
 }
 
 #[derive(Debug, Args)]
+pub(crate) struct PruneArgs {
+    /// List the images without removing them
+    #[arg(long)]
+    dry_run: bool,
+}
+
+#[derive(Debug, Args)]
 pub(crate) struct RemoveArgs {
     /// Image names with tags, or IDs
     #[arg(value_name = "IMAGE", required = true)]
@@ -73,6 +86,7 @@ pub(crate) async fn run(context: &Context, command: ImageCommand) -> Result<(), 
     match command {
         ImageCommand::Load(args) => load(context, &args).await,
         ImageCommand::Ls(args) => list(context, &args).await,
+        ImageCommand::Prune(args) => prune(context, &args).await,
         ImageCommand::Rm(args) => remove(context, args).await,
     }
 }
@@ -161,6 +175,36 @@ fn rows(mut images: Vec<Image>, now: Timestamp) -> Vec<Data> {
         ])
     };
     images.into_iter().map(row).collect()
+}
+
+async fn prune(context: &Context, args: &PruneArgs) -> Result<(), Failure> {
+    let query = [("dry-run", if args.dry_run { "true" } else { "false" })];
+    let path = target(&["swarmr", "v1", "images", "prune"], &query);
+    let client = context.client.with_deadline(PRUNE_DEADLINE);
+    let pruned: ImagesPruned = client.post(&path, &()).await?;
+    if !pruned.images.is_empty() {
+        context.say(if args.dry_run {
+            "Would remove:"
+        } else {
+            "Removed:"
+        });
+        let options = ListOptions {
+            format: None,
+            quiet: false,
+        };
+        let rows = rows(pruned.images, context.now());
+        context.print(&format::list(COLUMNS, &rows, options)?)?;
+    } else if pruned.errors.is_empty() {
+        context.say("No image can be removed.");
+    }
+    if pruned.errors.is_empty() {
+        return Ok(());
+    }
+    let mut text = safe_format!("cannot prune the images of some nodes:");
+    for NodeError { hostname, error } in &pruned.errors {
+        text.push(&safe_format!("\n  {}: {}", hostname, error));
+    }
+    Err(Failure::error(text).next("Run the command again when they are ready."))
 }
 
 async fn remove(context: &Context, args: RemoveArgs) -> Result<(), Failure> {

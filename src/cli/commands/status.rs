@@ -88,11 +88,7 @@ fn write_screen(text: &mut SafeText, report: &StatusReport) {
     }
     write_problems(text, report);
     write_alerts(text, report);
-    let is_well = report.problems.is_empty()
-        && report.converging.is_empty()
-        && report.alerts.is_empty()
-        && report.are_managers_ready();
-    if is_manager && report.has_quorum && is_well {
+    if is_manager && report.is_healthy() {
         safe_writeln!(text, "\nThe cluster is healthy.");
     }
 }

@@ -1,22 +1,25 @@
 //! Metrics of the cluster and of a manager. Performs no I/O.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_api_types::format::word;
+use swarmr_api_types::node::{conditions, shown_state};
 use swarmr_api_types::service;
 use swarmr_api_types::status::StatusReport;
 use swarmr_metrics::Page;
 use swarmr_metrics::manager::ManagerMetrics;
 use swarmr_metrics::table::{
-    ALERT, BACKUP, CONTAINER_RESTARTS, NODES, RAFT_ELECTION_TIMEOUT, RAFT_FLUSH, RAFT_INDEX,
-    RAFT_LEADER, RAFT_LOG_WRITTEN, RAFT_PROPOSAL, RAFT_PROPOSALS_FAILED, RAFT_TERM, RAFT_VOTERS,
-    ROLLOUTS, SCHEDULER_CHANGES, SCHEDULER_STAGE, SERVICE_TASKS_NOT_READY, SERVICE_TASKS_RUNNING,
-    SERVICE_TASKS_WANTED, SERVICES, TASKS, TASKS_WAITING,
+    ALERT, BACKUP, CONTAINER_RESTARTS, NODE_CONDITION, NODES, RAFT_ELECTION_TIMEOUT, RAFT_FLUSH,
+    RAFT_INDEX, RAFT_LEADER, RAFT_LOG_WRITTEN, RAFT_PROPOSAL, RAFT_PROPOSALS_FAILED, RAFT_TERM,
+    RAFT_VOTERS, ROLLOUTS, SCHEDULER_CHANGES, SCHEDULER_STAGE, SERVICE_TASKS_NOT_READY,
+    SERVICE_TASKS_RUNNING, SERVICE_TASKS_WANTED, SERVICES, TASKS, TASKS_WAITING,
 };
 use swarmr_protocol::status::Consensus;
 use swarmr_spec::{Mode, NodeId};
 use swarmr_state::objects::task::{TaskState, Waiting};
 use swarmr_state::{Service, State};
+
+use crate::status::name;
 
 /// A count for each combination of labels.
 type Counts<const LABELS: usize> = BTreeMap<[String; LABELS], u64>;
@@ -26,10 +29,18 @@ pub fn collect(state: &State, report: &StatusReport, page: &mut Page) {
     for node in state.nodes() {
         let labels = [
             node.spec.role.to_string(),
-            word(&node.status.state),
+            word(&shown_state(node)),
             node.spec.availability.to_string(),
         ];
         *nodes.entry(labels).or_default() += 1;
+    }
+    // Nodes can have the same name, and a series must not be repeated.
+    let conditions: BTreeSet<[&str; 2]> = state
+        .nodes()
+        .flat_map(|node| conditions(node).map(|it| [name(node), it.name()]))
+        .collect();
+    for labels in &conditions {
+        page.add(NODE_CONDITION, labels, 1);
     }
     for ([role, state, availability], count) in &nodes {
         page.add(NODES, &[role, state, availability], count);
@@ -62,7 +73,7 @@ fn collect_services(state: &State, page: &mut Page) {
             *rollouts.entry([rollout]).or_default() += 1;
         }
         let (name, counts) = (service.name(), service::status(service, state));
-        page.add(SERVICE_TASKS_WANTED, &[name], counts.desired_tasks);
+        page.add(SERVICE_TASKS_WANTED, &[name], counts.expected_tasks());
         page.add(SERVICE_TASKS_RUNNING, &[name], counts.running_tasks);
         collect_containers(state, service, page);
     }

@@ -200,6 +200,31 @@ fn page() -> String {
     page.finish()
 }
 
+/// The metrics of a cluster whose only node is short of memory.
+fn condition_page() -> String {
+    let mut node = add_node(1, Role::Manager);
+    node.description.condition.memory_pressure = true;
+    let mut state = State::default();
+    let init = Op::InitCluster(Box::new(begun_by(node)));
+    state.apply(1, swarmr_state::Command::new(state.clock(), init));
+    let mut page = Page::default();
+    cluster::collect(&state, &Default::default(), &mut page);
+    page.finish()
+}
+
+#[test]
+fn only_the_conditions_that_hold_are_exported() {
+    let text = condition_page();
+    let lines: Vec<&str> = text
+        .lines()
+        .filter(|it| it.starts_with("swarmr_node_condition"))
+        .collect();
+    assert_eq!(
+        lines,
+        [r#"swarmr_node_condition{node="n1",condition="memory-pressure"} 1"#]
+    );
+}
+
 /// The metrics of a cluster with three routes, one of which has a certificate and traffic.
 fn route_page() -> String {
     let mut state = testing::cluster();
@@ -393,7 +418,7 @@ fn a_page_is_as_it_always_was() {
 
 #[test]
 fn every_metric_of_the_list_can_be_seen() {
-    let text = page() + &route_page() + &namespace_page();
+    let text = page() + &route_page() + &namespace_page() + &condition_page();
     // Only the server counts requests, and the test state has no rollout.
     let elsewhere = [
         "swarmr_api_requests_total",

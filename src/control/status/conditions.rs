@@ -1,6 +1,8 @@
 //! Host problems that nodes report, for the status report and for inspecting a node.
 
-use swarmr_api_types::host_problem::{HostProblem, clock_skew, network_remarks, others};
+use swarmr_api_types::host_problem::{
+    HostProblem, clock_skew, impairments, network_remarks, others,
+};
 use swarmr_api_types::status::{StatusProblem, StatusReport};
 use swarmr_protocol::status::Consensus;
 use swarmr_state::State;
@@ -28,7 +30,9 @@ pub(crate) fn describe(state: &State, consensus: &Consensus, report: &mut Status
         {
             report.warning(kind, name, &format!("node {name}: {what}"), next);
         }
-        for HostProblem { kind, what, next } in network_remarks(node) {
+        for HostProblem { kind, what, next } in
+            impairments(node).into_iter().chain(network_remarks(node))
+        {
             let what = format!("node {name}: {}", with_host_names(&what, state));
             report.problem(kind, (name, None), what, next.to_owned());
         }

@@ -2,6 +2,7 @@
 //! state, so it is available even without a quorum.
 
 pub mod alerts;
+mod backends;
 mod certificates;
 pub mod conditions;
 mod documents;
@@ -152,6 +153,7 @@ fn examine_in(
         describe_service(state, service, &mut report);
         readiness::describe(state, service, &mut report);
     }
+    backends::describe(state, &mut report);
     routes::describe(state, &mut report);
     volumes::describe_volumes(state, &mut report);
     namespaces::describe_quotas(state, &mut report);

@@ -26,6 +26,7 @@ pub(super) fn describe_nodes(state: &State, consensus: &Consensus, report: &mut 
                 _ if node.is_expected_back(report.at) => "shut down",
                 (true, _) => "unreachable",
                 _ if node.is_unreachable() => "unreachable",
+                (false, NodeState::Ready) if node.is_engine_down() => "engine down",
                 (false, NodeState::Ready) => "ready",
                 (false, NodeState::Down) => "down",
                 (false, NodeState::Unknown) => "unknown",

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_api_types::status::StatusReport;
-use swarmr_api_types::task_detail::CRASH_LOOP_RESTARTS;
+use swarmr_api_types::task_detail::keeps_failing;
 use swarmr_spec::file::FileKind;
 use swarmr_spec::{Nanos, ServiceSpec, Timestamp};
 use swarmr_state::objects::task::{ContainerPhase, ContainerReport, DesiredState, TaskState};
@@ -64,9 +64,8 @@ pub(super) fn describe(state: &State, service: &Service, report: &mut StatusRepo
     let mut findings: BTreeMap<String, (&Kind, u64)> = BTreeMap::new();
     for task in live().filter(|task| task.detail().is_some()) {
         // The last report of a node that is down says nothing about the present.
-        let node = task.node.and_then(|id| state.node(id));
         let is_explained = lacks_files && task.status.state < TaskState::Running;
-        if node.is_some_and(|node| !node.is_down())
+        if state.is_on_live_node(task)
             && !is_explained
             && let Some((kind, reason)) = finding(task, report.at)
         {
@@ -107,7 +106,7 @@ fn finding(task: &Task, now: Timestamp) -> Option<(&'static Kind, String)> {
 }
 
 fn is_crashing(container: &ContainerReport, now: Timestamp) -> bool {
-    container.restarts >= CRASH_LOOP_RESTARTS
+    keeps_failing(container)
         && match container.phase {
             ContainerPhase::Waiting => true,
             ContainerPhase::Running => container.started_at.is_some_and(|at| now - at < RECOVERY),

@@ -2,17 +2,19 @@
 
 use std::collections::BTreeMap;
 
+use swarmr_api_types::format::word;
 use swarmr_api_types::service;
 use swarmr_api_types::status::{StatusProblem, StatusReport};
-use swarmr_spec::Mode;
-use swarmr_spec::policy::RestartCondition;
+use swarmr_spec::{Mode, Nanos, Timestamp};
 use swarmr_state::objects::job::Outcome;
 use swarmr_state::objects::service::{Hold, Rollout};
-use swarmr_state::objects::task::{DesiredState, Slot, TaskState, Waiting};
+use swarmr_state::objects::task::{DesiredState, TaskState, Waiting};
 use swarmr_state::{Job, Service, State, Task};
 
 use super::MAX_PROBLEMS;
-use super::alerts::{CRASH_LOOP, JOB_FAILED, Kind, QUOTA_REACHED, ROLLOUT_STUCK, TASKS_PENDING};
+use super::alerts::{
+    CRASH_LOOP, JOB_FAILED, Kind, QUOTA_REACHED, ROLLOUT_STUCK, TASKS_FAILED, TASKS_PENDING,
+};
 
 pub(super) fn describe_service(state: &State, service: &Service, report: &mut StatusReport) {
     if let Some(job) = &service.job {
@@ -20,7 +22,7 @@ pub(super) fn describe_service(state: &State, service: &Service, report: &mut St
         return stuck_tasks(state, service, report);
     }
     let counts = service::status(service, state);
-    let (running, wanted) = (counts.running_tasks, counts.desired_tasks);
+    let (running, wanted) = (counts.running_tasks, counts.expected_tasks());
     let rollout = service.rollout.as_ref();
     let rolls = rollout.is_some_and(|rollout| rollout.state.is_active());
     if service.stopped {
@@ -30,8 +32,9 @@ pub(super) fn describe_service(state: &State, service: &Service, report: &mut St
         ));
         return;
     }
-    let is_settled = running == wanted || running + completed_replicas(state, service) == wanted;
-    if !is_settled || rolls {
+    let failed = describe_final_failures(state, service, report);
+    let has_converged = running == wanted || running + failed == wanted;
+    if !has_converged || rolls {
         let progress = rollout
             .filter(|rollout| rollout.state.is_active())
             .map(|rollout| {
@@ -51,26 +54,28 @@ pub(super) fn describe_service(state: &State, service: &Service, report: &mut St
     stuck_tasks(state, service, report);
 }
 
-/// Counts the replicas whose last task succeeded and that the restart policy does not restart.
-fn completed_replicas(state: &State, service: &Service) -> u64 {
-    let policy = service.spec.task_template.restart_policy.as_ref();
-    if policy.is_none_or(|policy| policy.condition() == RestartCondition::Any) {
-        return 0;
+/// Reports the tasks that have failed and are not restarted, and returns their number.
+fn describe_final_failures(state: &State, service: &Service, report: &mut StatusReport) -> u64 {
+    let tasks = service::final_tasks(service, state);
+    let failed: Vec<&Task> = tasks.filter(|task| task.has_failed()).collect();
+    if let Some(last) = failed.iter().max_by_key(|task| task.status.applied_at) {
+        let name = service.name();
+        let tasks = match failed.len() {
+            1 => format!("1 task of {name} has failed and is"),
+            count => format!("{count} tasks of {name} have failed and are"),
+        };
+        let remedy = match service.spec.workload() {
+            Some(_) => "delete the pod with kubectl".to_owned(),
+            None => format!("run it again with swarmr service update --force {name}, or remove it"),
+        };
+        report.problem(
+            TASKS_FAILED,
+            (name, Some(last.status.applied_at)),
+            format!("{tasks} not restarted: {}", last.status.err),
+            format!("swarmr service logs {name} shows the output; {remedy}"),
+        );
     }
-    let mut newest: BTreeMap<Slot, &Task> = BTreeMap::new();
-    let age = |task: &Task| (task.is_wanted(), task.meta.created_at);
-    for task in state.tasks_of(service.id) {
-        let known = newest.entry(task.slot).or_insert(task);
-        if age(task) > age(known) {
-            *known = task;
-        }
-    }
-    let completed = newest.values().filter(|task| {
-        matches!(task.slot, Slot::Replica(_))
-            && task.status.state == TaskState::Complete
-            && task.desired <= DesiredState::Shutdown
-    });
-    completed.count() as u64
+    failed.len() as u64
 }
 
 /// Reports why a rollout is on hold, and how to continue it.
@@ -98,6 +103,17 @@ fn describe_hold(service: &Service, rollout: &Rollout, report: &mut StatusReport
             Some(Hold::User) => report.problems.push(StatusProblem { what, next }),
             _ => report.problem(ROLLOUT_STUCK, (name, None), what, next),
         }
+    } else if rollout.state.is_active() && !rollout.overdue.is_empty() {
+        let what = format!(
+            "the {} of {name} has missed its progress deadline in {} of {} tasks",
+            rollout.noun(),
+            rollout.overdue.len(),
+            rollout.slots
+        );
+        let next = format!(
+            "swarmr service ps {name} shows why; then swarmr service rollback {name}, or update it again"
+        );
+        report.problem(ROLLOUT_STUCK, (name, None), what, next);
     }
 }
 
@@ -130,8 +146,10 @@ fn describe_job(state: &State, service: &Service, job: &Job, report: &mut Status
 /// Reports why a service's tasks are pending or failing, once per reason.
 fn stuck_tasks(state: &State, service: &Service, report: &mut StatusReport) {
     let mut reasons: BTreeMap<String, (&Kind, u64)> = BTreeMap::new();
+    let deadline = service.spec.update_policy().progress_deadline;
     for task in state.tasks_of(service.id) {
-        if let Some((kind, reason)) = stuck(task) {
+        let overdue = || Some((TASKS_PENDING, overdue(task, deadline?, report.at)?));
+        if let Some((kind, reason)) = stuck(task).or_else(overdue) {
             reasons.entry(reason).or_insert((kind, 0)).1 += 1;
         }
     }
@@ -155,6 +173,27 @@ fn stuck_tasks(state: &State, service: &Service, report: &mut StatusReport) {
             }
         };
         report.problem(kind, (name, None), what, next);
+    }
+}
+
+/// Describes a task that has been in a normally short phase for longer than the progress deadline.
+fn overdue(task: &Task, deadline: Nanos, now: Timestamp) -> Option<String> {
+    if !task.is_wanted() || task.status.state >= TaskState::Running {
+        return None;
+    }
+    if now - task.status.applied_at.max(task.meta.updated_at) <= deadline {
+        return None;
+    }
+    match task.waiting.as_deref() {
+        Some(Waiting::Predecessor(_) | Waiting::Recreate | Waiting::Preempting { .. }) => Some(
+            format!("still waiting after {deadline} for other tasks to stop"),
+        ),
+        // A task with several containers reports why it is not ready.
+        None if task.desired == DesiredState::Running && task.detail().is_none() => Some(format!(
+            "still {} after {deadline}",
+            word(&task.status.state)
+        )),
+        _ => None,
     }
 }
 

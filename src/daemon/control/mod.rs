@@ -9,8 +9,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use swarmr_api_types::planning::{DryRun, Explanation};
 use swarmr_api_types::service::Settled;
+use swarmr_control::daemon::NodeRequestError;
 use swarmr_control::daemon::{
     Control, InitRequest, JoinRequest, LifecycleError, RestoreRequest, StandaloneControl,
 };
@@ -22,6 +24,7 @@ use swarmr_net::identity::{Ca, Token};
 use swarmr_protocol::examination::DriftReport;
 use swarmr_protocol::image::{HeldImage, ImageHolder};
 use swarmr_protocol::load::{HistoryQuery, LoadHistory, Loads};
+use swarmr_protocol::logs::{LogFilter, RetainedLog};
 use swarmr_protocol::status::{
     Consensus, FailingLoop, Lag, LocalNodeState, ProposeError, Unavailable,
 };
@@ -295,6 +298,34 @@ impl Control for Daemon {
     async fn remove_image(&self, node: NodeId, addr: &str, image: &str) -> Result<(), String> {
         let here = self.here()?;
         nodes::remove_image(&here, node, addr, image).await
+    }
+
+    async fn prune_images(
+        &self,
+        node: &swarmr_state::Node,
+        dry_run: bool,
+    ) -> Result<Vec<HeldImage>, NodeRequestError> {
+        let here = self.here().map_err(NodeRequestError::new)?;
+        nodes::prune_images(&here, node, dry_run).await
+    }
+
+    async fn retained_logs(
+        &self,
+        node: &swarmr_state::Node,
+        filter: LogFilter,
+    ) -> Result<Vec<RetainedLog>, NodeRequestError> {
+        let here = self.here().map_err(NodeRequestError::new)?;
+        nodes::retained_logs(&here, node, filter).await
+    }
+
+    async fn retained_log_part(
+        &self,
+        node: &swarmr_state::Node,
+        container: String,
+        number: u32,
+    ) -> Result<Bytes, NodeRequestError> {
+        let here = self.here().map_err(NodeRequestError::new)?;
+        nodes::retained_log_part(&here, node, container, number).await
     }
 
     async fn volumes_of(&self, node: NodeId) -> Result<Vec<HeldVolume>, String> {

@@ -1,8 +1,10 @@
-//! Requests about one node's images, volumes, networks and load. This node's agent answers them if
+//! Requests about one node's images, logs, volumes, networks and load. This node's agent answers them if
 //! it is that node, and otherwise they are sent there.
 
 use std::time::Duration;
 
+use bytes::Bytes;
+use swarmr_control::daemon::NodeRequestError;
 use swarmr_docker_api::load_history_of;
 use swarmr_io::pipe::Pipe;
 use swarmr_manager::peers;
@@ -11,9 +13,10 @@ use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_protocol::examination::DriftReport;
 use swarmr_protocol::image::HeldImage;
 use swarmr_protocol::load::{HistoryQuery, LoadHistory};
+use swarmr_protocol::logs::{LogFilter, RetainedLog};
 use swarmr_protocol::volume::{ARCHIVE_CHUNK_BYTES, DeletionRequest, HeldVolume};
 use swarmr_spec::NodeId;
-use swarmr_state::State;
+use swarmr_state::{Node as ClusterNode, State};
 
 use crate::node::Node;
 use crate::peers::engines;
@@ -26,6 +29,9 @@ const IMAGES_WITHIN: Duration = Duration::from_secs(5);
 const MISSING_WITHIN: Duration = Duration::from_secs(2);
 const LOAD_HISTORY_WITHIN: Duration = Duration::from_secs(5);
 const REMOVE_IMAGE_WITHIN: Duration = Duration::from_secs(30);
+const PRUNE_IMAGES_WITHIN: Duration = Duration::from_secs(300);
+const LIST_LOGS_WITHIN: Duration = Duration::from_secs(4);
+const READ_LOG_WITHIN: Duration = Duration::from_secs(9);
 /// Deadline for another node to list its volumes and compute their sizes.
 const VOLUMES_WITHIN: Duration = Duration::from_secs(6);
 /// Deadline for another node to remove a volume. Deleting many files is slow.
@@ -108,6 +114,86 @@ pub(super) async fn remove_image(
         ControlResponse::Done => Ok(()),
         other => Err(unexpected(&other)),
     }
+}
+
+pub(super) async fn prune_images(
+    here: &Node,
+    node: &ClusterNode,
+    dry_run: bool,
+) -> Result<Vec<HeldImage>, NodeRequestError> {
+    if node.id == here.id {
+        return here
+            .agent
+            .prune_images(dry_run)
+            .await
+            .map_err(NodeRequestError::new);
+    }
+    match request(
+        here,
+        node,
+        &ControlRequest::PruneImages { dry_run },
+        PRUNE_IMAGES_WITHIN,
+    )
+    .await?
+    {
+        ControlResponse::Images(images) => Ok(images),
+        other => Err(NodeRequestError::new(unexpected(&other))),
+    }
+}
+
+pub(super) async fn retained_logs(
+    here: &Node,
+    node: &ClusterNode,
+    filter: LogFilter,
+) -> Result<Vec<RetainedLog>, NodeRequestError> {
+    if node.id == here.id {
+        return here
+            .agent
+            .retained_logs(filter)
+            .await
+            .map_err(NodeRequestError::new);
+    }
+    match request(
+        here,
+        node,
+        &ControlRequest::RetainedLogs(filter),
+        LIST_LOGS_WITHIN,
+    )
+    .await?
+    {
+        ControlResponse::RetainedLogs(logs) => Ok(logs),
+        other => Err(NodeRequestError::new(unexpected(&other))),
+    }
+}
+
+pub(super) async fn retained_log_part(
+    here: &Node,
+    node: &ClusterNode,
+    container: String,
+    number: u32,
+) -> Result<Bytes, NodeRequestError> {
+    if node.id == here.id {
+        let part = here.agent.retained_log_part(container, number).await;
+        return part.map_err(NodeRequestError::new);
+    }
+    let question = ControlRequest::RetainedLogPart { container, number };
+    match request(here, node, &question, READ_LOG_WITHIN).await? {
+        ControlResponse::RetainedLogPart(frames) => Ok(frames),
+        other => Err(NodeRequestError::new(unexpected(&other))),
+    }
+}
+
+async fn request(
+    here: &Node,
+    node: &ClusterNode,
+    question: &ControlRequest,
+    within: Duration,
+) -> Result<ControlResponse, NodeRequestError> {
+    if !node.responds() {
+        return Err(NodeRequestError::new("it is unreachable"));
+    }
+    let response = ask(here, node.id, &node.addr, question, within).await;
+    response.map_err(NodeRequestError::new)
 }
 
 pub(super) async fn volumes_of(

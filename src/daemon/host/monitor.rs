@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use swarmr_net::critical::exit_on_panic;
 use swarmr_net::host::{HostMonitor, HostTables};
 use swarmr_state::objects::host_network::{HostAddress, HostNetwork, HostRoute, Prefix};
 use tokio::sync::watch;
@@ -49,7 +50,7 @@ pub(crate) async fn watch() -> anyhow::Result<watch::Receiver<Arc<Host>>> {
         HostTables::default()
     });
     let (sender, receiver) = watch::channel(Arc::new(read(&tables)?));
-    tokio::spawn(async move {
+    tokio::spawn(exit_on_panic(async move {
         let mut reread_at = Instant::now() + REREAD;
         let mut budget = Budget(Instant::now());
         while !sender.is_closed() {
@@ -73,7 +74,7 @@ pub(crate) async fn watch() -> anyhow::Result<watch::Receiver<Arc<Host>>> {
                 sender.send_replace(Arc::new(host));
             }
         }
-    });
+    }));
     Ok(receiver)
 }
 

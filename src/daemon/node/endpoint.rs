@@ -11,6 +11,7 @@ use swarmr_docker_api::EngineProxy;
 use swarmr_io::rate_limit::NodeRateLimits;
 use swarmr_manager::Manager;
 use swarmr_manager::returning::is_impostor;
+use swarmr_net::critical::SpawnCritical as _;
 use swarmr_net::identity::{PeerIdentity, Role as CertificateRole};
 use swarmr_net::quic::{Access, Connection, Peer, Router, be_measured, serve_calls};
 use swarmr_protocol::control::{ControlRequest, ControlResponse};
@@ -115,7 +116,7 @@ impl Node {
             });
         admission.guard(&self.endpoint);
         self.tracker
-            .spawn(admission.follow(self.endpoint.clone(), self.stopping.clone()));
+            .spawn_critical(admission.follow(self.endpoint.clone(), self.stopping.clone()));
         self.endpoint
             .serve(router)
             .context("cannot start serving on the QUIC port")
@@ -240,18 +241,28 @@ impl Node {
             (_, ControlRequest::Examine { mend }) => {
                 ControlResponse::Examined(Box::new(self.agent.examine(mend).await))
             }
-            (_, ControlRequest::Images) => match self.agent.images().await {
-                Ok(images) => ControlResponse::Images(images),
-                Err(error) => ControlResponse::Refused(error.to_string()),
-            },
+            (_, ControlRequest::Images) => {
+                respond(self.agent.images().await, ControlResponse::Images)
+            }
             (_, ControlRequest::RemoveImage { image }) => {
                 let removed = self.agent.remove_image(&image).await;
                 done(removed.map_err(|error| error.to_string()))
             }
-            (_, ControlRequest::Volumes) => match self.agent.volumes().await {
-                Ok(volumes) => ControlResponse::Volumes(volumes),
-                Err(error) => ControlResponse::Refused(error.to_string()),
-            },
+            (_, ControlRequest::PruneImages { dry_run }) => respond(
+                self.agent.prune_images(dry_run).await,
+                ControlResponse::Images,
+            ),
+            (_, ControlRequest::RetainedLogs(filter)) => respond(
+                self.agent.retained_logs(filter).await,
+                ControlResponse::RetainedLogs,
+            ),
+            (_, ControlRequest::RetainedLogPart { container, number }) => {
+                let part = self.agent.retained_log_part(container, number).await;
+                respond(part, ControlResponse::RetainedLogPart)
+            }
+            (_, ControlRequest::Volumes) => {
+                respond(self.agent.volumes().await, ControlResponse::Volumes)
+            }
             (_, ControlRequest::RemoveVolume { name }) => {
                 let removed = self.agent.remove_volume(&name).await;
                 done(removed.map_err(|error| error.to_string()))
@@ -308,4 +319,11 @@ fn done(result: Result<(), String>) -> ControlResponse {
         Ok(()) => ControlResponse::Done,
         Err(why) => ControlResponse::Refused(why),
     }
+}
+
+fn respond<T>(
+    result: Result<T, impl ToString>,
+    success: fn(T) -> ControlResponse,
+) -> ControlResponse {
+    result.map_or_else(|error| ControlResponse::Refused(error.to_string()), success)
 }

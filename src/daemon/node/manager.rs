@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use swarmr_manager::{Manager, ManagerConfig};
+use swarmr_net::critical::SpawnCritical as _;
 use swarmr_state::objects::level::NotUnderstood;
 use swarmr_state::{ClusterVersion, State};
 
@@ -25,6 +26,19 @@ impl Node {
             Some(manager) => Ok(manager),
             None => self.launch_manager(raft_id).await,
         }
+    }
+
+    /// Replaces a manager that has stopped after a fatal error. Until that succeeds, the failed one stays
+    /// in place, and answers requests with its error.
+    pub(super) async fn restart_failed_manager(&self) -> anyhow::Result<()> {
+        let _one_at_a_time = self.changing.lock().await;
+        let manager = self.manager();
+        if let Some(failed) = manager.filter(|it| it.store().status().failed.is_some()) {
+            failed.stop().await;
+            self.launch_manager(failed.raft_id()).await?;
+            tracing::info!("this manager runs again");
+        }
+        Ok(())
     }
 
     async fn launch_manager(&self, raft_id: u64) -> anyhow::Result<Arc<Manager>> {
@@ -74,7 +88,7 @@ impl Node {
         self.manager.send_replace(Some(manager.clone()));
         let (mut published, states) = (manager.store().watch(), self.states.clone());
         let stopping = self.stopping.clone();
-        self.tracker.spawn(async move {
+        self.tracker.spawn_critical(async move {
             loop {
                 let state = published.borrow_and_update().clone();
                 // A restarted manager replays its log, so ignore states older than the one already

@@ -10,6 +10,7 @@ pub(crate) mod group;
 mod identity_check;
 mod manager;
 pub(crate) mod readdress;
+mod restart;
 mod role;
 mod superseded;
 
@@ -24,6 +25,7 @@ use swarmr_docker_api::EngineProxy;
 use swarmr_io::clock::Clock;
 use swarmr_manager::Manager;
 use swarmr_manager::authority::role_of;
+use swarmr_net::critical::SpawnCritical as _;
 use swarmr_net::identity::NodeIdentity;
 use swarmr_net::membership::{Membership, View};
 use swarmr_net::quic::{Endpoint, Pool, PoolOptions};
@@ -162,25 +164,25 @@ impl Node {
         );
         let proxy = proxy.with_loads(Arc::new(AgentUsage(agent.clone())));
         node.serve_endpoint(proxy)?;
-        node.tracker.spawn(paths::follow(
+        node.tracker.spawn_critical(paths::follow(
             agent.clone(),
             pool.clone(),
             node.stopping.clone(),
         ));
-        node.tracker.spawn(keyring::keep_following(
+        node.tracker.spawn_critical(keyring::keep_following(
             disk.clone(),
             node.states.subscribe(),
             node.reporter("applying the autolock setting"),
             node.stopping.clone(),
         ));
-        node.tracker.spawn(audit_log::keep_writing(
+        node.tracker.spawn_critical(audit_log::keep_writing(
             disk.audit(),
             node.states.subscribe(),
             node.reporter("writing the audit log"),
             node.stopping.clone(),
         ));
         let (advertised, addr) = watch::channel(settings.advertise);
-        node.tracker.spawn(readdress::follow(
+        node.tracker.spawn_critical(readdress::follow(
             Arc::downgrade(&node),
             engine.clone(),
             advertised,
@@ -189,7 +191,7 @@ impl Node {
         let (standalone, stopping) = (agent.standalone().clone(), node.stopping.clone());
         let managers = node.manager_client();
         node.tracker
-            .spawn(async move { standalone.run(&managers, stopping).await });
+            .spawn_critical(async move { standalone.run(&managers, stopping).await });
         let assigned = watch::Sender::new(None);
         let config = SessionConfig {
             agent,
@@ -202,23 +204,26 @@ impl Node {
         };
         let is_alone = settings.managers.iter().all(|it| it.node == id);
         let (own, stopping) = (node.manager().filter(|_| is_alone), node.stopping.clone());
-        node.tracker.spawn(async move {
+        node.tracker.spawn_critical(async move {
             if let Some(own) = own {
                 let ready = until_session_can_open(own, &config.agent);
                 stopping.run_until_cancelled(ready).await;
             }
             session::run(config, stopping).await;
         });
-        node.tracker.spawn(identity_check::follow(
+        node.tracker.spawn_critical(identity_check::follow(
             Arc::downgrade(&node),
             node.manager.subscribe(),
             node.stopping.clone(),
         ));
-        node.tracker.spawn(condition::watch(
+        node.tracker.spawn_critical(condition::watch(
             Arc::downgrade(&node),
             node.stopping.clone(),
         ));
-        node.tracker.spawn(role::follow(
+        let restarting = restart::follow(Arc::downgrade(&node), node.manager.subscribe());
+        node.tracker
+            .spawn_critical(node.stopping.clone().run_until_cancelled_owned(restarting));
+        node.tracker.spawn_critical(role::follow(
             Arc::downgrade(&node),
             node.managers.subscribe(),
             assigned.subscribe(),

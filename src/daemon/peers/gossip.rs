@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use swarmr_agent::{Agent, GossipHealth, PeerFailure, tasks_to_announce};
+use swarmr_net::critical::SpawnCritical as _;
 use swarmr_net::gossip::{self, Phase, Timing};
 use swarmr_net::membership::{Absence, LocalFacts, Member, Members, Membership, Settings, View};
 use swarmr_net::quic::Pool;
@@ -48,7 +49,7 @@ pub(crate) fn start(
         tracker,
         stopping,
     ));
-    tracker.spawn(forward_view(
+    tracker.spawn_critical(forward_view(
         agent.clone(),
         membership.view(),
         stopping.clone(),
@@ -60,7 +61,7 @@ pub(crate) fn start(
         dead: BTreeMap::new(),
         announced,
     };
-    tracker.spawn(announcer.run(stopping.clone()));
+    tracker.spawn_critical(announcer.run(stopping.clone()));
     membership
 }
 

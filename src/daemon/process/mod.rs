@@ -6,3 +6,4 @@ pub(crate) mod logging;
 pub(crate) mod options;
 pub(crate) mod runtimes;
 pub(crate) mod socket;
+pub(crate) mod watchdog;

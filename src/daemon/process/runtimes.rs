@@ -67,3 +67,11 @@ pub(crate) fn raise_file_limit() {
         tracing::warn!(%error, "cannot raise the limit of open files");
     }
 }
+
+/// Has the kernel kill this process, and those that it starts, only after all containers when memory
+/// runs out.
+pub(crate) fn protect_from_oom_killer() {
+    if let Err(error) = std::fs::write("/proc/self/oom_score_adj", "-999") {
+        tracing::warn!(%error, "cannot lower oom_score_adj, so no task gets a negative one either");
+    }
+}

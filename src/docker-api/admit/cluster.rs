@@ -58,7 +58,7 @@ pub(crate) fn cluster(mut value: Value) -> Result<ClusterSpec, ApiError> {
     if !problems.is_empty() {
         return Err(ApiError::invalid("swarm", problems));
     }
-    refuse_unbuilt_cluster(&spec)?;
+    refuse_ca_config(&spec, &["ExternalCAs"])?;
     swarmr_control::admission::routing::check_settings(&spec)?;
     Ok(spec)
 }
@@ -173,18 +173,6 @@ fn refuse_ca_config(spec: &ClusterSpec, names: &[&str]) -> Result<(), ApiError> 
         if value.is_some_and(|value| !is_trivial(value)) {
             return Err(ApiError::not_built(&format!("CAConfig.{name}")));
         }
-    }
-    Ok(())
-}
-
-fn refuse_unbuilt_cluster(spec: &ClusterSpec) -> Result<(), ApiError> {
-    refuse_ca_config(spec, &["ExternalCAs"])?;
-    let log_driver = spec
-        .other
-        .get("TaskDefaults")
-        .is_some_and(|defaults| !is_trivial(defaults));
-    if log_driver {
-        return Err(ApiError::not_built("task defaults (TaskDefaults)"));
     }
     Ok(())
 }

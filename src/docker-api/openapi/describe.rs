@@ -7,7 +7,7 @@ use swarmr_api_types::backup::{BACKUP_KEY_HEADER, Contents, Restored};
 use swarmr_api_types::client::{Client, ClientCreate, ClientCreated};
 use swarmr_api_types::doctor::NodeReport;
 use swarmr_api_types::http_route::{RouteCa, RouteInfo};
-use swarmr_api_types::image::{ImageList, ImageRemoved};
+use swarmr_api_types::image::{ImageList, ImageRemoved, ImagesPruned};
 use swarmr_api_types::load::LoadReport;
 use swarmr_api_types::page::{PageLinks, PageOpen};
 use swarmr_api_types::planning::{DryRun, Explanation};
@@ -113,6 +113,14 @@ pub(super) fn describe(route: &Route) -> Operation {
         Route::NetworkDoctor => new("Compares each node's network configuration with the desired state.")
             .flag("mend", "Repair any drift.")
             .returns::<Vec<NodeReport>>(),
+        Route::ImagePrune => new("Removes the images that the cluster has brought to its nodes and no longer needs.")
+            .flag("dry-run", "Only list the images that would be removed.")
+            .returns::<ImagesPruned>(),
+        Route::LogHistory => logs("Returns the logs of a service or a stack, including those that nodes have retained of removed containers.")
+            .text("service", "The service's ID or name, or the name of a removed service.")
+            .text("stack", "The stack's name, instead of a service.")
+            .text("revision", "Only the tasks of this revision of the service.")
+            .text("grep", "Only the lines that match this regular expression."),
         Route::ImageList => new("Lists the images of all nodes.").returns::<ImageList>(),
         Route::ImageRemove(_) => {
             new("Removes an image from all nodes.").returns::<ImageRemoved>()

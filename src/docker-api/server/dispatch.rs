@@ -172,6 +172,8 @@ async fn handle(api: &Server, req: &BufferedRequest, route: Route) -> HandlerRes
         Route::ServicePlan(name) => services::plan(api, req, name.as_deref()).await,
         Route::Load => loads::show(api, req).await,
         Route::NetworkDoctor => doctor::examine(api, req).await,
+        Route::ImagePrune => images::prune(api, req).await,
+        Route::LogHistory => logs::history(api, req).await,
         Route::ImageList => images::list(api).await,
         Route::ImageRemove(name) => images::remove(api, &name).await,
         Route::VolumeList => volumes::list(api, req).await,

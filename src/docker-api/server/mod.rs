@@ -22,6 +22,7 @@ use swarmr_control::request::caller::Caller;
 use swarmr_control::request::traces::Traced;
 use swarmr_io::engine_address::EngineAddress;
 use swarmr_io::task_socket::TaskConnection;
+use swarmr_net::critical::SpawnCritical as _;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UnixListener;
 use tokio::sync::mpsc;
@@ -91,16 +92,16 @@ pub fn start(
         requests: Arc::default(),
         image_warnings: Arc::default(),
     };
-    tasks.spawn(metrics::follow(Arc::new(api.clone()), tasks.clone()));
+    tasks.spawn_critical(metrics::follow(Arc::new(api.clone()), tasks.clone()));
     let (doorbell, rings) = mpsc::channel(1);
     let api = Arc::new(Server {
         api,
         front,
         doorbell,
     });
-    tasks.spawn(tls::follow(api.clone(), tasks.clone()));
-    tasks.spawn(ui::listen(api.clone(), rings, tasks.clone()));
-    tasks.spawn(answer_tasks(api.clone(), from_tasks, tasks.clone()));
+    tasks.spawn_critical(tls::follow(api.clone(), tasks.clone()));
+    tasks.spawn_critical(ui::listen(api.clone(), rings, tasks.clone()));
+    tasks.spawn_critical(answer_tasks(api.clone(), from_tasks, tasks.clone()));
     let client = InProcessClient::new(Server::clone(&api));
     (client, accept(api, listener, tasks))
 }

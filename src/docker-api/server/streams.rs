@@ -12,6 +12,7 @@ pub(super) fn is_stream<B>(request: &Request<B>, route: &Route, path: &str) -> b
         Route::Events
         | Route::ServiceLogs(_)
         | Route::TaskLogs(_)
+        | Route::LogHistory
         | Route::ContainerConnect(_)
         | Route::VolumeBackup(_)
         | Route::VolumeRestore(_) => true,

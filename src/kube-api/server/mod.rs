@@ -12,6 +12,7 @@ use swarmr_control::request::RequestContext;
 use swarmr_control::request::caller::Caller;
 use swarmr_docker_api::InProcessClient;
 use swarmr_docker_api::listener::{self, Limits, ListenerSpec, TlsConnection, TlsFrontEnd};
+use swarmr_net::critical::SpawnCritical as _;
 use swarmr_net::tls::HandshakeOptions;
 use swarmr_spec::kubernetes::CLUSTER_DOMAIN;
 use swarmr_spec::namespace::{DEFAULT, NamespaceRoles, qualify};
@@ -64,7 +65,7 @@ pub async fn serve(mut context: RequestContext, docker: InProcessClient) {
     };
     let stop = context.shutdown.child_token();
     let maintaining = maintenance::run(new_api(stop.clone()));
-    tasks.spawn(stop.clone().run_until_cancelled_owned(maintaining));
+    tasks.spawn_critical(stop.clone().run_until_cancelled_owned(maintaining));
     let open = |stop| {
         let api = new_api(stop);
         let preparing = maintenance::prepare(api.clone());

@@ -34,6 +34,7 @@ pub(super) fn lower(pod: &Pod<'_>, container: &Value, role: ContainerRole) -> Ta
             liveness_probe: probe("livenessProbe"),
             post_start: hooks("postStart"),
             pre_stop: hooks("preStop"),
+            ephemeral_storage_bytes: resources::ephemeral_storage_limit(container),
             ports: ports::named(pod.spec, container),
             pull_policy: Some(match text(&container["imagePullPolicy"]) {
                 "Always" => PullPolicy::Always,

@@ -40,6 +40,11 @@ pub(super) fn requirements(container: &Value) -> Option<ResourceRequirements> {
     Some(requirements).filter(|it| *it != ResourceRequirements::default())
 }
 
+pub(super) fn ephemeral_storage_limit(container: &Value) -> Option<u64> {
+    let limit = whole(&container["resources"]["limits"]["ephemeral-storage"])?;
+    (limit > 0).then_some(limit.unsigned_abs())
+}
+
 pub(super) fn device_requests(container: &Value) -> Vec<DeviceRequest> {
     let gpus = extended(container).filter(|(name, _)| GPUS.contains(name));
     gpus.map(|(_, count)| DeviceRequest::gpus(count)).collect()

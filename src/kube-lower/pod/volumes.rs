@@ -75,11 +75,9 @@ fn task_volume(pod: &Value, volume: &Value) -> TaskVolume {
         name: text(&volume["name"]).to_owned(),
         ..TaskVolume::default()
     };
-    if volume["emptyDir"]["medium"] == "Memory" {
-        let size = whole(&volume["emptyDir"]["sizeLimit"]).filter(|it| *it > 0);
-        lowered.memory = true;
-        lowered.size_bytes = size.map(i64::unsigned_abs);
-    }
+    let size = whole(&volume["emptyDir"]["sizeLimit"]).filter(|it| *it > 0);
+    lowered.size_bytes = size.map(i64::unsigned_abs);
+    lowered.memory = volume["emptyDir"]["medium"] == "Memory";
     add_files(pod, volume, None, &mut lowered);
     let projected = &volume["projected"];
     for source in items(&projected["sources"]) {

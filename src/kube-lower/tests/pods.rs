@@ -389,8 +389,8 @@ fn defaults_never_warn_and_one_reason_warns_once() {
             .create(Kind::Deployment, workload("big", json!({}), greedy))
             .warnings,
         [
-            "spec.template.spec.containers[0].resources.limits[ephemeral-storage] (and 1 more): \
-         a container's disk usage is neither reserved nor limited",
+            "spec.template.spec.containers[0].resources.requests[ephemeral-storage]: \
+         disk space is not reserved",
         ]
     );
 }

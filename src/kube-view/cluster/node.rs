@@ -6,6 +6,7 @@ use swarmr_spec::constraint::canonical_architecture;
 use swarmr_spec::service::Labels;
 use swarmr_spec::taint::Taint;
 use swarmr_spec::{Availability, kubernetes};
+use swarmr_state::objects::condition::Impairment;
 use swarmr_state::objects::node::NodeState;
 use swarmr_state::objects::quota::generic_amount;
 use swarmr_state::{Document, Node, State};
@@ -76,22 +77,39 @@ fn status(node: &Node, name: &str) -> Value {
     }
     let (status, why) = match node.status.state {
         NodeState::Ready if node.goes_down() => ("False", ("KubeletNotReady", node.reason())),
+        NodeState::Ready if description.condition.has(Impairment::EngineDown) => {
+            ("False", ("KubeletNotReady", "container runtime is down"))
+        }
         NodeState::Ready => ("True", ("KubeletReady", "the node is ready")),
         NodeState::Unknown | NodeState::Down => ("Unknown", ("NodeStatusUnknown", node.reason())),
     };
     let (problems, joined_at) = (&description.condition, node.meta.created_at);
-    let disk = match &problems.shortage {
-        Some(shortage) => ("KubeletHasDiskPressure", shortage.path.as_str()),
+    let low_disk = problems.low_disks.first().map(|it| &it.path);
+    let low_disk = low_disk.or(problems.shortage.as_ref().map(|it| &it.path));
+    let disk = match low_disk {
+        Some(path) => ("KubeletHasDiskPressure", path.as_str()),
         None => ("KubeletHasNoDiskPressure", ""),
     };
+    let memory = if problems.memory_pressure {
+        ("KubeletHasInsufficientMemory", "little memory is available")
+    } else {
+        ("KubeletHasSufficientMemory", "")
+    };
+    let ready_since = node.engine_down_since.filter(|_| node.responds());
     let mut conditions = [
         condition(
-            "DiskPressure",
-            truth(problems.shortage.is_some()),
+            "MemoryPressure",
+            truth(problems.memory_pressure),
             joined_at,
-            disk,
+            memory,
         ),
-        condition("Ready", status, node.status.since, why),
+        condition("DiskPressure", truth(low_disk.is_some()), joined_at, disk),
+        condition(
+            "Ready",
+            status,
+            ready_since.unwrap_or(node.status.since),
+            why,
+        ),
     ];
     for condition in &mut conditions {
         condition["lastHeartbeatTime"] = stamp(node.status.since);

@@ -16,7 +16,7 @@ use swarmr_kube_model::selector::Filter;
 use swarmr_spec::kubernetes::{self, WorkloadKind};
 use swarmr_spec::service::Labels;
 use swarmr_spec::template::ORDINAL;
-use swarmr_spec::{Nanos, NetworkId, NodeId, ServiceId, ServiceSpec, Timestamp};
+use swarmr_spec::{Nanos, NetworkId, NodeId, ServiceId, ServiceSpec};
 use swarmr_state::{State, Task};
 
 use self::find::Pod;
@@ -245,10 +245,7 @@ impl<'a> Renderer<'a> {
             Rc::new(Host {
                 name: node.map_or_else(|| id.to_string(), |it| self.state.kubernetes_node_name(it)),
                 address: node.map(|it| it.data_path_addr),
-                down_since: match node {
-                    Some(node) => node.is_down().then_some(node.status.since),
-                    None => Some(Timestamp::default()),
-                },
+                node: node.cloned(),
             })
         });
         Some(host.clone())

@@ -2,12 +2,15 @@
 
 use std::borrow::Cow;
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 
 use serde::Serialize;
 use swarmr_kube_model::time;
 use swarmr_spec::{Nanos, Timestamp};
+use swarmr_state::Node;
 use swarmr_state::Task;
 use swarmr_state::objects::container::ContainerId;
+use swarmr_state::objects::task::EVICTED;
 use swarmr_state::objects::task::{ContainerPhase, ContainerReport, TaskState};
 
 use super::template::{Container, Template};
@@ -21,7 +24,7 @@ pub(super) struct Host {
     pub(super) name: String,
     /// `None` if the node was removed.
     pub(super) address: Option<Ipv4Addr>,
-    pub(super) down_since: Option<Timestamp>,
+    pub(super) node: Option<Arc<Node>>,
 }
 
 #[derive(Serialize, Default)]
@@ -223,6 +226,7 @@ impl<'a> Status<'a> {
                 TaskState::Shutdown if is_overdue => "DeadlineExceeded",
                 TaskState::Orphaned => "NodeLost",
                 TaskState::Shutdown => "Evicted",
+                TaskState::Failed if status.message.starts_with(EVICTED) => "Evicted",
                 TaskState::Rejected => "Rejected",
                 _ => "",
             };
@@ -273,7 +277,11 @@ impl<'a> Status<'a> {
             true => task.status.applied_at,
             false => created_at,
         };
-        let ready = match host.down_since.filter(|_| !task.has_ended()) {
+        let lost_since = match &host.node {
+            Some(node) => node.lost_since(task.id),
+            None => Some(Timestamp::default()),
+        };
+        let ready = match lost_since.filter(|_| !task.has_ended()) {
             Some(since) => {
                 let failure = ("NodeNotReady", "the pod's node is down".into());
                 Condition::new("Ready", since.max(changed_at), Some(failure))

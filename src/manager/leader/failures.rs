@@ -2,11 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures::FutureExt as _;
 use swarmr_protocol::status::FailingLoop;
 use tokio::time::Instant;
 
@@ -51,17 +49,6 @@ impl Failures {
         all.filter(|it| it.failing_for >= REPORT_AFTER).collect()
     }
 
-    /// Runs a loop, and records a panic as a failure that lasts for the rest of the term.
-    pub(super) async fn watch(self, activity: &'static str, work: impl Future<Output = ()>) {
-        if AssertUnwindSafe(work).catch_unwind().await.is_err() {
-            tracing::error!(activity, "a loop of the leader panicked");
-            self.failed(
-                activity,
-                "it stopped after an internal error; restart this manager's daemon",
-            );
-        }
-    }
-
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Failure>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -87,14 +74,5 @@ mod tests {
         assert_eq!(errors, ["second"]);
         failures.clear("scheduling");
         assert_eq!(failures.lasting(later), []);
-    }
-
-    #[tokio::test]
-    async fn a_loop_that_panics_is_reported() {
-        let failures = Failures::default();
-        let work = async { panic!("a bug") };
-        failures.clone().watch("autoscaling", work).await;
-        let lasting = failures.lasting(Instant::now() + REPORT_AFTER);
-        assert_eq!(lasting[0].activity, "autoscaling");
     }
 }

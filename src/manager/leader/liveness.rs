@@ -281,12 +281,15 @@ impl Liveness {
 
 /// Completes the description of a daemon that has not reached its engine since it started. Without
 /// the recorded platform, resources and labels, the planner would evict the node's running tasks.
-fn with_engine_facts(reported: NodeDescription, recorded: &NodeDescription) -> NodeDescription {
+fn with_engine_facts(mut reported: NodeDescription, recorded: &NodeDescription) -> NodeDescription {
     let has_reached_engine = !reported.os.is_empty() || reported.nano_cpus != 0;
     if has_reached_engine {
         return reported;
     }
     let recorded = recorded.clone();
+    // A daemon needs a few seconds to find out that an outage continues.
+    let outage = &mut reported.condition.engine_outage;
+    *outage = outage.take().or(recorded.condition.engine_outage);
     NodeDescription {
         architecture: recorded.architecture,
         os: recorded.os,

@@ -30,9 +30,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt as _;
-use futures::future::BoxFuture;
 use swarmr_io::own_thread;
+use swarmr_net::critical::SpawnCritical as _;
 use swarmr_protocol::session::ToManager;
 use swarmr_spec::NodeId;
 use swarmr_state::command::{NodeObservation, Op};
@@ -142,25 +141,39 @@ pub(crate) fn lead(
     let failures = Failures::default();
     let reporter = Reporter::start(store.clone(), failures.clone(), tracker, over.clone());
     let transfers = TransferReporter::start(store.clone(), failures.clone(), tracker, over.clone());
-    let spawn = |activity, work: BoxFuture<'static, ()>| {
-        tracker.spawn(failures.clone().watch(activity, work));
-    };
-    let work = members::run(store.clone(), me, failures.clone(), over.clone());
-    spawn(members::ACTIVITY, work.boxed());
-    let work = autopilot::run(store.clone(), failures.clone(), over.clone());
-    spawn(autopilot::ACTIVITY, work.boxed());
-    let work = previous_managers::run(store.clone(), term, over.clone());
-    spawn("notifying previous managers", work.boxed());
-    let work = rotation::run(store.clone(), failures.clone(), over.clone());
-    spawn(rotation::ACTIVITY, work.boxed());
-    let work = disk_pressure::run(store.clone(), me, over.clone());
-    spawn("watching its disk space", work.boxed());
-    let work = level::run(store.clone(), me, failures.clone(), over.clone());
-    spawn(level::ACTIVITY, work.boxed());
-    let work = error_rates::run(store.clone(), loads.clone(), failures.clone(), over.clone());
-    spawn(error_rates::ACTIVITY, work.boxed());
-    let work = scaling::run(store.clone(), loads, called, failures.clone(), over.clone());
-    spawn(scaling::ACTIVITY, work.boxed());
+    tracker.spawn_critical(members::run(
+        store.clone(),
+        me,
+        failures.clone(),
+        over.clone(),
+    ));
+    tracker.spawn_critical(autopilot::run(
+        store.clone(),
+        failures.clone(),
+        over.clone(),
+    ));
+    tracker.spawn_critical(previous_managers::run(store.clone(), term, over.clone()));
+    tracker.spawn_critical(rotation::run(store.clone(), failures.clone(), over.clone()));
+    tracker.spawn_critical(disk_pressure::run(store.clone(), me, over.clone()));
+    tracker.spawn_critical(level::run(
+        store.clone(),
+        me,
+        failures.clone(),
+        over.clone(),
+    ));
+    tracker.spawn_critical(error_rates::run(
+        store.clone(),
+        loads.clone(),
+        failures.clone(),
+        over.clone(),
+    ));
+    tracker.spawn_critical(scaling::run(
+        store.clone(),
+        loads,
+        called,
+        failures.clone(),
+        over.clone(),
+    ));
     let heartbeats = Heartbeats::default();
     let leader = Leader {
         store,
@@ -185,7 +198,7 @@ pub(crate) fn lead(
         over.run_until_cancelled(work).await;
         tracing::info!(term, "no longer the leader");
     };
-    spawn(SCHEDULING, work.boxed());
+    tracker.spawn_critical(work);
     LeaderHandle {
         inbox,
         heartbeats,

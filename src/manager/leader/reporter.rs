@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use swarmr_net::critical::SpawnCritical as _;
 use swarmr_spec::TaskId;
 use swarmr_state::command::{Op, TaskReport};
 use swarmr_state::objects::task::TaskState;
@@ -33,8 +34,8 @@ impl Reporter {
         over: CancellationToken,
     ) -> Self {
         let pending = watch::Sender::new(Pending::new());
-        let work = run(store, pending.clone(), failures.clone());
-        tracker.spawn(over.run_until_cancelled_owned(failures.watch(ACTIVITY, work)));
+        let work = run(store, pending.clone(), failures);
+        tracker.spawn_critical(over.run_until_cancelled_owned(work));
         Self { pending }
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use swarmr_net::critical::SpawnCritical as _;
 use swarmr_spec::NodeId;
 use swarmr_state::objects::volume::{TransferReport, TransferStatus};
 use swarmr_state::{Op, State};
@@ -34,8 +35,8 @@ impl TransferReporter {
         over: CancellationToken,
     ) -> Self {
         let pending = watch::Sender::new(Pending::new());
-        let work = run(store, pending.clone(), failures.clone());
-        tracker.spawn(over.run_until_cancelled_owned(failures.watch(ACTIVITY, work)));
+        let work = run(store, pending.clone(), failures);
+        tracker.spawn_critical(over.run_until_cancelled_owned(work));
         Self { pending }
     }
 

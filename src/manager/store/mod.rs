@@ -229,7 +229,7 @@ impl Store {
     fn failure(&self) -> Option<String> {
         let failed = self.status().failed?;
         Some(format!(
-            "this manager has stopped after a fatal error: {failed}"
+            "this manager has stopped after a fatal error, and restarts once the cause is gone: {failed}"
         ))
     }
 

@@ -22,6 +22,7 @@ pub enum FilterFailure {
     Availability(Availability),
     /// Its host is shutting down.
     Shutdown,
+    EngineDown,
     Cpus {
         asked: i64,
         free: i64,
@@ -67,7 +68,9 @@ impl FilterFailure {
     /// Returns the corresponding filter rejection.
     pub const fn rejection(&self) -> NodeRejection {
         match self {
-            Self::State(_) | Self::Availability(_) | Self::Shutdown => NodeRejection::NotAvailable,
+            Self::State(_) | Self::Availability(_) | Self::Shutdown | Self::EngineDown => {
+                NodeRejection::NotAvailable
+            }
             Self::Cpus { .. }
             | Self::Memory { .. }
             | Self::Short(Shortage::Generic { .. } | Shortage::Named { .. }) => {
@@ -99,6 +102,7 @@ impl fmt::Display for FilterFailure {
                 write!(f, "the node's availability is {availability}")
             }
             Self::Shutdown => f.write_str("the node's host is shutting down"),
+            Self::EngineDown => f.write_str("the node's container engine is not responding"),
             Self::Cpus { asked, free } => {
                 write!(f, "needs {}, {} free", cpus(*asked), cpus(*free))
             }
@@ -223,6 +227,9 @@ pub(crate) fn of(
     }
     if node.goes_down() {
         found.push(FilterFailure::Shutdown);
+    }
+    if node.is_engine_down() {
+        found.push(FilterFailure::EngineDown);
     }
     amounts(needs, node, usage, &mut found);
     if let Err(short) = needs.request.claim(&node.description, &usage.taken) {

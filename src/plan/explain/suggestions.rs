@@ -50,7 +50,7 @@ impl Fix {
     /// Returns the change that resolves a filter failure, or `None` if no single change does.
     fn of(failure: &FilterFailure, node: &Node, state: &State, namespace: &str) -> Option<Self> {
         Some(match failure {
-            FilterFailure::State(_) => Self::Return,
+            FilterFailure::State(_) | FilterFailure::EngineDown => Self::Return,
             FilterFailure::Availability(_) => Self::Activate,
             // No fix is needed, because the host will be back soon.
             FilterFailure::Shutdown => return None,
@@ -123,6 +123,7 @@ impl Fix {
             Self::Return => {
                 node.status.state = NodeState::Ready;
                 node.shutdown = None;
+                node.engine_down_since = None;
             }
             Self::SetLabel { key, value } => {
                 node.spec.labels.insert(key.clone(), value.clone());

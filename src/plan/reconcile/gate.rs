@@ -115,7 +115,8 @@ fn restart_delay(reconciler: &ServiceReconciler<'_>, task: &Task, until: Timesta
     // A registry's `Retry-After` may request a delay of an hour. Show the error that caused so long
     // a wait, even before there is a crash loop.
     let is_requested = last.is_some_and(|status| retry_after::find(&status.err).is_some());
-    if task.restarts.streak < 2 && !is_requested {
+    let has_completed = last.is_some_and(|status| status.state == TaskState::Complete);
+    if has_completed || (task.restarts.streak < 2 && !is_requested) {
         return Waiting::RestartDelay(until);
     }
     let last = last.map_or_else(String::new, |status| {

@@ -1,4 +1,4 @@
-//! Handles the tasks of a node that is down: decides whether they are replaced now, later or never,
+//! Handles the tasks of a node or an engine that is down: decides whether they are replaced now, later or never,
 //! and which of them are kept when the node returns. The more harm a second copy of a task could
 //! do, the longer its replacement is delayed.
 
@@ -16,10 +16,24 @@ use super::{ordered, volumes};
 use crate::nodes::filters::Requirements;
 use crate::reconcile::scheduler::place;
 
-/// Returns whether a node is unresponsive but may come back to its tasks: it has not left the
-/// cluster, and no drain deadline has passed.
+/// How long after a node has reported an outage its engine may still be restarting.
+const ENGINE_RESTARTS_WITHIN: Nanos = Nanos::from_secs(20);
+
+fn has_failed(node: &Node) -> bool {
+    !node.responds() || node.is_engine_down()
+}
+
+/// Returns whether a node or its engine is unresponsive but may come back to its tasks: the node has
+/// not left the cluster, and no drain deadline has passed.
 pub(crate) fn may_return(node: &Node, now: Timestamp) -> bool {
-    !node.responds() && !node.status.has_left() && node.drained_by().is_none_or(|by| by > now)
+    has_failed(node) && !node.status.has_left() && node.drained_by().is_none_or(|by| by > now)
+}
+
+/// Returns the wait of a task that stays with a node whose engine may only be restarting.
+pub(crate) fn engine_restart(node: &Node, now: Timestamp) -> Option<Waiting> {
+    let until = node.engine_down_since? + ENGINE_RESTARTS_WITHIN;
+    let waits = until > now && node.responds() && !node.is_drained();
+    waits.then_some(Waiting::NodeDown(Replacement::At(until)))
 }
 
 /// Returns why a task is not replaced although its node is down, or `None` if there is no reason to
@@ -35,6 +49,17 @@ pub(crate) fn reason_to_keep(reconciler: &ServiceReconciler<'_>, task: &Task) ->
             .volume_wait(&name, node.id, VolumeProblem::Down);
         return Some(Waiting::Volume(Box::new(wait)));
     }
+    let replacement = delayed_replacement(reconciler, task, node);
+    let waiting = replacement.map(Waiting::NodeDown);
+    waiting.or_else(|| engine_restart(node, reconciler.now))
+}
+
+/// Applies `--replace-after` and its defaults. Returns `None` if they allow a replacement now.
+fn delayed_replacement(
+    reconciler: &ServiceReconciler<'_>,
+    task: &Task,
+    node: &Node,
+) -> Option<Replacement> {
     let setting = replace_after(reconciler);
     let has_not_started = setting.is_none() && task.status.state < TaskState::Starting;
     if has_not_started || node.is_drained() || node.was_shut_down() {
@@ -51,7 +76,7 @@ pub(crate) fn reason_to_keep(reconciler: &ServiceReconciler<'_>, task: &Task) ->
             Replacement::At(Some(at).filter(|at| silence > Nanos::ZERO && *at > reconciler.now)?)
         }
     };
-    Some(Waiting::NodeDown(replacement))
+    Some(replacement)
 }
 
 /// Returns the service's `--replace-after` setting, which is `never` by default if it is ordered.
@@ -73,7 +98,7 @@ pub(crate) fn duplicate_allowed_at(
     let node = reconciler
         .state
         .node(task.node?)
-        .filter(|node| !node.responds())?;
+        .filter(|node| has_failed(node))?;
     Some(node.silent_since() + silence).filter(|at| *at > reconciler.now)
 }
 

@@ -6,6 +6,8 @@
 mod holder;
 mod platform;
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +16,8 @@ pub use self::holder::{
     without_superseded,
 };
 pub use self::platform::ImagePlatform;
-use swarmr_spec::{Digest, Timestamp};
+use swarmr_spec::{Digest, ServiceSpec, Timestamp};
+use swarmr_state::State;
 
 /// Size of a layer's chunks. The last one may be shorter.
 pub const PIECE_BYTES: u64 = 1 << 20;
@@ -94,6 +97,42 @@ pub struct LayerOffer {
     pub is_busy: bool,
     /// Number of nodes that have fetched the layer from this one.
     pub served: u32,
+}
+
+/// The image references in the specs of all services.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NeededImages {
+    /// Those of current specs, of the specs that a rollback returns to, and of unfinished tasks.
+    pub required: BTreeSet<String>,
+    /// Those of older revisions.
+    pub history: BTreeSet<String>,
+}
+
+impl NeededImages {
+    pub fn of(state: &State) -> Self {
+        let mut needed = Self::default();
+        for service in state.services() {
+            let unfinished = state.tasks_of(service.id).filter(|it| !it.has_ended());
+            let versions: BTreeSet<u64> = unfinished.map(|it| it.spec_version).collect();
+            let running = versions.iter().filter_map(|it| service.spec_at(*it));
+            let previous = service.previous.iter().map(|it| &it.spec);
+            for spec in running.chain(previous).chain([&service.spec]) {
+                needed.required.extend(images_of(spec));
+            }
+            for revision in &service.revisions {
+                needed.history.extend(images_of(&revision.spec));
+            }
+        }
+        needed.history = &needed.history - &needed.required;
+        needed
+    }
+}
+
+fn images_of(spec: &ServiceSpec) -> impl Iterator<Item = String> {
+    let inits = spec.swarmr.iter().flat_map(|it| &it.init_containers);
+    let containers = spec.containers().map(|it| it.spec.image.clone());
+    let images = containers.chain(inits.map(|it| it.image.clone()));
+    images.filter(|image| !image.is_empty())
 }
 
 /// An image in an engine's list.

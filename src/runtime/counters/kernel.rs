@@ -29,6 +29,13 @@ pub struct Machine {
     pub memory_bytes: Option<u64>,
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct HostMemory {
+    pub total_bytes: u64,
+    /// What is free or can be reclaimed without swapping.
+    pub available_bytes: u64,
+}
+
 impl Default for Kernel {
     fn default() -> Self {
         Self {
@@ -77,6 +84,16 @@ impl Kernel {
         groups.is_some_and(|it| Groups::find(&it, &container.id.to_string()).is_some())
     }
 
+    /// Returns the host's memory, or `None` if the kernel does not report it.
+    pub fn host_memory(&self) -> Option<HostMemory> {
+        let text = read(&self.proc.join("meminfo"))?;
+        let bytes = |name| parse::named(&text, name).map(|kib| kib.saturating_mul(1024));
+        Some(HostMemory {
+            total_bytes: bytes("MemTotal:")?,
+            available_bytes: bytes("MemAvailable:")?,
+        })
+    }
+
     /// Returns the counters of a process's network namespace, unless that is the host's.
     fn network(&self, process: &Path) -> Counters {
         let network_of = |process: &Path| fs::read_link(process.join("ns/net")).ok();
@@ -100,9 +117,7 @@ impl Kernel {
     /// Returns the host's counters. Network traffic is summed over the interfaces in `ways_out`.
     pub fn machine(&self, ways_out: &[String]) -> Machine {
         let cores = read(&self.proc.join("stat")).and_then(|text| parse::cores(&text));
-        let memory = read(&self.proc.join("meminfo")).unwrap_or_default();
-        let bytes = |name| parse::named(&memory, name).map(|kib| kib.saturating_mul(1024));
-        let (there, available) = (bytes("MemTotal:"), bytes("MemAvailable:"));
+        let memory = self.host_memory();
         let passed = |counter: &str| {
             let folder = self.sys.join("class/net");
             let counts = ways_out.iter().map(|name| {
@@ -115,13 +130,13 @@ impl Kernel {
         Machine {
             counters: Counters {
                 cpu_ns: cores.map(|(worked, _)| worked.saturating_mul(NS_PER_TICK)),
-                memory_bytes: there.and_then(|there| Some(there.saturating_sub(available?))),
+                memory_bytes: memory.map(|it| it.total_bytes.saturating_sub(it.available_bytes)),
                 received_bytes: passed("rx_bytes"),
                 sent_bytes: passed("tx_bytes"),
                 ..Counters::default()
             },
             cores: cores.map(|(_, count)| count),
-            memory_bytes: there,
+            memory_bytes: memory.map(|it| it.total_bytes),
         }
     }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
+use swarmr_io::clock::{Clock as _, SystemClock};
 use swarmr_protocol::volume::VolumeUser;
 use swarmr_spec::ClusterId;
 use swarmr_spec::extension::MetricsEndpoint;
@@ -27,8 +28,8 @@ use crate::images::ImageConfig;
 use crate::probe::{Exec, ExecOutcome, NetworkProbe};
 use crate::{
     ContainerView, DesiredEngineNetwork, EngineNetwork, EngineVolume, EventKind, ExitRecord,
-    LABEL_CLUSTER, ListedContainer, ListenedPorts, PullPolicy, Runtime, RuntimeError, RuntimeEvent,
-    SANDBOX_IMAGE, VolumeUsers,
+    LABEL_CLUSTER, ListedContainer, ListenedPorts, LogEntry, LogStream, PullPolicy, Runtime,
+    RuntimeError, RuntimeEvent, SANDBOX_IMAGE, VolumeUsers,
 };
 
 /// Interval at which the volumes directory is polled for created or removed volumes.
@@ -202,6 +203,26 @@ impl Runtime for FakeRuntime {
         Ok(lock(&self.inner.state)
             .find(container)
             .map(FakeContainer::view))
+    }
+
+    async fn read_log(&self, container: &str) -> Result<LogStream, RuntimeError> {
+        self.respond().await?;
+        let image = lock(&self.inner.state)
+            .find(container)
+            .map(|it| it.image.clone());
+        let image = image.ok_or_else(|| no_such(container))?;
+        let entry = image.contains("chatty").then(|| LogEntry {
+            is_stderr: false,
+            bytes: format!("{} output of {image}\n", SystemClock.now()).into(),
+        });
+        Ok(stream::iter(entry.map(Ok)).boxed())
+    }
+
+    async fn writable_layer_bytes(&self, container: &str) -> Result<u64, RuntimeError> {
+        self.respond().await?;
+        let state = lock(&self.inner.state);
+        let found = state.find(container).ok_or_else(|| no_such(container))?;
+        Ok(u64::from(found.number_after("writes-").unwrap_or(0)) << 20)
     }
 
     async fn exit_record(&self, container: &str) -> Result<ExitRecord, RuntimeError> {

@@ -23,6 +23,8 @@
 //! | `private-WORD` | uses an image whose registry requires that password |
 //! | `hang-create`, `hang-start`, `hang-stop` | blocks that call forever |
 //! | `busy-PERCENT` | uses that percentage of one CPU |
+//! | `chatty` | logs one line, which can be read after the container is removed |
+//! | `writes-MIB` | has a writable layer of that size |
 //! | `queue-LENGTH` | exposes a `queue` metric with that value |
 //! | `process-PID` | has the real resource usage of that process; 0 is not measured |
 //!
@@ -39,7 +41,8 @@
 //! Volumes are real directories: `fake-volumes/NAME/_data`, next to the engine's file.
 //!
 //! A test can make the engine of another process fail, by creating a file next to the engine's own
-//! with the extension `down` or `hung`. Its containers keep running meanwhile.
+//! with the extension `down` or `hung`. Its containers keep running meanwhile, unless there is also a
+//! file with the extension `crashed`.
 
 mod calls;
 mod probes;
@@ -309,7 +312,7 @@ impl FakeRuntime {
                 self.inner.is_marked_down.swap(is_down, Ordering::Relaxed),
                 is_down,
             ) {
-                (false, true) => self.go_down(true),
+                (false, true) => self.go_down(!file.with_extension("crashed").exists()),
                 (true, false) => self.come_back(),
                 _ => {}
             }

@@ -155,6 +155,9 @@ impl FakeState {
     /// Replaces the file atomically, so that it survives a kill of the process. There is no fsync,
     /// because a fake engine need not survive power loss.
     pub(super) fn write(&self, file: &Path) -> io::Result<()> {
+        // With a symbolic link, a test keeps the engine off a disk that it fills.
+        let file =
+            &fs::read_link(file).map_or_else(|_| file.to_owned(), |to| file.with_file_name(to));
         let temporary = file.with_extension("new");
         fs::write(&temporary, serde_json::to_vec(self)?)?;
         fs::rename(&temporary, file)
@@ -168,8 +171,10 @@ impl FakeState {
     }
 
     pub(super) fn has_image(&self, image: &str) -> bool {
-        let must_be_pulled =
-            image.contains("missing") || image.contains("private") || image == SANDBOX_IMAGE;
+        let must_be_pulled = ["missing", "private", "only-on-"]
+            .iter()
+            .any(|it| image.contains(it))
+            || image == SANDBOX_IMAGE;
         !must_be_pulled || self.pulled.contains(image)
     }
 

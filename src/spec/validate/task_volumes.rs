@@ -54,8 +54,8 @@ pub(super) fn check_task_volumes(spec: &ServiceSpec, found: &mut Findings) {
         }
         if let Some(size) = volume.size_bytes {
             let field = format!("{at}.SizeBytes");
-            if !volume.memory || !volume.is_scratch() {
-                let allowed = "only a scratch volume in memory can have a size";
+            if !volume.is_scratch() {
+                let allowed = "only a scratch volume can have a size";
                 found.add(field, size.to_string(), allowed, "remove it");
             } else if size == 0 || i64::try_from(size).is_err() {
                 let allowed = "expected a size greater than 0 and less than 8192p";

@@ -229,6 +229,7 @@ impl Jump {
         ]);
         self.timers(&mut node.status.silent_since);
         self.timers(&mut node.drain_deadline);
+        self.timers(&mut node.engine_down_since);
         self.timers(node.shutdown.as_mut().map(|it| &mut it.deadline));
     }
 

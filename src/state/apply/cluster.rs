@@ -68,6 +68,7 @@ impl State {
         let life = cluster.certificate_life();
         if cluster.spec.denies_task_host_access() != spec.denies_task_host_access()
             || cluster.spec.volume_retention() != spec.volume_retention()
+            || cluster.spec.default_log_driver() != spec.default_log_driver()
             || cluster.spec.routing() != spec.routing()
             || cluster.spec.kubernetes_api() != spec.kubernetes_api()
         {

@@ -52,6 +52,7 @@ impl State {
             availability_since: at,
             shutdown: None,
             blocked_networks: BTreeMap::new(),
+            engine_down_since: None,
         };
         self.nodes.insert(add.id, Arc::new(node));
         self.nodes_changed(index, &[(add.id, None)]);
@@ -174,6 +175,7 @@ impl State {
     ) -> Applied {
         let mut seen = Vec::with_capacity(news.len());
         let follows_addresses = self.level() >= ClusterVersion::THIRD;
+        let follows_engines = self.level() >= ClusterVersion::FOURTH;
         for observation in news {
             let Some(node) = self.nodes.get_mut(&observation.node) else {
                 continue;
@@ -203,6 +205,8 @@ impl State {
                 if description.volumes.is_none() && follows_addresses {
                     description.volumes = node.description.volumes.take();
                 }
+                let has_outage = follows_engines && description.condition.engine_outage.is_some();
+                node.engine_down_since = has_outage.then(|| node.engine_down_since.unwrap_or(at));
                 node.description = description;
             }
             if let Some(addr) = observation.addr {

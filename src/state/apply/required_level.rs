@@ -141,7 +141,8 @@ impl Op {
     pub fn needs(&self) -> ClusterVersion {
         match self {
             Self::UpdateCluster { spec, .. } | Self::ChangeRoot { spec, .. }
-                if spec.volume_retention() != ClusterSpec::VOLUME_RETENTION =>
+                if spec.volume_retention() != ClusterSpec::VOLUME_RETENTION
+ || spec.default_log_driver().is_some() =>
             {
                 ClusterVersion::FOURTH
             }

@@ -9,7 +9,7 @@ use swarmr_spec::namespace::NamespaceRoles;
 use swarmr_spec::secret::SecretPayload;
 
 use crate::objects::cluster::Cluster;
-use crate::objects::condition::Condition;
+use crate::objects::condition::{Condition, EngineOutage};
 use crate::objects::files::{FileSpec, Files};
 use crate::objects::network::{Holder, Network};
 use crate::objects::node::Node;
@@ -160,9 +160,30 @@ impl State {
         }
         node.blocked_networks
             .retain(|id, _| self.any_network(*id).is_some());
-        // The texts of faults name networks and hosts.
-        node.description.condition = Condition::default();
+        node.description.condition = self.restricted_condition(&node.description.condition);
         node
+    }
+
+    /// Keeps what concerns the visible tasks and routes. The texts of faults name networks and hosts.
+    fn restricted_condition(&self, condition: &Condition) -> Condition {
+        let engine_outage = condition.engine_outage.as_ref().map(|outage| {
+            let tasks = outage.running_tasks.iter().copied();
+            EngineOutage {
+                reason: String::new(),
+                running_tasks: tasks.filter(|id| self.task(*id).is_some()).collect(),
+            }
+        });
+        let mut failing_routes = condition.failing_routes.clone();
+        failing_routes.retain(|route| {
+            let mut selectors = self.selector_services();
+            self.service(route.service).is_some()
+                || selectors.any(|it| it.route_id() == route.service)
+        });
+        Condition {
+            engine_outage,
+            failing_routes,
+            ..Condition::default()
+        }
     }
 }
 

@@ -35,6 +35,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use swarmr_spec::nullable::is_default;
+use swarmr_spec::service::LogDriver;
 use swarmr_spec::{ClusterId, NetworkId, NodeId, Role, ServiceId, TaskId};
 
 use crate::State;
@@ -133,6 +134,9 @@ pub struct Assignment {
     /// How long the node keeps the data of deleted volumes. `None` below format level 4.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volume_retention: Option<swarmr_spec::Nanos>,
+    /// The log settings of services that have none of their own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default_log_driver: Option<LogDriver>,
     /// The HTTP routes that this node serves.
     #[serde(default, skip_serializing_if = "is_default")]
     pub routing: AssignedRouting,
@@ -294,6 +298,7 @@ impl State {
             volumes: shared.volumes.get(&node).cloned().unwrap_or_default(),
             volume_retention: (cluster.level >= ClusterVersion::FOURTH)
                 .then(|| cluster.spec.volume_retention()),
+            default_log_driver: cluster.spec.default_log_driver(),
             routing: AssignedRouting {
                 settings: self.routing_settings(this),
                 ..AssignedRouting::default()
@@ -340,16 +345,16 @@ impl State {
             .collect()
     }
 
-    /// Returns whether a task accepts new connections: it is running as desired and ready, and its
-    /// node is not down.
+    /// Returns whether a task accepts new connections: it is running as desired and ready, and
+    /// was not lost with its node or its engine.
     pub fn is_serving(&self, task: &Task) -> bool {
         task.is_serving() && self.is_on_live_node(task)
     }
 
-    /// Whether a task has a node that is not down.
+    /// Whether a task has a node, and was not lost with that node or its engine.
     pub fn is_on_live_node(&self, task: &Task) -> bool {
         let node = task.node.and_then(|node| self.node(node));
-        node.is_some_and(|node| !node.is_down())
+        node.is_some_and(|node| !node.has_lost(task.id))
     }
 
     fn assigned_local_networks(&self, node: NodeId, specs: &SpecCounts) -> Vec<Arc<LocalNetwork>> {

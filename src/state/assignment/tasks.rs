@@ -30,6 +30,10 @@ pub struct AssignedSpec {
     /// Empty for `default`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub namespace: String,
+    /// The newest revision of the service that has this spec version, or 0 if none is known. Set
+    /// from format level 4.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub revision: u64,
 }
 
 /// Compares specs by pointer first, because they can be large and are compared on every change.
@@ -37,6 +41,7 @@ impl PartialEq for AssignedSpec {
     fn eq(&self, other: &Self) -> bool {
         (self.service, self.spec_version) == (other.service, other.spec_version)
             && self.namespace == other.namespace
+            && self.revision == other.revision
             && (Arc::ptr_eq(&self.spec, &other.spec)
                 || (self.spec == other.spec && self.host_ports == other.host_ports))
     }
@@ -88,8 +93,13 @@ pub enum DesiredPhase {
 
 impl State {
     pub(super) fn assigned_spec(&self, key: SpecKey) -> Option<AssignedSpec> {
-        let spec = self.spec_by_key(key)?;
+        let service = self.service_or_departed(key.0)?;
+        let spec = service.spec_at(key.1)?;
         Some(AssignedSpec {
+            revision: service
+                .revision_of(key.1)
+                .filter(|_| self.level() >= ClusterVersion::FOURTH)
+                .unwrap_or(0),
             service: key.0,
             spec_version: key.1,
             spec: spec.clone(),

@@ -1,10 +1,11 @@
 //! Host problems that a node detects and reports to its operator.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use swarmr_spec::Nanos;
+use swarmr_spec::nullable::is_default;
+use swarmr_spec::{Nanos, ServiceId, TaskId};
 
 /// The problems of a node's host. Empty if there are none.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -25,12 +26,100 @@ pub struct Condition {
     /// The node's background activities whose last attempt failed, each with its error.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub failing_loops: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub engine_outage: Option<EngineOutage>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub low_disks: Vec<LowDisk>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub memory_pressure: bool,
+    /// The routes for which the node's proxy has recently returned many 5xx responses.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub failing_routes: Vec<FailingRoute>,
+}
+
+/// A condition that keeps new tasks off a node while another node can take them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Impairment {
+    EngineDown,
+    DiskPressure,
+    MemoryPressure,
+}
+
+impl Impairment {
+    pub const ALL: [Self; 3] = [Self::EngineDown, Self::DiskPressure, Self::MemoryPressure];
+
+    /// Returns its name in the API and in metrics.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::EngineDown => "engine-down",
+            Self::DiskPressure => "disk-pressure",
+            Self::MemoryPressure => "memory-pressure",
+        }
+    }
+}
+
+/// A container engine that is down or does not answer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EngineOutage {
+    pub reason: String,
+    /// The tasks whose containers still run, according to the kernel.
+    pub running_tasks: BTreeSet<TaskId>,
+}
+
+/// A file system on which less than `threshold` is free. The free amount is left out, because every
+/// change of it would be a write on all managers.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LowDisk {
+    /// The engine's or swarmr's directory on it.
+    pub path: String,
+    pub resource: Scarce,
+    pub threshold: u64,
+}
+
+impl fmt::Display for LowDisk {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            path, threshold, ..
+        } = self;
+        match self.resource {
+            Scarce::Bytes => {
+                let mib = threshold.div_ceil(1 << 20);
+                write!(f, "less than {mib} MiB free for {path}")
+            }
+            Scarce::Files => write!(f, "fewer than {threshold} inodes free for {path}"),
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FailingRoute {
+    pub host: String,
+    pub path: String,
+    pub service: ServiceId,
+    /// The share of 5xx responses.
+    pub percent: u8,
 }
 
 /// Longer errors are cut off, because a node's description has a size limit.
 const ERROR_BYTES_MAX: usize = 1 << 10;
 
 impl Condition {
+    pub const fn has(&self, impairment: Impairment) -> bool {
+        match impairment {
+            Impairment::EngineDown => self.engine_outage.is_some(),
+            Impairment::DiskPressure => self.shortage.is_some() || !self.low_disks.is_empty(),
+            Impairment::MemoryPressure => self.memory_pressure,
+        }
+    }
+
+    pub fn impairments(&self) -> impl Iterator<Item = Impairment> {
+        Impairment::ALL.into_iter().filter(|it| self.has(*it))
+    }
+
+    pub fn is_impaired(&self) -> bool {
+        self.impairments().next().is_some()
+    }
+
     /// Records the outcome of an attempt, and returns whether that changed anything. `activity`
     /// completes the phrase "it keeps failing at". Of consecutive errors only the first is kept,
     /// because every change causes a write on all managers.

@@ -9,7 +9,8 @@
 
 use swarmr_spec::Nanos;
 
-use super::task::Task;
+use super::node::Node;
+use super::task::{Task, TaskState};
 use crate::State;
 
 /// How long a node keeps strict tasks running without a response from a leader. This is longer than
@@ -37,6 +38,17 @@ impl State {
     /// for an unfinished strict task whose node has not been fenced.
     pub fn may_run_unseen(&self, task: &Task) -> bool {
         let node = task.node.and_then(|node| self.node(node));
-        !task.has_ended() && node.is_some_and(|node| !node.status.fenced) && self.is_strict(task)
+        !task.has_ended()
+            && node.is_some_and(|node| !node.status.fenced && !has_died_with_engine(task, node))
+            && self.is_strict(task)
     }
+}
+
+/// Returns whether a node has seen a task's container exit while its engine was down. A pod is
+/// excluded, because its containers may be restarted in place when the engine returns.
+fn has_died_with_engine(task: &Task, node: &Node) -> bool {
+    node.responds()
+        && node.has_lost(task.id)
+        && task.status.state == TaskState::Running
+        && task.detail().is_none()
 }

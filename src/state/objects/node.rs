@@ -11,7 +11,9 @@ use swarmr_spec::device::Device;
 use swarmr_spec::generic::GenericResource;
 use swarmr_spec::nullable::is_default;
 use swarmr_spec::service::Labels;
-use swarmr_spec::{Availability, Nanos, NetworkId, NodeId, NodeSpec, Role, ServiceSpec, Timestamp};
+use swarmr_spec::{
+    Availability, Nanos, NetworkId, NodeId, NodeSpec, Role, ServiceSpec, TaskId, Timestamp,
+};
 
 use super::certificate::NodeCertificate;
 use super::condition::Condition;
@@ -60,6 +62,9 @@ pub struct Node {
     /// The networks that the node cannot run tasks on. Derived from the descriptions of all nodes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub blocked_networks: BTreeMap<NetworkId, BlockedNetwork>,
+    /// When the node reported the current outage of its engine. Set only at format level 4 or higher.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub engine_down_since: Option<Timestamp>,
 }
 
 /// A graceful shutdown or reboot of a host.
@@ -88,6 +93,28 @@ impl Node {
         self.status.state == NodeState::Ready
             && self.spec.availability == Availability::Active
             && !self.goes_down()
+            && !self.is_engine_down()
+    }
+
+    /// Returns whether the node's engine is down or does not answer. Its daemon may still respond.
+    pub const fn is_engine_down(&self) -> bool {
+        self.engine_down_since.is_some()
+    }
+
+    /// Returns whether one of the node's tasks counts as not running, whatever its status is: the node
+    /// is down, or its engine is and the task has no running container.
+    pub fn has_lost(&self, task: TaskId) -> bool {
+        self.lost_since(task).is_some()
+    }
+
+    /// Returns since when [`Self::has_lost`] holds.
+    pub fn lost_since(&self, task: TaskId) -> Option<Timestamp> {
+        if self.is_down() {
+            return Some(self.status.since);
+        }
+        let since = self.engine_down_since?;
+        let outage = self.description.condition.engine_outage.as_ref()?;
+        (!outage.running_tasks.contains(&task)).then_some(since)
     }
 
     /// Returns the attributes that constraints refer to.
@@ -201,10 +228,13 @@ impl Node {
         !self.is_down() && !self.is_unreachable()
     }
 
-    /// Returns when a node that is down or unreachable stopped responding. If the leader did not
-    /// record that time, returns the time of the status change, which is an upper bound.
+    /// Returns when a node that is down or unreachable stopped responding, or else when its engine
+    /// did. If the leader did not record that time, returns the time of the status change, which is
+    /// an upper bound.
     pub fn silent_since(&self) -> Timestamp {
-        self.status.silent_since.unwrap_or(self.status.since)
+        let engine = self.engine_down_since.filter(|_| self.responds());
+        let recorded = engine.or(self.status.silent_since);
+        recorded.unwrap_or(self.status.since)
     }
 
     /// Returns the first of a spec's constraints that the node does not satisfy.

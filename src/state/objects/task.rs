@@ -80,6 +80,9 @@ pub enum Displaced {
     Final,
 }
 
+/// The beginning of the error of a task that its node has stopped for using too much disk space.
+pub const EVICTED: &str = "evicted: ";
+
 impl Task {
     /// Returns whether its desired state is ready or running.
     pub fn is_wanted(&self) -> bool {

@@ -37,7 +37,10 @@ pub(crate) fn of_log(line: &LogLine, state: &State) -> Markup {
                 @if !line.container.is_empty() { "/" (line.container) }
             }
         },
-        None => html! { b { (line.task) } },
+        None if line.source_name.is_empty() => html! { b { (line.task) } },
+        None => html! {
+            b { (line.source_name) @if !line.container.is_empty() { "/" (line.container) } }
+        },
     };
     item(line.at, level, &whose, &line.text)
 }

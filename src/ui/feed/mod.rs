@@ -62,21 +62,25 @@ impl Feed {
     /// Returns the feed of a view, if it has one.
     pub(crate) fn of(view: &View, state: &State, query: &Query) -> Option<Self> {
         let text = query.get("q").unwrap_or_default().trim().to_owned();
-        let log = |whose, text| {
+        let log = |sources: LogSources, text| {
             Self::Log(LogQuery {
-                whose,
                 container: query.get("container").unwrap_or_default().trim().to_owned(),
                 previous: query.get("previous").is_some(),
                 text,
                 most: LINES,
+                ..sources.into_query(query)
             })
         };
         Some(match view {
             View::Task(name) => {
                 let task = state.find_task(name).ok()?;
-                log(vec![LogSubject::Task(task.id)], String::new())
+                let sources = LogSources {
+                    subjects: vec![LogSubject::Task(task.id)],
+                    ..LogSources::default()
+                };
+                log(sources, String::new())
             }
-            View::Logs => log(LogSources::requested(state, query).subjects, text),
+            View::Logs => log(LogSources::requested(state, query), text),
             View::Events => Self::Events(EventFilter::new(query, text)),
             _ => return None,
         })
@@ -194,7 +198,7 @@ pub(crate) async fn download(
     place: OwnedSemaphorePermit,
 ) -> Response<Body> {
     let whose = LogSources::requested(&visitor.insider.state(), query);
-    let lines = visitor.insider.all_lines(&whose.subjects).await;
+    let lines = visitor.insider.all_lines_of(&whose.into_query(query)).await;
     let text = streamed(visitor, lines, place);
     let mut response = reply::plain("text/plain; charset=utf-8", text);
     let name = HeaderValue::from_static("attachment; filename=\"swarmr.log\"");

@@ -1,6 +1,6 @@
 //! Resolves the names that a user typed to log sources. Performs no I/O.
 
-use swarmr_docker_api::{LogSubject, Query};
+use swarmr_docker_api::{LogQuery, LogSubject, Query};
 use swarmr_state::State;
 
 use crate::parts::{find_task_by_slot, stack_of};
@@ -9,7 +9,9 @@ use crate::parts::{find_task_by_slot, stack_of};
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct LogSources {
     pub(crate) subjects: Vec<LogSubject>,
-    /// Names that match nothing.
+    /// The names under which nodes may have retained logs.
+    pub(crate) names: Vec<String>,
+    /// Names that match nothing that exists.
     pub(crate) unknown: Vec<String>,
 }
 
@@ -19,15 +21,33 @@ impl LogSources {
         let mut whose = Self::default();
         let names = query.get("of").unwrap_or_default();
         for name in names.split([' ', ',']).filter(|name| !name.is_empty()) {
-            match called(state, name) {
-                found if found.is_empty() => whose.unknown.push(name.to_owned()),
-                found => whose.subjects.extend(found),
+            let found = called(state, name);
+            if found.is_empty() {
+                whose.unknown.push(name.to_owned());
             }
+            if found.iter().all(|it| matches!(it, LogSubject::Service(_))) {
+                let service = state.find_service(name).ok();
+                let service = service.filter(|it| found == [LogSubject::Service(it.id)]);
+                whose
+                    .names
+                    .push(service.map_or(name, |it| it.name()).to_owned());
+            }
+            whose.subjects.extend(found);
         }
         // Read a source only once, even if it is named twice.
         whose.subjects.sort_unstable();
         whose.subjects.dedup();
         whose
+    }
+
+    /// Returns the query for all their lines, or for those of the revision in the `revision` parameter.
+    pub(crate) fn into_query(self, query: &Query) -> LogQuery {
+        LogQuery {
+            whose: self.subjects,
+            names: self.names,
+            revision: query.get("revision").and_then(|it| it.trim().parse().ok()),
+            ..LogQuery::default()
+        }
     }
 }
 

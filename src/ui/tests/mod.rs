@@ -38,6 +38,7 @@ fn ctx(state: State) -> ViewContext {
     };
     let line = |second, is_missing, text: &str| LogLine {
         task: TaskId::of(WEB, 1),
+        source_name: String::new(),
         container: String::new(),
         at: Timestamp(second * SECOND),
         text: text.to_owned(),

@@ -1,5 +1,5 @@
-//! Single points of failure: a service whose tasks are all on one node is unavailable from that
-//! node's failure until they are rescheduled. Performs no I/O.
+//! Single points of failure: a service whose tasks are all on one node is unavailable when that
+//! node fails. Performs no I/O.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,10 @@ use swarmr_state::{Node, Service, State};
 #[derive(Debug)]
 pub(super) struct FailurePoint<'a> {
     pub(super) node: &'a Arc<Node>,
-    pub(super) services: Vec<&'a Arc<Service>>,
+    /// Those that are rescheduled if the node fails.
+    pub(super) movable: Vec<&'a Service>,
+    /// Those that wait for the node, because it holds their volumes.
+    pub(super) bound: Vec<&'a Service>,
 }
 
 /// Returns the single points of failure, those with the most services first.
@@ -21,7 +24,7 @@ pub(super) fn failure_points(state: &State) -> Vec<FailurePoint<'_>> {
     if state.nodes().len() < 2 {
         return Vec::new();
     }
-    let mut found: BTreeMap<NodeId, Vec<&Arc<Service>>> = BTreeMap::new();
+    let mut found: BTreeMap<NodeId, Vec<&Service>> = BTreeMap::new();
     for service in state.services() {
         if let Some(node) = only_node(state, service) {
             found.entry(node).or_default().push(service);
@@ -31,11 +34,25 @@ pub(super) fn failure_points(state: &State) -> Vec<FailurePoint<'_>> {
         .into_iter()
         .filter_map(|(node, services)| {
             let node = state.node(node)?;
-            Some(FailurePoint { node, services })
+            let (bound, movable) = services.into_iter().partition(|it| is_bound(state, it));
+            Some(FailurePoint {
+                node,
+                movable,
+                bound,
+            })
         })
         .collect();
-    found.sort_by_key(|point| std::cmp::Reverse(point.services.len()));
+    found.sort_by_key(|point| std::cmp::Reverse(point.movable.len() + point.bound.len()));
     found
+}
+
+/// Returns whether all serving tasks of a service use a volume that is bound to their node.
+fn is_bound(state: &State, service: &Service) -> bool {
+    let tasks = state.tasks_of(service.id);
+    tasks.filter(|task| state.is_serving(task)).all(|task| {
+        let volumes = state.task_volumes(task);
+        volumes.iter().any(|it| it.bound_node().is_some())
+    })
 }
 
 /// Returns the node of a replicated service whose serving tasks are all on that one node.

@@ -10,7 +10,7 @@ use crate::parts::{Part, RenderedView, feed_list, path, short_list, stack_of};
 
 pub(super) fn render(ctx: &ViewContext) -> RenderedView {
     let whose = LogSources::requested(&ctx.state, &ctx.query);
-    if whose.subjects.is_empty() {
+    if !has_lines(ctx, &whose) {
         return RenderedView {
             tools: tools(ctx, &whose),
             ..RenderedView::new("Logs", vec![stacks(ctx), services(ctx)])
@@ -25,8 +25,17 @@ pub(super) fn render(ctx: &ViewContext) -> RenderedView {
     }
 }
 
+/// A name that matches nothing can be that of a removed service, whose logs are retained.
+fn has_lines(ctx: &ViewContext, whose: &LogSources) -> bool {
+    !whose.subjects.is_empty() || (!whose.names.is_empty() && !ctx.data.log.is_empty())
+}
+
 fn tools(ctx: &ViewContext, whose: &LogSources) -> Markup {
     let param = |name: &str| ctx.query.get(name).unwrap_or_default();
+    let revision = match param("revision") {
+        "" => String::new(),
+        number => format!("&revision={}", encode(number)),
+    };
     let has_containers = ctx.state.services().any(|it| it.spec.needs_sandbox());
     html! {
         form.search role="search" aria-label="Logs" action=(path(&["logs"])) {
@@ -41,14 +50,19 @@ fn tools(ctx: &ViewContext, whose: &LogSources) -> Markup {
                     "Before the last restart"
                 }
             }
+            label { "Revision " input type="number" name="revision" min="1" value=(param("revision")) placeholder="all"; }
             label { "Contains " input type="search" name="q" value=(param("q")); }
             button { "Show" }
-            @if !whose.subjects.is_empty() {
-                a.button href={ (path(&["logs", "download"])) "?of=" (encode(param("of"))) } { "Download all" }
+            @if has_lines(ctx, whose) {
+                a.button href={ (path(&["logs", "download"])) "?of=" (encode(param("of"))) (revision) } { "Download all" }
             }
         }
         @if !whose.unknown.is_empty() {
-            p.refusal role="alert" { "No service, stack, node or task is named " (whose.unknown.join(", ")) "." }
+            p.refusal role="alert" { "No service, stack, node or task is named " (whose.unknown.join(", ")) "."
+                @if ctx.data.log.iter().any(|line| !line.source_name.is_empty()) {
+                    " The logs of a removed service are retained for up to 7 days."
+                }
+            }
         }
     }
 }

@@ -3,6 +3,7 @@
 
 use maud::{Markup, html};
 use swarmr_api_types::format::{natural, size, word};
+use swarmr_api_types::node::{conditions, shown_state};
 use swarmr_spec::{Availability, Role};
 use swarmr_state::objects::node::NodeState;
 use swarmr_state::objects::task::{DesiredState, TaskState};
@@ -63,14 +64,17 @@ fn card(ctx: &ViewContext, node: &Node) -> Part {
 
 /// Renders a node's state, role and availability.
 pub(super) fn condition(ctx: &ViewContext, node: &Node) -> Markup {
-    let tone = match node.status.state {
+    let shown = shown_state(node);
+    let tone = match shown {
+        NodeState::Ready if node.description.condition.is_impaired() => Tone::Busy,
         NodeState::Ready => Tone::Good,
         NodeState::Down => Tone::Bad,
         NodeState::Unknown => Tone::Busy,
     };
     let is_leader = ctx.consensus.leader == Some(node.id);
     html! {
-        (state(tone, &word(&node.status.state)))
+        (state(tone, &word(&shown)))
+        @for condition in conditions(node) { " · " (condition.name().replace('-', " ")) }
         @if node.spec.role == Role::Manager { " · manager" }
         @if is_leader { " (leader)" }
         @match node.spec.availability {

@@ -166,7 +166,7 @@ pub(super) fn tasks_state(ctx: &ViewContext, service: &Service) -> Markup {
         service_status: Some(counts),
         ..wire::service::render(service, &ctx.state)
     };
-    let tone = match counts.running_tasks.cmp(&counts.desired_tasks) {
+    let tone = match counts.running_tasks.cmp(&counts.expected_tasks()) {
         _ if service.stopped || service.spec.mode.is_job() => Tone::Idle,
         std::cmp::Ordering::Less if counts.crash_looping > 0 => Tone::Bad,
         std::cmp::Ordering::Less => Tone::Busy,

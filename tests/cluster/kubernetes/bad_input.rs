@@ -95,7 +95,7 @@ fn scaling_or_labelling_does_not_repeat_a_warning() {
         deployment("web", 0),
     );
     web["spec"]["template"]["spec"]["containers"][0]["resources"] =
-        json!({"limits": {"ephemeral-storage": "1Gi"}});
+        json!({"requests": {"ephemeral-storage": "1Gi"}});
     let warned = cluster.admin.post(all, &web).warnings;
     assert_eq!(warned.len(), 1);
     for (rest, patch, is_repeated) in [

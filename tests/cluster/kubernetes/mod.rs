@@ -6,6 +6,7 @@ mod bad_input;
 mod client;
 mod deletion;
 mod durability;
+mod eviction;
 mod kubeconfig;
 mod maintenance;
 mod protocol;

@@ -2,6 +2,7 @@
 //! The fake engine serves no container requests; `api::remote::namespaces` tests those.
 
 mod limits;
+mod logs;
 mod matrix;
 mod references;
 

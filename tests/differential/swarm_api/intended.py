@@ -518,8 +518,6 @@ INTENDED = [
         NOT_SUPPORTED,
         [
             'swarm update: CAConfig.ExternalCAs = [{"Protocol": "cfssl", "URL": "https://127.0.0.1:1"}]',
-            'swarm update: TaskDefaults = {"LogDriver": {"Name": "local"}}',
-            'swarm update: TaskDefaults.LogDriver.(Name = "local"|Options = {"max-size": "1m"})',
             'secret update: Driver = {"Options": {"a": "1"}}',
         ],
         "status: 200 -> 501",

@@ -36,6 +36,24 @@ fn status(hosts: &Hosts, node: &Host, arguments: &str) -> Result<u16> {
     code.parse().with_context(|| format!("status {code:?}"))
 }
 
+#[test]
+fn extended_a_route_that_only_fails_is_a_problem() -> Result<()> {
+    let hosts = super::cluster(1)?;
+    let node = &hosts[0];
+    // The server listens on port 80.
+    create_web(node, "--route shop.test=81")?;
+    hosts.explain(eventually("the status names the route", PATIENCE, || {
+        status(&hosts, node, "http://shop.test/")?;
+        let report = node.swarmr(&["status"])?.stdout;
+        ensure!(
+            report.contains("of its requests with a 5xx status"),
+            "{report}"
+        );
+        assert!(!report.contains("The cluster is healthy"), "{report}");
+        Ok(())
+    }))
+}
+
 /// Waits until every node answers a request successfully.
 pub(super) fn all_answer(hosts: &Hosts, arguments: &str) -> Result<()> {
     hosts.iter().try_for_each(|node| {

@@ -19,6 +19,7 @@ use nix::errno::Errno;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{DesiredTunnel, Traffic, TunnelError, device};
+use crate::critical::exit_on_panic;
 use crate::overlay::NetlinkError;
 use handshakes::HandshakeCapture;
 use state::diff;
@@ -69,7 +70,9 @@ impl KernelTunnel {
         mended.map_err(|error| explain(error, desired.port))?;
         if desired.peers.iter().any(|peer| peer.keys.len() > 1) {
             let followed = follow(Arc::clone(&self.wireguard), desired.clone());
-            self.follower = Some(AbortOnDropHandle::new(tokio::spawn(followed)));
+            self.follower = Some(AbortOnDropHandle::new(tokio::spawn(exit_on_panic(
+                followed,
+            ))));
         }
         self.is_settled = true;
         Ok(())

@@ -108,6 +108,7 @@ fn node(cluster: ClusterId, id: NodeId, door: Endpoint, members: &[ClusterMember
         pool.set_address(&member.node.to_string(), member.addr.unwrap());
     }
     let assignment = Assignment {
+        default_log_driver: None,
         named_files: Vec::new(),
         selectors: Vec::new(),
         policies: Vec::new(),

@@ -75,7 +75,10 @@ pub(crate) fn is_pod(config: &TaskConfig) -> bool {
             &options.liveness_probe,
         ];
         let has_hooks = !options.post_start.is_empty() || !options.pre_stop.is_empty();
-        has_hooks || probes.iter().any(|it| it.is_some()) || !options.env_from.is_empty()
+        has_hooks
+            || probes.iter().any(|it| it.is_some())
+            || !options.env_from.is_empty()
+            || options.ephemeral_storage_bytes.is_some()
     };
     let is_extended = spec.swarmr.as_ref().is_some_and(|extension| {
         extension.container.as_deref().is_some_and(has_options)

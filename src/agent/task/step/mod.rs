@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use swarmr_runtime::{Health, Phase};
 use swarmr_spec::Timestamp;
 use swarmr_state::assignment::DesiredPhase;
-use swarmr_state::objects::task::{ContainerStatus, TaskState};
+use swarmr_state::objects::task::{ContainerStatus, EVICTED, TaskState};
 
 use super::fence::Permit;
 use super::pod::record::PodRecord;
@@ -60,6 +60,10 @@ impl TaskRecord {
 
     pub(crate) fn has_ended(&self) -> bool {
         self.state > TaskState::Running
+    }
+
+    pub(crate) fn is_evicted(&self) -> bool {
+        self.fate.as_ref().is_some_and(|it| it.starts_with(EVICTED))
     }
 
     /// Returns whether a container was started for the task. If so, the task must not be started

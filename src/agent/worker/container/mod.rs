@@ -1,13 +1,15 @@
 //! Builds a task's container configuration, with templates expanded and labels set. It is
 //! independent of the engine: `swarmr_runtime_docker` converts it to Docker's API.
 
+pub(super) mod oom;
+
 use swarmr_runtime::container::{DesiredContainer, Networking, Swap};
-use swarmr_runtime::{LABEL_CLUSTER, LABEL_TASK};
+use swarmr_runtime::{LABEL_CLUSTER, LABEL_NAMESPACE, LABEL_REVISION, LABEL_TASK};
 use swarmr_spec::ContainerSpec;
 use swarmr_spec::container::Mount;
 use swarmr_spec::extension::HostConfig;
 use swarmr_spec::generic::environment;
-use swarmr_spec::service::{Labels, ResourceRequirements, Resources};
+use swarmr_spec::service::{Labels, LogDriver, ResourceRequirements, Resources};
 use swarmr_spec::template::{TemplateError, TemplateFields, expand};
 use swarmr_state::objects::node::NodeDescription;
 
@@ -77,6 +79,21 @@ pub(super) fn unconnected(
     if !config.namespace.is_empty() {
         drop_raw_sockets(&mut spec);
     }
+    if spec.oom_score_adj == 0 {
+        let reserved_bytes = resources
+            .reservations
+            .as_ref()
+            .map_or(0, |it| it.memory_bytes);
+        spec.oom_score_adj = oom::permitted(oom::score(
+            &config.spec,
+            reserved_bytes,
+            machine.memory_bytes,
+        ));
+    }
+    let own_log_driver = template
+        .log_driver
+        .as_ref()
+        .filter(|it| **it != LogDriver::default());
     Ok(DesiredContainer {
         labels: labels(config, &spec, &name),
         name,
@@ -87,7 +104,9 @@ pub(super) fn unconnected(
         reservations: soft_limits(resources.reservations.unwrap_or_default(), &limits),
         limits,
         host_config,
-        log_driver: template.log_driver.clone(),
+        log_driver: own_log_driver
+            .or(config.default_log_driver.as_ref())
+            .cloned(),
         networking: Networking::None,
         local_networks: Vec::new(),
         name_servers: Vec::new(),
@@ -242,6 +261,13 @@ pub(super) fn labels(config: &TaskConfig, spec: &ContainerSpec, name: &str) -> L
         ]
         .map(|(name, value)| (name.to_owned(), value)),
     );
+    // The container's log outlives the assignment, which has this information.
+    if config.revision > 0 {
+        labels.insert(LABEL_REVISION.to_owned(), config.revision.to_string());
+    }
+    if !config.namespace.is_empty() {
+        labels.insert(LABEL_NAMESPACE.to_owned(), config.namespace.clone());
+    }
     labels
 }
 

@@ -16,6 +16,8 @@ fn config(spec: ContainerSpec) -> TaskConfig {
     };
     service.task_template.container_spec = spec;
     TaskConfig {
+        revision: 0,
+        default_log_driver: None,
         delay: None,
         cluster: ClusterId::from_bits(1),
         node: NodeId::from_bits(2),

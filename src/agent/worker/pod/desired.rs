@@ -15,7 +15,7 @@ use swarmr_state::objects::node::NodeDescription;
 
 use crate::task::config::{SANDBOX, TaskConfig};
 use crate::task::pod::{LABEL_POSITION, LABEL_RESTARTS, Member, Sandbox, fs_group, is_held};
-use crate::worker::container::{ContainerError, desired_container, labels, unconnected};
+use crate::worker::container::{ContainerError, desired_container, labels, oom, unconnected};
 
 /// An unprivileged user that is within the smallest range of remapped IDs.
 const SANDBOX_USER: &str = "65535:65535";
@@ -116,6 +116,7 @@ pub(super) fn desired_sandbox(
         // As PID 1 without handlers, it ignores all other signals.
         stop_signal: "SIGKILL".to_owned(),
         stop_grace_period: Some(Nanos::from_secs(1)),
+        oom_score_adj: oom::permitted(oom::SANDBOX),
         mounts: held_volumes(config, machine, members)?,
         ..ContainerSpec::default()
     };

@@ -130,6 +130,7 @@ impl PodWorker {
         loop {
             self.base.take_nudges();
             let want = self.follow_assignment();
+            self.follow_eviction();
             self.collect_checks();
             let is_current = self.base.observed != ObservedState::Unknown || self.observe().await;
             let base = &mut self.base;
@@ -176,6 +177,21 @@ impl PodWorker {
             self.assigned = config;
         }
         Some(self.config.want)
+    }
+
+    fn follow_eviction(&mut self) {
+        let base = &mut self.base;
+        let error = base
+            .shared
+            .evictions
+            .borrow_and_update()
+            .get(&base.task)
+            .cloned();
+        if let Some(error) =
+            error.filter(|_| base.record.fate.is_none() && !base.record.has_ended())
+        {
+            base.give_up(&error);
+        }
     }
 
     /// Publishes the task's status. Returns the next step, and whether the task is ending.
@@ -254,7 +270,9 @@ impl PodWorker {
     async fn changed(&mut self, is_ending: bool) {
         let restarts = self.live.iter().filter_map(|live| live.restart_at);
         let due = restarts.chain(self.refresh_at).min().filter(|_| !is_ending);
+        let mut evictions = self.base.shared.evictions.clone();
         let stopped = tokio::select! {
+            Ok(()) = evictions.changed() => return,
             () = self.base.changed(None) => return,
             () = self.checked.notified() => return,
             () = sleep_until(due) => None,

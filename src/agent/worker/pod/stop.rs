@@ -29,6 +29,10 @@ impl PodWorker {
         if is_orphan {
             grace = grace.min(ORPHAN_GRACE);
         }
+        if self.base.record.is_evicted() {
+            // It would keep filling the disk.
+            grace = grace.min(GRACE_MIN);
+        }
         let since = self.ending_since.filter(|_| kind != StopKind::Alone);
         let since = since.unwrap_or_else(Instant::now);
         let left = move || grace.saturating_sub(since.elapsed());

@@ -17,6 +17,7 @@ use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use swarmr_runtime::confinement::{Confinement, SELINUX_LABEL};
 use swarmr_spec::TaskId;
+use swarmr_volume::TreeUsage;
 
 use self::delete::delete_tree;
 use super::memory::{set_owner, tasks_in};
@@ -84,6 +85,18 @@ impl TaskStorage {
             fs::rename(new, &path)?;
         }
         Ok(path)
+    }
+
+    /// Returns the directory of all scratch volumes that are on disk.
+    pub(crate) fn directory(&self) -> &Path {
+        &self.scratch
+    }
+
+    /// Measures a scratch volume on disk. Performs blocking I/O. If the content cannot be walked, the
+    /// result covers the part that could.
+    pub(crate) fn usage(&self, task: TaskId, volume: &str) -> TreeUsage {
+        let path = self.scratch.join(format!("{task}/volume-{volume}/data"));
+        swarmr_volume::allocated(&path)
     }
 
     /// Mounts the file or directory that `source` refers to, and returns the mount point. Replaces

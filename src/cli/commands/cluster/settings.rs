@@ -2,6 +2,7 @@
 
 use clap::Args;
 use serde_json::json;
+use swarmr_spec::service::LogDriver;
 use swarmr_spec::{ClusterSpec, Nanos, parse};
 
 use super::routing::RoutingFlags;
@@ -26,6 +27,14 @@ pub(crate) struct SettingFlags {
     /// immediately [default: 168h, which is 7 days]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     volume_retention: Option<Nanos>,
+    /// Logging driver for new tasks of services that set none; "" restores the default [default: the
+    /// engine's]
+    #[arg(long, value_name = "DRIVER")]
+    default_log_driver: Option<String>,
+    /// Logging option for those tasks, such as max-size=50m; may be repeated, and replaces the
+    /// existing list [default: 5 files of 10 MiB, unless the engine has limits]
+    #[arg(long, value_name = "KEY=VALUE", value_parser = parse::driver_opt)]
+    default_log_opt: Vec<(String, String)>,
     /// Validity period of node certificates, which are renewed automatically; at least 1h [default:
     /// 2160h, which is 90 days]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
@@ -81,6 +90,8 @@ impl SettingFlags {
             || self.dispatcher_heartbeat.is_some()
             || self.daemon_timeout.is_some()
             || self.volume_retention.is_some()
+            || self.default_log_driver.is_some()
+            || !self.default_log_opt.is_empty()
             || self.cert_expiry.is_some()
             || self.max_snapshots.is_some()
             || self.snapshot_interval.is_some()
@@ -109,6 +120,12 @@ impl SettingFlags {
         if self.kubernetes_port.is_some() {
             return Err(Failure::usage(
                 "--kubernetes-port cannot be used with --force-new-cluster",
+            )
+            .next("Recover the cluster first, then use \"swarmr update\"."));
+        }
+        if self.default_log_driver.is_some() || !self.default_log_opt.is_empty() {
+            return Err(Failure::usage(
+                "the logging defaults cannot be used with --force-new-cluster",
             )
             .next("Recover the cluster first, then use \"swarmr update\"."));
         }
@@ -149,6 +166,7 @@ impl SettingFlags {
             }
             spec.ca_config.node_cert_expiry = Some(expiry);
         }
+        self.apply_logging(spec);
         self.apply_autopilot(spec)?;
         self.apply_access(spec)?;
         self.apply_kubernetes(spec)?;
@@ -165,6 +183,19 @@ impl SettingFlags {
             }
         }
         Ok(())
+    }
+
+    /// A new driver does not inherit the options of the old one, which it might reject.
+    fn apply_logging(&self, spec: &mut ClusterSpec) {
+        if self.default_log_driver.is_none() && self.default_log_opt.is_empty() {
+            return;
+        }
+        let current = || spec.default_log_driver().unwrap_or_default().name;
+        let driver = LogDriver {
+            name: self.default_log_driver.clone().unwrap_or_else(current),
+            options: self.default_log_opt.iter().cloned().collect(),
+        };
+        spec.set_default_log_driver(&driver);
     }
 
     fn apply_autopilot(&self, spec: &mut ClusterSpec) -> Result<(), Failure> {

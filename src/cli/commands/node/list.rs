@@ -53,11 +53,11 @@ pub(super) async fn run(context: &Context, args: &ListArgs) -> Result<(), Failur
     Ok(())
 }
 
-/// Returns the status messages of ready nodes, which are too long for the table.
+/// Returns the status messages of responding nodes, which are too long for the table.
 fn remarks(nodes: &[Node]) -> Vec<String> {
     let ready = nodes
         .iter()
-        .filter(|node| word(&node.status.state) == "ready");
+        .filter(|node| word(&node.status.state) == "ready" || !conditions(node).is_empty());
     let remarked = ready.filter(|node| !node.status.message.is_empty());
     remarked
         .map(|node| format!("{}: {}", node.name(), node.status.message))
@@ -123,8 +123,8 @@ fn row(node: &Node, here: &str, trust_root: Option<&str>) -> Data {
     ])
 }
 
-/// Returns the STATUS cell, which distinguishes a planned shutdown from a failure. It also flags a
-/// failed certificate renewal, because the node stays ready until the certificate expires.
+/// Returns the STATUS cell, which distinguishes a planned shutdown from a failure. It also flags
+/// conditions and a failed certificate renewal, which the state does not show.
 fn status(node: &Node) -> String {
     let is_shut_down = node.swarmr.as_ref().is_some_and(|it| it.shutdown);
     let state = match word(&node.status.state).as_str() {
@@ -132,13 +132,23 @@ fn status(node: &Node) -> String {
         "down" if is_shut_down => "Shut down".to_owned(),
         state => capitalised(state),
     };
+    let mut notes: Vec<String> = conditions(node)
+        .iter()
+        .map(|it| it.replace('-', " "))
+        .collect();
     let certificate = node.swarmr.as_ref().and_then(|it| it.certificate.as_ref());
-    match certificate {
-        Some(certificate) if !certificate.trouble.is_empty() => {
-            format!("{state} (certificate not renewed)")
-        }
-        _ => state,
+    if certificate.is_some_and(|it| !it.trouble.is_empty()) {
+        notes.push("certificate not renewed".to_owned());
     }
+    if notes.is_empty() {
+        state
+    } else {
+        format!("{state} ({})", notes.join(", "))
+    }
+}
+
+fn conditions(node: &Node) -> &[String] {
+    node.swarmr.as_ref().map_or(&[], |it| &it.conditions)
 }
 
 #[cfg(test)]

@@ -1,10 +1,10 @@
-//! `swarmr service logs` and `swarmr logs`.
+//! `swarmr service logs`, `swarmr stack logs` and `swarmr logs`.
 
 use std::collections::BTreeMap;
 
 use bytes::BytesMut;
 use clap::Args;
-use swarmr_api_types::task_detail::CONTAINER_DETAIL;
+use swarmr_api_types::task_detail::{CONTAINER_DETAIL, TASK_NAME_DETAIL};
 use swarmr_api_types::{Service, Task};
 use swarmr_client::{Streamed, target};
 use swarmr_spec::{Timestamp, parse};
@@ -18,13 +18,34 @@ use crate::output::{SafeText, escape_controls, short_id, word};
 
 /// The stream number of errors from the daemon, which explain why the log is incomplete.
 const FROM_DAEMON: u8 = 3;
+/// The route that includes the logs of removed containers.
+const HISTORY: &[&str] = &["swarmr", "v1", "logs"];
 
 #[derive(Debug, Args)]
 #[command(arg = long_namespace_option())]
 pub(crate) struct LogsArgs {
-    /// Service ID or name, task ID or name (web.1), or container ID or name
+    /// Service ID or name, name of a removed service, task ID or name (web.1), or container ID or name
     #[arg(value_name = "SERVICE|TASK")]
     name: String,
+    /// Only show the tasks of this revision of the service (see "swarmr service history"), including
+    /// removed ones
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
+    revision: Option<u64>,
+    #[command(flatten)]
+    options: LogOptions,
+}
+
+#[derive(Debug, Args)]
+#[command(arg = long_namespace_option())]
+pub(crate) struct StackLogsArgs {
+    /// Stack name; the stack may have been removed
+    pub(crate) stack: String,
+    #[command(flatten)]
+    options: LogOptions,
+}
+
+#[derive(Debug, Args)]
+struct LogOptions {
     /// Container of each task to show [default: the main container]
     #[arg(short, long, value_name = "NAME", conflicts_with = "all_containers")]
     container: Option<String>,
@@ -40,6 +61,10 @@ pub(crate) struct LogsArgs {
     /// Follow log output
     #[arg(short, long)]
     follow: bool,
+    /// Only show the lines of a service that match a regular expression, including those of removed
+    /// tasks; start it with (?i) to ignore case
+    #[arg(long, value_name = "REGEX")]
+    grep: Option<String>,
     /// Show the IDs of services and nodes instead of their names
     #[arg(long)]
     no_resolve: bool,
@@ -52,7 +77,8 @@ pub(crate) struct LogsArgs {
     /// Print log lines without a prefix
     #[arg(long)]
     raw: bool,
-    /// Show logs since a time (2026-11-23T02:30:00Z) or a duration ago (10m)
+    /// Show logs since a time (2026-11-23T02:30:00Z) or a duration ago (10m), including those of a
+    /// service's removed tasks
     #[arg(long, value_name = "TIME|DURATION")]
     since: Option<String>,
     /// Number of lines to show from the end of each task's log, or "all"
@@ -65,27 +91,67 @@ pub(crate) struct LogsArgs {
 
 pub(super) async fn run(context: &Context, args: LogsArgs) -> Result<(), Failure> {
     let source = find(context, &args.name).await?;
-    show(context, &source, args).await
+    show(context, &source, args.revision, args.options).await
 }
 
 /// Like [`run`], but prints the lines of a single container without a prefix, as `docker logs` does.
-pub(crate) async fn run_like_docker(context: &Context, mut args: LogsArgs) -> Result<(), Failure> {
+pub(crate) async fn run_like_docker(context: &Context, args: LogsArgs) -> Result<(), Failure> {
     let source = find(context, &args.name).await?;
-    let shapes_prefix = args.details || args.no_resolve || args.no_task_ids || args.no_trunc;
-    args.raw |= source.is_single && !args.all_containers && !shapes_prefix;
-    show(context, &source, args).await
+    let mut options = args.options;
+    let shapes_prefix =
+        options.details || options.no_resolve || options.no_task_ids || options.no_trunc;
+    options.raw |= source.is_single() && !options.all_containers && !shapes_prefix;
+    show(context, &source, args.revision, options).await
 }
 
-async fn show(context: &Context, source: &Source, args: LogsArgs) -> Result<(), Failure> {
-    let query = query(&args, context.now())?;
-    let query: Vec<(&str, &str)> = query
-        .iter()
-        .map(|(key, value)| (*key, value.as_str()))
-        .collect();
-    let mut stream = context
-        .client
-        .stream(&target(&[source.kind, &source.id, "logs"], &query))
-        .await?;
+pub(crate) async fn run_for_stack(context: &Context, args: StackLogsArgs) -> Result<(), Failure> {
+    show(context, &Source::Stack(args.stack), None, args.options).await
+}
+
+/// Requests the logs. Those of removed containers are included unless a service's or a task's current
+/// logs are all that the options ask for.
+async fn open(
+    context: &Context,
+    source: &Source,
+    revision: Option<u64>,
+    options: &LogOptions,
+) -> Result<Streamed, Failure> {
+    let mut query = query(options, context.now())?;
+    query.extend(revision.map(|number| ("revision", number.to_string())));
+    let is_search = revision.is_some() || options.grep.is_some();
+    let request = async |path: &[&str], subject: Option<(&str, &str)>| {
+        let pairs = query.iter().map(|(key, value)| (*key, value.as_str()));
+        let pairs: Vec<(&str, &str)> = pairs.chain(subject).collect();
+        Ok::<_, Failure>(context.client.stream(&target(path, &pairs)).await?)
+    };
+    match source {
+        Source::Stack(name) => request(HISTORY, Some(("stack", name))).await,
+        Source::Removed(name) => request(HISTORY, Some(("service", name))).await,
+        Source::Service { id, .. } if is_search => request(HISTORY, Some(("service", id))).await,
+        Source::Service { id, .. } => {
+            // A daemon of an earlier release does not have the route.
+            if options.since.is_some()
+                && let Some(stream) = found(request(HISTORY, Some(("service", id))).await)?
+            {
+                return Ok(stream);
+            }
+            request(&["services", id, "logs"], None).await
+        }
+        Source::Task(_) if is_search => Err(Failure::usage(
+            "--grep and --revision apply to a service, not to a task",
+        )
+        .next("Name the task's service instead.")),
+        Source::Task(id) => request(&["tasks", id, "logs"], None).await,
+    }
+}
+
+async fn show(
+    context: &Context,
+    source: &Source,
+    revision: Option<u64>,
+    args: LogOptions,
+) -> Result<(), Failure> {
+    let mut stream = open(context, source, revision, &args).await?;
     let labels = if args.raw {
         Labels::default()
     } else {
@@ -102,21 +168,36 @@ async fn show(context: &Context, source: &Source, args: LogsArgs) -> Result<(), 
     }
 }
 
-/// A service or a task.
-struct Source {
-    /// The segment of the API's path.
-    kind: &'static str,
-    id: String,
-    /// Whether it has at most one container at a time.
-    is_single: bool,
+/// The object whose logs are shown.
+enum Source {
+    Service {
+        id: String,
+        /// Whether it has at most one container at a time.
+        is_single: bool,
+    },
+    Task(String),
+    /// A name that nothing has now, but that a removed service may have had.
+    Removed(String),
+    Stack(String),
+}
+
+impl Source {
+    const fn is_single(&self) -> bool {
+        matches!(
+            self,
+            Self::Service {
+                is_single: true,
+                ..
+            } | Self::Task(_)
+        )
+    }
 }
 
 async fn find(context: &Context, name: &str) -> Result<Source, Failure> {
     let service = context.resolve("services", name).await?;
     if let Some(service) = found(context.get::<Service>(&["services", &service], &[]).await)? {
         let spec = &service.spec;
-        return Ok(Source {
-            kind: "services",
+        return Ok(Source::Service {
             id: service.id.to_string(),
             is_single: spec.replicas().is_some_and(|it| it <= 1) && spec.autoscale().is_none(),
         });
@@ -127,13 +208,9 @@ async fn find(context: &Context, name: &str) -> Result<Source, Failure> {
         Some(task) => Some(task),
         None => found(find_by_name(context, context.scope.short(name)).await)?.flatten(),
     };
-    let task = task
-        .ok_or_else(|| Failure::new(Exit::NotFound, format!("no such service or task: {name}")))?;
-    Ok(Source {
-        kind: "tasks",
-        id: task.id.to_string(),
-        is_single: true,
-    })
+    Ok(task.map_or(Source::Removed(service), |task| {
+        Source::Task(task.id.to_string())
+    }))
 }
 
 fn found<T>(result: Result<T, Failure>) -> Result<Option<T>, Failure> {
@@ -170,7 +247,7 @@ fn has_started(task: &Task) -> bool {
     states.contains(&state.as_str())
 }
 
-fn query(args: &LogsArgs, now: Timestamp) -> Result<Vec<(&'static str, String)>, Failure> {
+fn query(args: &LogOptions, now: Timestamp) -> Result<Vec<(&'static str, String)>, Failure> {
     if args.tail != "all" && args.tail.parse::<u64>().is_err() {
         return Err(Failure::usage(format!(
             "invalid --tail {:?}: expected \"all\" or a number of lines",
@@ -194,6 +271,7 @@ fn query(args: &LogsArgs, now: Timestamp) -> Result<Vec<(&'static str, String)>,
     if let Some(container) = &args.container {
         query.push(("container", container.clone()));
     }
+    query.extend(args.grep.clone().map(|pattern| ("grep", pattern)));
     for (key, is_set) in [
         ("all-containers", args.all_containers),
         ("previous", args.previous),
@@ -227,7 +305,7 @@ fn instant(text: &str, now: Timestamp) -> Result<String, Failure> {
 
 async fn show_frames(
     stream: &mut Streamed,
-    args: &LogsArgs,
+    args: &LogOptions,
     labels: &Labels,
 ) -> Result<(), Failure> {
     let mut buffer = BytesMut::new();
@@ -264,7 +342,7 @@ struct Labels {
 }
 
 impl Labels {
-    async fn fetch(context: &Context, args: &LogsArgs) -> Result<Self, Failure> {
+    async fn fetch(context: &Context, args: &LogOptions) -> Result<Self, Failure> {
         if args.no_resolve {
             return Ok(Self::default());
         }
@@ -281,7 +359,7 @@ impl Labels {
 
     /// Formats a line as `web.1.abc@host    | the line`, with `/CONTAINER` after the task if the line
     /// names one. Only the prefix is escaped.
-    fn line(&self, line: &str, args: &LogsArgs) -> String {
+    fn line(&self, line: &str, args: &LogOptions) -> String {
         let (timestamp, details, message) = split(line, args.timestamps);
         let detail = |key: &str| {
             details
@@ -291,9 +369,16 @@ impl Labels {
         };
         let task = detail("com.docker.swarm.task.id");
         let node = self.names.node(detail("com.docker.swarm.node.id"));
+        if task.is_empty() {
+            // A notice about missing logs.
+            return message.to_owned();
+        }
         let id = if args.no_trunc { task } else { short_id(task) };
-        let name = match (self.tasks.get(task), args.no_task_ids) {
-            (Some(name), true) => name.clone(),
+        let retained =
+            Some(detail(TASK_NAME_DETAIL)).filter(|it| !it.is_empty() && !args.no_resolve);
+        let name = self.tasks.get(task).map(String::as_str).or(retained);
+        let name = match (name, args.no_task_ids) {
+            (Some(name), true) => name.to_owned(),
             (Some(name), false) => format!("{name}.{id}"),
             (None, _) => id.to_owned(),
         };
@@ -360,9 +445,9 @@ mod tests {
         args: LogsArgs,
     }
 
-    fn args(words: &str) -> LogsArgs {
+    fn args(words: &str) -> LogOptions {
         let words = ["logs"].into_iter().chain(words.split_whitespace());
-        Only::try_parse_from(words).unwrap().args
+        Only::try_parse_from(words).unwrap().args.options
     }
 
     #[test]

@@ -31,6 +31,8 @@ pub(crate) enum StackCommand {
     Services(ServicesArgs),
     /// List the tasks of a stack
     Ps(PsArgs),
+    /// Fetch the logs of a stack's services, including those of removed tasks
+    Logs(service::logs::StackLogsArgs),
     /// Remove one or more stacks: services in reverse dependency order, then selector services,
     /// network policies, secrets, configs and networks
     #[command(visible_aliases = ["remove", "down"])]
@@ -61,6 +63,7 @@ impl StackCommand {
             Self::Diff(args) => vec![&mut args.stack],
             Self::Services(args) => vec![&mut args.stack],
             Self::Ps(args) => vec![&mut args.stack],
+            Self::Logs(args) => vec![&mut args.stack],
             Self::Rm(args) => args.stacks.iter_mut().collect(),
         }
     }
@@ -77,6 +80,7 @@ pub(crate) async fn run(context: &Context, mut command: StackCommand) -> Result<
         StackCommand::Ls(args) => list::run(context, args).await,
         StackCommand::Services(args) => services_of(context, args).await,
         StackCommand::Ps(args) => tasks_of(context, args).await,
+        StackCommand::Logs(args) => service::logs::run_for_stack(context, args).await,
         StackCommand::Rm(args) => remove::run(context, args).await,
     }
 }

@@ -42,7 +42,7 @@ fn found(state: &State, loads: &Loads, now: Timestamp) -> Vec<Alert> {
             what: format!(
                 "the disk of node {name} that holds images and containers is nearly full: {used} of {total} GiB"
             ),
-            next: format!("remove unused images (docker image prune on {name}), or enlarge the disk"),
+            next: format!("see what takes the space (docker system df on {name}), or enlarge the disk"),
         }
     });
     alerts.collect()

@@ -10,6 +10,9 @@ use crate::status::name;
 const OF_NODES: &[&Kind] = &[
     MANAGER_SILENT,
     NODE_DOWN,
+    ENGINE_DOWN,
+    DISK_PRESSURE,
+    MEMORY_PRESSURE,
     NODE_CUT_OFF,
     CERTIFICATE,
     ROOT_HELD_UP,
@@ -23,6 +26,7 @@ const OF_NODES: &[&Kind] = &[
 ];
 const OF_SERVICES: &[&Kind] = &[
     TASKS_PENDING,
+    TASKS_FAILED,
     TASKS_NOT_READY,
     REFERENCE_MISSING,
     QUOTA_REACHED,
@@ -65,6 +69,9 @@ pub(super) fn existed(state: &State, kind: &str, about: &str, by: Timestamp) -> 
         CERTIFICATE_EXPIRED,
     ]) {
         return !state.routes_for_host(about).is_empty();
+    } else if is_among(&[ROUTE_ERRORS, ROUTE_WITHOUT_BACKENDS]) {
+        let service = state.find_service_named(about).map(|it| it.meta);
+        service.or_else(|| state.selector_service(about).map(|it| it.meta))
     } else if is_among(&[SELECTOR_EMPTY]) {
         state.selector_service(about).map(|it| it.meta)
     } else if is_among(&[WEBHOOK_FAILING]) {

@@ -1,4 +1,4 @@
-//! `/swarmr/v1/images`, which lists the images of all nodes, and tag resolution.
+//! `/swarmr/v1/images`, which lists and removes the images of all nodes, and tag resolution.
 
 mod force;
 mod registry;
@@ -9,19 +9,22 @@ use std::collections::BTreeMap;
 use futures::StreamExt as _;
 use hyper::StatusCode;
 use hyper::header::HeaderName;
+use swarmr_control::daemon::NodeRequestError;
 
 pub(crate) use self::force::resolve_forced_update;
 pub(crate) use self::resolve::distribution;
 
-use swarmr_api_types::image::{Image, ImageList, ImageRemoved, NodeError};
+use swarmr_api_types::image::{Image, ImageList, ImageRemoved, ImagesPruned, NodeError};
 use swarmr_control::status::name;
 use swarmr_protocol::image::HeldImage;
 use swarmr_spec::{NodeId, image};
+use swarmr_state::{ClusterVersion, Node};
 
 use crate::HandlerResult;
 use crate::context::Api;
 use crate::http::error::ApiError;
 use crate::http::reply;
+use crate::http::request::BufferedRequest;
 
 /// Number of nodes that are queried concurrently.
 const AT_ONCE: usize = 32;
@@ -35,25 +38,19 @@ struct NodeImages {
     images: Result<Vec<HeldImage>, String>,
 }
 
-pub(crate) async fn list(api: &Api) -> HandlerResult {
-    let mut list = ImageList::default();
-    let mut rows: BTreeMap<(String, String), Image> = BTreeMap::new();
-    for stock in stocks(api).await? {
-        let hostname = stock.hostname;
-        let images = match stock.images {
-            Ok(images) => images,
-            Err(error) => {
-                list.errors.push(NodeError { hostname, error });
-                continue;
-            }
-        };
+/// The images of several nodes, with one row for each name of an image.
+#[derive(Default)]
+struct ImageRows(BTreeMap<(String, String), Image>);
+
+impl ImageRows {
+    fn add(&mut self, hostname: &str, images: Vec<HeldImage>) {
         for held in images {
             let mut names = held.names;
             if names.is_empty() {
                 names.push(String::new());
             }
             for name in names {
-                let row = rows.entry((name.clone(), held.id.clone()));
+                let row = self.0.entry((name.clone(), held.id.clone()));
                 let row = row.or_insert_with(|| Image {
                     id: held.id.clone(),
                     name,
@@ -61,12 +58,61 @@ pub(crate) async fn list(api: &Api) -> HandlerResult {
                     created_at: held.created_at,
                     nodes: Vec::new(),
                 });
-                row.nodes.push(hostname.clone());
+                row.nodes.push(hostname.to_owned());
             }
         }
     }
-    list.images = rows.into_values().collect();
-    reply::ok(&list)
+}
+
+pub(crate) async fn list(api: &Api) -> HandlerResult {
+    let mut rows = ImageRows::default();
+    let mut errors = Vec::new();
+    for NodeImages {
+        hostname, images, ..
+    } in stocks(api).await?
+    {
+        match images {
+            Ok(images) => rows.add(&hostname, images),
+            Err(error) => errors.push(NodeError { hostname, error }),
+        }
+    }
+    let images = rows.0.into_values().collect();
+    reply::ok(&ImageList { images, errors })
+}
+
+/// Has each node remove the images that the cluster has brought there and no longer needs.
+pub(crate) async fn prune(api: &Api, req: &BufferedRequest) -> HandlerResult {
+    let dry_run = req.query.strict_flag("dry-run")?;
+    let state = api.read().await?;
+    let mut results = futures::stream::iter(state.nodes().cloned())
+        .map(|node| async move { (prune_node(api, &node, dry_run).await, node) })
+        .buffered(AT_ONCE);
+    let mut rows = ImageRows::default();
+    let mut errors = Vec::new();
+    while let Some((result, node)) = results.next().await {
+        match result {
+            Ok(images) => rows.add(name(&node), images),
+            Err(error) => errors.push(NodeError {
+                hostname: name(&node).to_owned(),
+                error: error.to_string(),
+            }),
+        }
+    }
+    let images = rows.0.into_values().collect();
+    reply::ok(&ImagesPruned { images, errors })
+}
+
+async fn prune_node(
+    api: &Api,
+    node: &Node,
+    dry_run: bool,
+) -> Result<Vec<HeldImage>, NodeRequestError> {
+    if node.description.level() < ClusterVersion::FOURTH {
+        return Err(NodeRequestError::new(
+            "its version of swarmr is too old; upgrade it",
+        ));
+    }
+    api.control.prune_images(node, dry_run).await
 }
 
 /// Removes an image, or one of its tags, from every node that has it.

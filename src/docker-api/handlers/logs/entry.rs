@@ -1,6 +1,8 @@
 //! Log entries: decoded from an engine's stream, and encoded for a client. Performs no I/O.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use regex_lite::Regex;
+use swarmr_spec::Timestamp;
 
 /// Size of a frame header: the stream, three zeros and the payload length. TTY logs have no headers.
 const HEADER_BYTES: usize = 8;
@@ -33,6 +35,18 @@ pub(super) struct Entry {
 }
 
 impl Entry {
+    pub(super) fn time(&self) -> Option<Timestamp> {
+        std::str::from_utf8(&self.at).ok()?.parse().ok()
+    }
+
+    /// Returns whether the line, without its ending, matches. Without a pattern, every line does.
+    pub(super) fn matches(&self, pattern: Option<&Regex>) -> bool {
+        pattern.is_none_or(|pattern| {
+            let text = String::from_utf8_lossy(&self.text);
+            pattern.is_match(text.trim_end_matches(['\r', '\n']))
+        })
+    }
+
     /// Splits the attributes from the text of an entry that was requested with details.
     pub(super) fn split_attributes(mut self) -> Self {
         if let Some(space) = self.text.iter().position(|byte| *byte == b' ') {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream, SelectAll, Stream};
 use swarmr_api_types::format::escape_controls;
-use swarmr_spec::{Nanos, NodeId, ServiceId, TaskId, Timestamp};
+use swarmr_spec::{Nanos, NodeId, ServiceId, TaskId};
 use swarmr_state::objects::container::ContainerId;
 use swarmr_state::{State, Task};
 use tokio::sync::watch;
@@ -225,8 +225,7 @@ impl Followed {
 
     /// Makes the next attempt resume after this entry.
     fn resume_after(&mut self, entry: &Entry) {
-        let at = std::str::from_utf8(&entry.at).ok();
-        if let Some(at) = at.and_then(|at| at.parse::<Timestamp>().ok()) {
+        if let Some(at) = entry.time() {
             self.extent.since = Some(seconds(at + Nanos(1)));
             self.extent.tail = None;
         }

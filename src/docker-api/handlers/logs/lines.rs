@@ -1,7 +1,7 @@
 //! Log lines for the web UI, from many tasks at once.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +15,9 @@ use tokio::time::{Instant, timeout_at};
 use super::AT_ONCE;
 use super::entry::{Entry, Origin, Style};
 use super::follow::{Subject, follow};
+use super::history;
 use super::merge::{Log, merge};
+use super::retained::{self, Listing, Range, Retained, Scope};
 use super::selection::{Containers, Selection};
 use super::source::{Extent, Missing, Reader, Source};
 use crate::context::Api;
@@ -28,6 +30,8 @@ const DEADLINE: Duration = Duration::from_secs(5);
 const MAX_CHARACTERS: usize = 2000;
 /// Maximum number of tasks whose logs are read together. The newest are chosen.
 const MAX_TASKS: usize = 200;
+/// Number of retained logs that are read concurrently.
+const RETAINED_AT_ONCE: usize = 8;
 /// In a search, this many lines of each log are scanned per requested line.
 const SEARCHED: usize = 10;
 
@@ -36,6 +40,9 @@ const SEARCHED: usize = 10;
 pub struct LogLine {
     /// The task that the line belongs to.
     pub task: TaskId,
+    /// For a retained log, the task's name, as in `web.1`; the task may no longer exist. For a notice
+    /// about a node, that node.
+    pub source_name: String,
     /// The container's name if the task has several, or else empty.
     pub container: String,
     pub at: Timestamp,
@@ -48,6 +55,10 @@ pub struct LogLine {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LogQuery {
     pub whose: Vec<Subject>,
+    /// The services and stacks whose retained logs are read too. They may have been removed.
+    pub names: Vec<String>,
+    /// Only the tasks of this revision of their service.
+    pub revision: Option<u64>,
     /// Only the containers of this name. Empty for all.
     pub container: String,
     /// Selects the containers that the last restart in place replaced.
@@ -58,27 +69,49 @@ pub struct LogQuery {
     pub most: usize,
 }
 
+impl LogQuery {
+    fn scope(&self) -> Scope {
+        Scope {
+            services: self.names.clone(),
+            stacks: self.names.clone(),
+            revision: self.revision,
+        }
+    }
+}
+
 /// Returns the last matching lines in time order.
 pub(crate) async fn last_lines(api: &Api, want: &LogQuery) -> Vec<LogLine> {
-    let sources = sources(api, want);
-    let search = Search {
+    let mut sources = sources(api, want);
+    let mut search = Search {
         reader: reader(api, want),
         text: want.text.to_lowercase(),
         most: want.most,
         is_alone: sources.len() == 1,
         deadline: Instant::now() + DEADLINE,
     };
+    let mut listing = Listing::default();
+    if !want.previous {
+        listing = retained::list(api, &want.scope(), &search.reader.selection.containers).await;
+    }
+    let retained: BTreeSet<String> = listing
+        .logs
+        .iter()
+        .map(|it| it.owner().container_id.clone())
+        .collect();
+    sources.retain(|source| !retained.contains(&source.container.to_string()));
+    // Listing the retained logs can take as long as reading.
+    search.deadline = Instant::now() + DEADLINE;
     let ends = stream::iter(sources)
         .map(|source| search.end_of(source))
         .buffer_unordered(AT_ONCE);
-    // Keep only the requested number of lines, regardless of the number of logs.
     let last = ends.fold(Vec::new(), |mut lines: Vec<LogLine>, end| {
-        lines.extend(end);
-        lines.sort_by_key(|line| line.at);
-        lines.drain(..lines.len().saturating_sub(want.most));
+        search.keep_last(&mut lines, end);
         std::future::ready(lines)
     });
-    last.await
+    let mut lines = last.await;
+    search.deadline = Instant::now() + DEADLINE;
+    search.add_retained(&mut lines, listing).await;
+    lines
 }
 
 /// Streams the matching lines from a given time on. Lines of different tasks may be out of order.
@@ -105,41 +138,33 @@ pub(crate) fn follow_lines(
     });
     let (control, text) = (api.control.clone(), want.text.to_lowercase());
     let written = stream::select_all(logs.collect::<Vec<_>>());
+    let scope = want.scope();
     let lines = written.filter_map(move |written| {
+        let is_wanted = scope.has_revision_of(&control.local_state(), &written.source.task);
         let line = line(written.source.task.id, &written.entry, control.now()).of(&written.source);
-        std::future::ready(line.has(&text).then_some(line))
+        std::future::ready((is_wanted && line.has(&text)).then_some(line))
     });
     lines.boxed()
 }
 
-/// Streams all retained lines as `TIME NAME TEXT`.
-pub(crate) async fn all_lines(api: &Api, whose: &[Subject]) -> BoxStream<'static, Bytes> {
-    let want = &LogQuery {
-        whose: whose.to_vec(),
-        ..LogQuery::default()
-    };
+/// Streams the complete logs as `TIME NAME TEXT`.
+pub(crate) async fn all_lines(api: &Api, want: &LogQuery) -> BoxStream<'static, Bytes> {
     let reader = reader(api, want);
-    let opened = stream::iter(sources(api, want)).map(|source| {
-        let reader = reader.clone();
-        async move {
-            let opened = reader.open(&source, &Extent::default()).await;
-            (source.name, opened)
-        }
-    });
-    let (mut logs, mut missing) = (Vec::new(), Vec::new());
-    for (name, opened) in opened.buffered(AT_ONCE).collect::<Vec<_>>().await {
-        match opened {
-            Ok(entries) => logs.push(Log::new(name.clone(), name, entries)),
-            Err(Missing::Gone) => {}
-            Err(Missing::Unreadable(why)) => missing.push(format!("{name}: {why}")),
-        }
-    }
+    let opened = history::open(
+        api,
+        &reader,
+        sources(api, want),
+        &want.scope(),
+        Range::default(),
+    )
+    .await;
+    let logs = opened.logs.into_iter().map(Log::labelled_by_name).collect();
     let style = Style {
         timestamps: true,
         details: true,
         is_raw: true,
     };
-    merge(logs, style, missing).await.boxed()
+    merge(logs, style, opened.missing).await.boxed()
 }
 
 fn selection(want: &LogQuery) -> Selection {
@@ -161,7 +186,9 @@ fn sources(api: &Api, want: &LogQuery) -> Vec<Source> {
     let state = api.local_state();
     let tasks = newest(&state, &want.whose).into_iter();
     let selection = selection(want);
+    let scope = want.scope();
     tasks
+        .filter(|task| scope.has_revision_of(&state, task))
         .flat_map(|task| Source::of_task(&state, &task, &selection))
         .collect()
 }
@@ -200,6 +227,81 @@ struct Search {
 }
 
 impl Search {
+    /// Adds lines, and keeps only the requested number, regardless of the number of logs.
+    fn keep_last(&self, lines: &mut Vec<LogLine>, more: impl IntoIterator<Item = LogLine>) {
+        lines.extend(more);
+        lines.sort_by_key(|line| line.at);
+        lines.drain(..lines.len().saturating_sub(self.most));
+    }
+
+    /// Adds the lines of retained logs, newest first, until older ones cannot be among the last.
+    async fn add_retained(&self, lines: &mut Vec<LogLine>, mut listing: Listing) {
+        listing.logs.sort_by_key(|log| Reverse(log.last_at()));
+        let read = async {
+            let mut ends = stream::iter(listing.logs)
+                .map(|log| async move { (log.last_at(), self.end_of_retained(log).await) })
+                .buffered(RETAINED_AT_ONCE);
+            while let Some((last_at, end)) = ends.next().await {
+                if lines.len() >= self.most && lines.first().is_some_and(|it| it.at > last_at) {
+                    break;
+                }
+                self.keep_last(lines, end);
+            }
+        };
+        if timeout_at(self.deadline, read).await.is_err() {
+            let why = "timed out reading them; swarmr logs --grep searches all of them";
+            lines.push(self.notice("older logs".to_owned(), why));
+        }
+        lines.extend(listing.unreachable.iter().map(|node| {
+            let why = format!("cannot list its logs: {}", node.reason);
+            self.notice(format!("node {}", node.name), &why)
+        }));
+    }
+
+    async fn end_of_retained(&self, log: Retained) -> VecDeque<LogLine> {
+        let owner = log.owner().clone();
+        let mut before = log.first_at();
+        let mut entries = log.entries(Range {
+            tail: self.text.is_empty().then_some(self.most),
+            ..Range::default()
+        });
+        let mut lines = VecDeque::new();
+        while let Some(entry) = entries.next().await {
+            let entry = match entry {
+                Ok(entry) => entry,
+                Err(why) => {
+                    lines.push_back(self.notice(owner.task_name, &why));
+                    break;
+                }
+            };
+            let line = line(owner.task, &entry, before);
+            before = line.at;
+            if line.has(&self.text) {
+                lines.push_back(LogLine {
+                    source_name: owner.task_name.clone(),
+                    container: owner.container_name.clone(),
+                    ..line
+                });
+            }
+            if lines.len() > self.most {
+                lines.pop_front();
+            }
+        }
+        lines
+    }
+
+    /// Returns a notice about missing logs that belongs to no existing task.
+    fn notice(&self, source_name: String, why: &str) -> LogLine {
+        LogLine {
+            task: TaskId::from_bits(0),
+            source_name,
+            container: String::new(),
+            at: self.reader.control.now(),
+            text: why.to_owned(),
+            is_missing: true,
+        }
+    }
+
     /// Returns as much of a log's tail as arrived in time, with a notice if it is incomplete.
     async fn end_of(&self, source: Source) -> VecDeque<LogLine> {
         let (task, now) = (source.task.id, self.reader.control.now());
@@ -213,6 +315,7 @@ impl Search {
         };
         let missing = |why: &str| LogLine {
             task,
+            source_name: String::new(),
             container: source.label.clone(),
             at: now,
             text: why.to_owned(),
@@ -258,11 +361,11 @@ impl Search {
 /// Converts an entry to a line. An entry without a timestamp gets `before`, the time of the
 /// previous entry.
 fn line(task: TaskId, entry: &Entry, before: Timestamp) -> LogLine {
-    let at = std::str::from_utf8(&entry.at).ok();
     LogLine {
         task,
+        source_name: String::new(),
         container: String::new(),
-        at: at.and_then(|at| at.parse().ok()).unwrap_or(before),
+        at: entry.time().unwrap_or(before),
         text: readable(&String::from_utf8_lossy(&entry.text)),
         is_missing: entry.origin == Origin::Daemon,
     }

@@ -8,7 +8,9 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::future::join_all;
 use futures::stream::{self, Stream};
+use regex_lite::Regex;
 use swarmr_api_types::format::escape_controls;
+use swarmr_spec::Timestamp;
 use tokio::time::timeout;
 
 use super::entry::{Entry, Origin, Style};
@@ -41,6 +43,10 @@ pub(super) struct Log {
     at: Bytes,
     /// The error, if the log is incomplete.
     broken: Option<String>,
+    /// Whether its first entry is read only when the merge has reached `at`.
+    is_deferred: bool,
+    /// If set, other entries are skipped.
+    pattern: Option<Regex>,
 }
 
 /// Merges the logs. Those that are incomplete or could not be opened are reported at the end.
@@ -49,7 +55,8 @@ pub(super) async fn merge(
     style: Style,
     missing: Vec<String>,
 ) -> impl Stream<Item = Bytes> + Send {
-    join_all(logs.iter_mut().map(Log::advance)).await;
+    let open = logs.iter_mut().filter(|log| !log.is_deferred);
+    join_all(open.map(Log::advance)).await;
     let mut merged = Merged {
         order: BinaryHeap::with_capacity(logs.len()),
         logs,
@@ -75,11 +82,51 @@ impl Log {
             next: None,
             at: Bytes::new(),
             broken: None,
+            is_deferred: false,
+            pattern: None,
         }
     }
 
-    /// Reads the next entry.
+    /// Leaves the log unread until the merge reaches `start`, so that thousands of old logs are not in
+    /// memory at once.
+    pub(super) fn deferred_until(self, start: Timestamp) -> Self {
+        // Without its zone, a whole second sorts before every timestamp within it.
+        let second = start.whole_seconds().to_string();
+        Self {
+            at: second.trim_end_matches('Z').to_owned().into(),
+            is_deferred: true,
+            ..self
+        }
+    }
+
+    /// Prefixes each entry with the task's name instead of its details.
+    pub(super) fn labelled_by_name(self) -> Self {
+        Self {
+            details: self.name.clone(),
+            ..self
+        }
+    }
+
+    pub(super) fn matching(self, pattern: Option<Regex>) -> Self {
+        Self { pattern, ..self }
+    }
+
+    /// Reads the next matching entry.
     async fn advance(&mut self) {
+        self.is_deferred = false;
+        loop {
+            self.read_entry().await;
+            if self
+                .next
+                .as_ref()
+                .is_none_or(|it| it.matches(self.pattern.as_ref()))
+            {
+                return;
+            }
+        }
+    }
+
+    async fn read_entry(&mut self) {
         self.next = match timeout(ENTRY_DEADLINE, self.entries.next()).await {
             Ok(Some(Ok(entry))) => Some(entry),
             Ok(None) => None,
@@ -100,14 +147,20 @@ impl Log {
 
 impl Merged {
     async fn next(&mut self) -> Option<Bytes> {
-        if let Some(place) = self.taken.take() {
-            self.logs.get_mut(place)?.advance().await;
-            self.put_in_order(place);
-        }
-        if let Some(Reverse((_, place))) = self.order.pop() {
+        loop {
+            if let Some(place) = self.taken.take() {
+                self.logs.get_mut(place)?.advance().await;
+                self.put_in_order(place);
+            }
+            let Some(Reverse((_, place))) = self.order.pop() else {
+                break;
+            };
             self.taken = Some(place);
             let log = self.logs.get(place)?;
-            return Some(self.style.write(log.next.as_ref()?, &log.details));
+            // A deferred log has no entry yet.
+            if let Some(entry) = &log.next {
+                return Some(self.style.write(entry, &log.details));
+            }
         }
         let missing = std::mem::take(&mut self.missing);
         (!missing.is_empty()).then(|| self.style.write(&incomplete(&missing), ""))
@@ -120,17 +173,17 @@ impl Merged {
         if let Some(why) = log.broken.take() {
             self.missing.push(format!("{}: {why}", log.name));
         }
-        if let Some(entry) = &log.next {
-            if !entry.at.is_empty() {
-                log.at = entry.at.clone();
-            }
+        if let Some(entry) = log.next.as_ref().filter(|it| !it.at.is_empty()) {
+            log.at = entry.at.clone();
+        }
+        if log.next.is_some() || log.is_deferred {
             self.order.push(Reverse((log.at.clone(), place)));
         }
     }
 }
 
 /// Returns the final entry that lists the missing logs. Docker's clients show it as an error.
-fn incomplete(missing: &[String]) -> Entry {
+pub(super) fn incomplete(missing: &[String]) -> Entry {
     let reasons: Vec<_> = missing.iter().map(|it| escape_controls(it)).collect();
     let why = reasons.join("\n  ");
     Entry {
@@ -189,6 +242,30 @@ mod tests {
             log("c", &["2 e", "3 f", "5 g"]),
         ];
         assert_eq!(merged(logs, &[]).await, "a e f b c g d ");
+    }
+
+    #[tokio::test]
+    async fn a_deferred_log_is_merged_at_its_place() {
+        let start = "2026-01-01T00:00:02.5Z".parse().unwrap();
+        let logs = vec![
+            log("old", &["2026-01-01T00:00:02.500000000Z b"]).deferred_until(start),
+            log("empty", &[]).deferred_until(start),
+            log(
+                "live",
+                &[
+                    "2026-01-01T00:00:01.000000000Z a",
+                    "2026-01-01T00:00:02.600000000Z c",
+                ],
+            ),
+        ];
+        assert_eq!(merged(logs, &[]).await, "a b c ");
+    }
+
+    #[tokio::test]
+    async fn a_pattern_skips_entries_but_not_errors() {
+        let log = log("web.1", &["1 cat", "2 dog", "3 cow", "torn"]);
+        let text = merged(vec![log.matching(Regex::new("^c").ok())], &[]).await;
+        assert!(text.starts_with("cat cow warning: incomplete"), "{text}");
     }
 
     #[tokio::test]

@@ -5,8 +5,10 @@ mod container;
 mod entry;
 mod follow;
 pub(crate) mod fuzzing;
+mod history;
 mod lines;
 mod merge;
+mod retained;
 mod selection;
 mod source;
 
@@ -21,6 +23,7 @@ pub(crate) use self::container::of_container;
 pub use self::container::{ContainerLog, ContainerLogQuery};
 use self::entry::Style;
 pub use self::follow::Subject;
+pub(crate) use self::history::history;
 pub use self::lines::{LogLine, LogQuery};
 pub(crate) use self::lines::{all_lines, follow_lines, last_lines};
 use self::merge::Log;

@@ -14,8 +14,8 @@ use swarmr_api_types::task_detail::CONTAINER_DETAIL;
 use swarmr_api_types::uri::encode;
 use swarmr_control::daemon::Control;
 use swarmr_control::status::name;
-use swarmr_spec::NodeId;
 use swarmr_spec::namespace::NamespaceRoles;
+use swarmr_spec::{NodeId, ServiceId, TaskId};
 use swarmr_state::objects::container::ContainerId;
 use swarmr_state::{State, Task};
 
@@ -94,10 +94,7 @@ impl Source {
         let driver = spec.and_then(|spec| spec.task_template.log_driver.as_ref());
         let has_option = |name: &&str| driver.is_some_and(|it| it.options.contains_key(*name));
         let mut name = wire::task::name(task, state);
-        let mut details = format!(
-            "com.docker.swarm.node.id={node},com.docker.swarm.service.id={},com.docker.swarm.task.id={}",
-            task.service, task.id
-        );
+        let mut details = task_details(&node, task.service, task.id);
         if selection.containers == Containers::All {
             details.push_str(&format!(",{CONTAINER_DETAIL}={}", encode(container.name)));
         }
@@ -117,6 +114,13 @@ impl Source {
             task: task.clone(),
         }
     }
+}
+
+/// Returns the details that Docker attaches to each entry of a task.
+pub(super) fn task_details(node: &str, service: ServiceId, task: TaskId) -> String {
+    format!(
+        "com.docker.swarm.node.id={node},com.docker.swarm.service.id={service},com.docker.swarm.task.id={task}"
+    )
 }
 
 /// Reads the logs of tasks on all nodes.

@@ -165,7 +165,16 @@ impl InProcessClient {
 
     /// Streams the complete logs as text.
     pub async fn all_lines(&self, whose: &[Subject]) -> BoxStream<'static, Bytes> {
-        logs::all_lines(&self.api, whose).await
+        let query = LogQuery {
+            whose: whose.to_vec(),
+            ..LogQuery::default()
+        };
+        self.all_lines_of(&query).await
+    }
+
+    /// Like [`Self::all_lines`], but with the retained logs that the query names.
+    pub async fn all_lines_of(&self, query: &LogQuery) -> BoxStream<'static, Bytes> {
+        logs::all_lines(&self.api, query).await
     }
 
     /// Returns the token that is cancelled when the server shuts down.

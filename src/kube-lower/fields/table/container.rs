@@ -23,10 +23,11 @@ pub(super) const TYPES: &[Type] = &[
     fields("ContainerPort", "containerPort hostIP hostPort name protocol", &[]),
     fields("ResourceRequirements", "", &[
         note("limits", "CPU is at least `10m` and memory at least `6Mi`. Besides them, `nvidia.com/gpu` and `amd.com/gpu` \
-            request GPUs, and other extended resources the nodes' generic resources of that name"),
+            request GPUs, and other extended resources the nodes' generic resources of that name. A pod that \
+            exceeds `ephemeral-storage` is evicted; its logs do not count"),
         note("requests", "they reserve capacity on a node, but set no CPU weight"),
-        warn("limits requests", Entry("`ephemeral-storage`", |key, _| key == "ephemeral-storage"),
-            "a container's disk usage is neither reserved nor limited"),
+        warn("requests", Entry("`ephemeral-storage`", |key, _| key == "ephemeral-storage"),
+            "disk space is not reserved"),
         refuse("limits requests", Entry("`hugepages-*`", |key, _| key.starts_with("hugepages-")),
             "huge pages are not supported; remove the resource"),
         refuse("claims", Set, "dynamic resource allocation is not supported; request nvidia.com/gpu in limits"),

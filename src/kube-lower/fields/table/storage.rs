@@ -22,7 +22,7 @@ pub(super) const TYPES: &[Type] = &[
     ]),
     fields("EmptyDirVolumeSource", "", &[
         refuse("medium", IsNot(&["Memory"]), "huge pages are not supported; use Memory"),
-        warn("sizeLimit", Test("on disk", |it| it.parent["medium"] != "Memory"), "only an emptyDir in memory has a size limit"),
+        note("sizeLimit", "in memory, writes beyond it fail. On disk, the pod is evicted"),
     ]),
     fields("HostPathVolumeSource", "path", &[
         note("type", "a missing path is created as a directory for `DirectoryOrCreate` and without a type, and is an error otherwise. The type of an existing path is not checked"),

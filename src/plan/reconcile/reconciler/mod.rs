@@ -278,7 +278,8 @@ impl<'a> ServiceReconciler<'a> {
         most.map(|(version, _)| version)
     }
 
-    /// Returns whether a task is lost because its node was removed or is down. If the host is
+    /// Returns whether a task is lost because its node was removed or is down, or because its
+    /// container went down with the engine. If the host is
     /// running but its daemon does not respond, only two kinds of task are lost: those that the
     /// daemon has not started, and strict ones that were fenced.
     pub(crate) fn is_lost(&self, task: &Task) -> bool {
@@ -288,7 +289,7 @@ impl<'a> ServiceReconciler<'a> {
                 task.status.state < TaskState::Starting
                     || (node.status.fenced && self.state.is_strict(task))
             };
-            node.is_down() || (node.is_unreachable() && needs_daemon())
+            node.has_lost(task.id) || (node.is_unreachable() && needs_daemon())
         })
     }
 

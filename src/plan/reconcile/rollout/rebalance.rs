@@ -186,6 +186,7 @@ impl<'a> Nodes<'a> {
             let fits = needs.reject(node, capacity.usage(node.id), tasks).is_none()
                 && affinity.reject(node).is_none()
                 && needs.admission.penalty(node) == 0
+                && !node.description.condition.is_impaired()
                 && capacity.exhausted_for(&networks, node.id).is_none();
             let quiet_at = Some(quiet_at).filter(|at| !requested && *at > reconciler.now);
             Candidate {

@@ -22,6 +22,21 @@ use crate::nodes::filters::Requirements;
 use crate::nodes::spread::{Candidate, Leaf, Rank, Tally};
 use crate::reconcile::reconciler::ServiceReconciler;
 
+/// A node that was removed from the ranking in order to place a task on it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Choice {
+    pub(crate) candidate: Candidate,
+    pub(crate) node: NodeId,
+    pub(crate) rank: Rank,
+}
+
+/// The reasons to avoid an eligible node. The smallest value is the best.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Drawbacks {
+    latest_rejection: Option<usize>,
+    is_impaired: bool,
+}
+
 #[derive(Debug)]
 pub(crate) struct CandidateSet<'a> {
     state: &'a State,
@@ -124,12 +139,46 @@ impl<'a> CandidateSet<'a> {
         capacity.rankings().give_back(self.ranking);
     }
 
-    /// Removes and returns the best node, or the reason why there is none.
+    /// Removes and returns the best node, or the reason why there is none. Impaired nodes, and those
+    /// that have rejected the task, are chosen only if no other is eligible, whatever the placement
+    /// preferences are. `rejected_by` begins with the earliest rejection.
     pub(crate) fn choose(
         &mut self,
         capacity: &CapacityTracker<'_>,
         networks: &[NetworkId],
-    ) -> Result<(Candidate, NodeId, Rank), Waiting> {
+        rejected_by: &[NodeId],
+    ) -> Result<Choice, Waiting> {
+        let mut avoided: Vec<(Drawbacks, Choice)> = Vec::new();
+        let chosen = loop {
+            let choice = match self.pop_eligible(capacity, networks) {
+                Ok(choice) => choice,
+                Err(waiting) => {
+                    // Of equals, the first has the best rank.
+                    let best = (0..avoided.len()).min_by_key(|index| avoided[*index].0);
+                    break best.map(|index| avoided.remove(index).1).ok_or(waiting);
+                }
+            };
+            let node = self.ranking.node(choice.candidate);
+            let drawbacks = Drawbacks {
+                latest_rejection: rejected_by.iter().rposition(|it| *it == choice.node),
+                is_impaired: node.is_some_and(|it| it.description.condition.is_impaired()),
+            };
+            if drawbacks == Drawbacks::default() {
+                break Ok(choice);
+            }
+            avoided.push((drawbacks, choice));
+        };
+        for (_, choice) in avoided {
+            self.put_back(choice.candidate, choice.rank);
+        }
+        chosen
+    }
+
+    fn pop_eligible(
+        &mut self,
+        capacity: &CapacityTracker<'_>,
+        networks: &[NetworkId],
+    ) -> Result<Choice, Waiting> {
         if let Some(network) = capacity.exhausted(networks) {
             return Err(Waiting::AddressesExhausted(network));
         }
@@ -152,7 +201,13 @@ impl<'a> CandidateSet<'a> {
                     // The network has too few addresses for this node. Free addresses only
                     // decrease, so the node is skipped for all remaining tasks of the group.
                     Some(network) => self.exhausted = Some(network),
-                    None => return Ok((candidate, id, rank)),
+                    None => {
+                        return Ok(Choice {
+                            candidate,
+                            node: id,
+                            rank,
+                        });
+                    }
                 },
             }
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use swarmr_spec::by_id::ById;
 use swarmr_spec::{Nanos, NodeId, TaskId};
 use swarmr_state::Task;
-use swarmr_state::objects::task::{NodeRejection, Slot, Waiting};
+use swarmr_state::objects::task::{NodeRejection, Slot, TaskState, Waiting};
 
 use super::affinity::Affinity;
 use super::candidates::CandidateSet;
@@ -15,7 +15,7 @@ use crate::nodes::capacity::CapacityTracker;
 use crate::nodes::filters::Requirements;
 use crate::nodes::spread::Tally;
 use crate::reconcile::reconciler::ServiceReconciler;
-use crate::reconcile::volumes;
+use crate::reconcile::{node_loss, volumes};
 
 /// How long a task's failure counts towards the `FAILURES` threshold, at which its node is ranked
 /// lower.
@@ -140,6 +140,39 @@ fn place_on(
     }
 }
 
+/// A pending task, and what the earlier tasks of its slot mean for its placement.
+struct Attempt {
+    task: TaskId,
+    /// The nodes that have rejected the slot's last tasks, earliest first.
+    rejected_by: Vec<NodeId>,
+    /// Set while the node of the previous task may only be restarting its engine.
+    engine_restart: Option<Waiting>,
+}
+
+impl Attempt {
+    fn of(reconciler: &ServiceReconciler<'_>, task: &Task) -> Self {
+        let mut attempt = Self {
+            task: task.id,
+            rejected_by: Vec::new(),
+            engine_restart: None,
+        };
+        if task.restarts.count == 0 {
+            return attempt;
+        }
+        let earlier = || {
+            let newest_first = reconciler.in_slot(task.slot).rev();
+            newest_first.filter(|other| other.id != task.id)
+        };
+        let rejected = earlier().take_while(|it| it.status.state == TaskState::Rejected);
+        attempt.rejected_by = rejected.filter_map(|it| it.node).collect();
+        attempt.rejected_by.reverse();
+        let previous = earlier().next().filter(|it| it.has_ended());
+        let node = previous.and_then(|it| reconciler.state.node(it.node?));
+        attempt.engine_restart = node.and_then(|it| node_loss::engine_restart(it, reconciler.now));
+        attempt
+    }
+}
+
 /// Places tasks of one spec, each on the best node given the earlier placements.
 fn place_group(
     reconciler: &mut ServiceReconciler<'_>,
@@ -156,20 +189,26 @@ fn place_group(
     let mut candidates = CandidateSet::new(reconciler, capacity, spec, version);
     candidates.reserve(tasks.len().min(*left));
     // Assigning a task would copy it while another reference to it exists.
-    let ids: Vec<TaskId> = tasks.into_iter().map(|task| task.id).collect();
+    let attempts = tasks.into_iter().map(|task| Attempt::of(reconciler, &task));
+    let attempts: Vec<Attempt> = attempts.collect();
     // The node that was chosen for a task that the quota then refused.
     let mut unused = None;
-    for id in ids {
+    for attempt in attempts {
+        let id = attempt.task;
         if *left == 0 {
             break;
         }
-        match unused
-            .take()
-            .map_or_else(|| candidates.choose(capacity, &demand.networks), Ok)
-        {
-            Ok(chosen @ (candidate, node, rank)) => {
-                if assign_within_quota(reconciler, capacity, (id, version), node) {
-                    candidates.placed(capacity, candidate, rank);
+        if let Some(waiting) = attempt.engine_restart {
+            if let Some(task) = reconciler.task(id).cloned() {
+                node_loss::keep(reconciler, &task, waiting);
+            }
+            continue;
+        }
+        let choose = || candidates.choose(capacity, &demand.networks, &attempt.rejected_by);
+        match unused.take().map_or_else(choose, Ok) {
+            Ok(chosen) => {
+                if assign_within_quota(reconciler, capacity, (id, version), chosen.node) {
+                    candidates.placed(capacity, chosen.candidate, chosen.rank);
                     *left -= 1;
                 } else {
                     unused = Some(chosen);
@@ -198,8 +237,8 @@ pub(crate) fn node_for(
     let networks = reconciler.state.networks_of(spec);
     let mut candidates = CandidateSet::new(reconciler, capacity, spec, spec_version);
     let found = candidates
-        .choose(capacity, &networks)
-        .map(|(_, node, _)| node);
+        .choose(capacity, &networks, &[])
+        .map(|choice| choice.node);
     candidates.close(capacity);
     found
 }

@@ -85,6 +85,10 @@ pub struct ContainerOptions {
     /// Port names for probes, hooks, selector services and network policies.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub ports: Vec<NamedPort>,
+    /// The task is evicted if the container's writable layer grows beyond this size, or if all of
+    /// them and the scratch volumes on disk together exceed the sum of these limits.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ephemeral_storage_bytes: Option<u64>,
     /// When the image is pulled. This field and the following ones apply only to Kubernetes pods.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pull_policy: Option<PullPolicy>,
@@ -126,6 +130,7 @@ impl ContainerOptions {
             env_from: Vec::new(),
             volume_mounts: Vec::new(),
             ports: Vec::new(),
+            ephemeral_storage_bytes: None,
             pull_policy: None,
             run_as_non_root: false,
             stdin_once: false,

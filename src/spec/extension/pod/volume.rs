@@ -22,7 +22,7 @@ pub struct TaskVolume {
     /// Keeps a scratch volume in memory instead of on the node's disk.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub memory: bool,
-    /// Size limit of a scratch volume in memory.
+    /// Size limit of a scratch volume. In memory, writes beyond it fail. On disk, the task is evicted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub size_bytes: Option<u64>,
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]

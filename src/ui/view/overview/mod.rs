@@ -64,7 +64,7 @@ fn sentence(report: &StatusReport, active_alerts: usize) -> (Tone, String) {
             let changes = count(changes, "change");
             (
                 Tone::Busy,
-                format!("The cluster is healthy, with {changes} in progress."),
+                format!("The cluster has {changes} in progress."),
             )
         }
         (1, _) => (Tone::Bad, "1 problem needs attention.".to_owned()),
@@ -87,7 +87,12 @@ fn health(ctx: &ViewContext) -> Part {
     let (report, cluster) = (&ctx.data.report, &ctx.state);
     let (tone, sentence) = sentence(report, cluster.alerts().len());
     let nodes = cluster.nodes();
-    let (all, down) = (nodes.len(), nodes.filter(|node| node.is_down()).count());
+    let (all, down) = (
+        nodes.len(),
+        nodes
+            .filter(|node| node.is_down() || node.is_engine_down())
+            .count(),
+    );
     let running = cluster
         .tasks()
         .filter(|task| cluster.is_serving(task))
@@ -248,17 +253,30 @@ pub(super) fn progress(ctx: &ViewContext, service: &Service) -> Markup {
 
 fn single_points_of_failure(ctx: &ViewContext) -> Part {
     let points = short_list(&failure_points(&ctx.state), |point| {
-        let left = point.services.len().saturating_sub(MAX_LISTED);
         html! {
-            "If " (node_link(point.node)) " fails, these services are down until they are rescheduled: "
-            @for (place, service) in point.services.iter().take(MAX_LISTED).enumerate() {
-                @if place > 0 { ", " }
-                (service_link(service.name()))
+            "If " (node_link(point.node)) " fails, "
+            @if !point.movable.is_empty() {
+                "these services are down until they are rescheduled: " (service_links(&point.movable))
+                @if !point.bound.is_empty() { "; " }
             }
-            @if left > 0 { " and " (left) " more" }
+            @if !point.bound.is_empty() {
+                "these services are down until it returns, because it holds their volumes: "
+                (service_links(&point.bound))
+            }
         }
     });
     Part::section("weak", "Single points of failure", points)
+}
+
+fn service_links(services: &[&Service]) -> Markup {
+    let left = services.len().saturating_sub(MAX_LISTED);
+    html! {
+        @for (place, service) in services.iter().take(MAX_LISTED).enumerate() {
+            @if place > 0 { ", " }
+            (service_link(service.name()))
+        }
+        @if left > 0 { " and " (left) " more" }
+    }
 }
 
 fn warnings(ctx: &ViewContext) -> Part {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use maud::{Markup, html};
 use swarmr_api_types::format::load::{HISTORY_METRICS, bytes, number, unknown};
-use swarmr_api_types::format::{natural, word};
+use swarmr_api_types::format::natural;
 use swarmr_api_types::load::{LoadReport, NodeLoad};
 use swarmr_protocol::load::Traffic;
 use swarmr_spec::NodeId;
@@ -63,7 +63,7 @@ fn row(node: &Node, load: Option<&NodeLoad>) -> Markup {
         tr {
             th scope="row" {
                 div { (node_link(node)) }
-                @if node.is_down() { p.detail { (state(Tone::Bad, &word(&node.status.state))) } }
+                @if node.is_down() || node.is_engine_down() { p.detail { (state(Tone::Bad, "down")) } }
             }
             @for figure in [cpu, memory, disk] { td { (gauge(figure)) } }
         }

@@ -123,6 +123,7 @@ pub(crate) fn assignment() -> Assignment {
         pod: None,
     };
     Assignment {
+        default_log_driver: None,
         stamp: Stamp::default(),
         cluster: ClusterId::from_bits(1),
         node: HERE,

@@ -393,6 +393,8 @@ fn end(input: &PodInput<'_>) -> PodStep {
         (Some(DesiredPhase::Removed), _) if record.has_ended() && input.has_containers => {
             PodStep::Remove
         }
+        // Only their removal frees the containers' writable layers.
+        _ if record.has_ended() && record.is_evicted() && input.has_containers => PodStep::Remove,
         _ if record.has_ended() => PodStep::Wait(None),
         _ if !input.is_wanted() => report(TaskState::Shutdown, "shutdown"),
         (_, None) => report(TaskState::Complete, "finished"),

@@ -38,7 +38,7 @@ pub(in crate::commands::service) struct ProcessFlags {
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     stop_grace_period: Option<Nanos>,
     /// How likely the kernel is to kill a task when its node runs out of memory, from -1000 (never)
-    /// to 1000 (first) [default: 0]
+    /// to 1000 (first) [default: 1000 without reservations, and lower with them]
     #[arg(long, value_name = "SCORE", allow_negative_numbers = true, help_heading = heading::RESOURCES)]
     oom_score_adj: Option<i64>,
     /// Container isolation mode (Windows only)

@@ -1,17 +1,35 @@
-//! The engine's `dns` setting. Its API does not expose it, so it is read from the command line and
-//! the configuration file of the `dockerd` process.
+//! The engine's `dns` and `log-opts` settings. Its API does not expose them, so they are read from the
+//! command line and the configuration file of the `dockerd` process.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::net::IpAddr;
 use std::path::Path;
 
-use serde_json::Value;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 
 const DEFAULT_CONFIG: &str = "/etc/docker/daemon.json";
 
-/// Returns the name servers that are configured for the `dockerd` in this network namespace, or an
-/// empty list if there are none. Performs blocking I/O.
-pub(crate) fn find() -> Vec<IpAddr> {
+/// The log option that limits the size of a file.
+pub(crate) const MAX_SIZE: &str = "max-size";
+
+#[derive(Debug, Default)]
+pub(crate) struct EngineSettings {
+    pub(crate) name_servers: Vec<IpAddr>,
+    pub(crate) limits_logs: bool,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "kebab-case")]
+struct ConfigFile {
+    dns: Option<Vec<String>>,
+    log_opts: Option<BTreeMap<String, IgnoredAny>>,
+}
+
+/// Returns the settings of the `dockerd` in this network namespace, or the defaults if there is none.
+/// Performs blocking I/O.
+pub(crate) fn find() -> EngineSettings {
     let namespace = |process: &Path| fs::read_link(process.join("ns/net")).ok();
     let own = namespace(Path::new("/proc/self"));
     let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
@@ -20,7 +38,7 @@ pub(crate) fn find() -> Vec<IpAddr> {
         name.is_ok_and(|name| name.trim() == "dockerd") && namespace(process) == own
     });
     let Some(process) = engines.next() else {
-        return Vec::new();
+        return EngineSettings::default();
     };
     let command = fs::read_to_string(process.join("cmdline")).unwrap_or_default();
     let arguments: Vec<&str> = command.split('\0').collect();
@@ -32,21 +50,25 @@ pub(crate) fn find() -> Vec<IpAddr> {
         };
         fs::read(path).ok()
     };
-    name_servers(&arguments, read)
+    parse(&arguments, read)
 }
 
-/// Collects the name servers from the `--dns` flags and from the configuration file. No precedence
-/// is needed, because `dockerd` refuses to start if both set them.
-fn name_servers(arguments: &[&str], read: impl Fn(&str) -> Option<Vec<u8>>) -> Vec<IpAddr> {
-    let flags = values_of("--dns", arguments);
-    let flags = flags.iter().flat_map(|value| value.split(','));
+/// Collects the settings from the flags and from the configuration file. No precedence is needed,
+/// because `dockerd` refuses to start if both have the same one.
+fn parse(arguments: &[&str], read: impl Fn(&str) -> Option<Vec<u8>>) -> EngineSettings {
     let path = values_of("--config-file", arguments).pop();
     let file = read(path.unwrap_or(DEFAULT_CONFIG)).unwrap_or_default();
     let json = file.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&file);
-    let config: Value = serde_json::from_slice(json).unwrap_or_default();
-    let configured = config["dns"].as_array().into_iter().flatten();
-    let all = flags.chain(configured.filter_map(Value::as_str));
-    all.filter_map(|text| text.trim().parse().ok()).collect()
+    let config: ConfigFile = serde_json::from_slice(json).unwrap_or_default();
+    let dns_flags = values_of("--dns", arguments);
+    let servers = dns_flags.iter().flat_map(|value| value.split(','));
+    let servers = servers.chain(config.dns.iter().flatten().map(String::as_str));
+    let mut log_flags = values_of("--log-opt", arguments).into_iter();
+    EngineSettings {
+        name_servers: servers.filter_map(|it| it.trim().parse().ok()).collect(),
+        limits_logs: log_flags.any(|it| it.starts_with(MAX_SIZE))
+            || config.log_opts.is_some_and(|it| it.contains_key(MAX_SIZE)),
+    }
 }
 
 /// The values of `--flag VALUE` and `--flag=VALUE`.
@@ -68,7 +90,7 @@ mod tests {
     fn found(command: &str, file: (&str, &str)) -> Vec<String> {
         let arguments: Vec<&str> = command.split(' ').collect();
         let read = |path: &str| (path == file.0).then(|| file.1.as_bytes().to_vec());
-        let servers = name_servers(&arguments, read);
+        let servers = parse(&arguments, read).name_servers;
         servers.iter().map(ToString::to_string).collect()
     }
 
@@ -91,5 +113,21 @@ mod tests {
         );
         assert!(found("dockerd --config-file /x", (DEFAULT_CONFIG, json)).is_empty());
         assert!(found("dockerd", (DEFAULT_CONFIG, "")).is_empty());
+    }
+
+    #[test]
+    fn a_limit_on_logs_is_found_in_flags_and_in_the_file() {
+        let limits = |arguments: &[&str], file: &str| {
+            parse(arguments, |_| Some(file.as_bytes().to_vec())).limits_logs
+        };
+        assert!(limits(&["--log-opt", "max-size=1m"], ""));
+        assert!(limits(
+            &[],
+            r#"{"dns": null, "log-opts": {"max-size": "1m"}}"#
+        ));
+        assert!(!limits(
+            &["--log-opt=tag=a"],
+            r#"{"log-opts": {"env": "A"}}"#
+        ));
     }
 }

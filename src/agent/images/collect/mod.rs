@@ -1,0 +1,266 @@
+//! Garbage collection of the images that the cluster has brought to this node. `policy` (pure) decides
+//! which may go, and when.
+
+mod policy;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarmr_io::clock::Clock;
+use swarmr_protocol::image::{HeldImage, ImageHolder};
+use swarmr_runtime::images::ImageView;
+use swarmr_runtime::{ListedContainer, RuntimeError};
+use swarmr_spec::{Digest, Timestamp, image};
+use tokio::sync::{Mutex, OnceCell};
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use self::policy::{Candidate, Goal, Need};
+use super::Images;
+use crate::logs::RetainedLogs;
+use crate::node::disk::Disk;
+use crate::task::status_table::TaskStatusTable;
+
+const CHECK_EVERY: Duration = Duration::from_secs(10);
+/// The pause after a collection that could not free enough, because something else fills the disk.
+const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(60);
+
+#[derive(Debug)]
+pub(crate) struct ImageCollector {
+    images: Arc<Images>,
+    logs: Arc<RetainedLogs>,
+    statuses: Arc<TaskStatusTable>,
+    clock: Arc<dyn Clock>,
+    engine_directory: OnceCell<PathBuf>,
+    /// Held during a collection.
+    collecting: Mutex<()>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum CollectError {
+    #[error("no manager has answered which images are needed, so none was removed")]
+    NoManager,
+    #[error(transparent)]
+    Engine(#[from] RuntimeError),
+}
+
+impl ImageCollector {
+    pub(crate) fn new(
+        images: Arc<Images>,
+        logs: Arc<RetainedLogs>,
+        statuses: Arc<TaskStatusTable>,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
+        Self {
+            images,
+            logs,
+            statuses,
+            clock,
+            engine_directory: OnceCell::new(),
+            collecting: Mutex::default(),
+        }
+    }
+
+    /// Collects whenever the engine's disk is above its high-water mark, until cancelled.
+    pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
+        let collecting = async {
+            loop {
+                sleep(CHECK_EVERY).await;
+                if !self.free_space(0).await {
+                    sleep(PAUSE_AFTER_FAILURE).await;
+                }
+            }
+        };
+        stop.run_until_cancelled(collecting).await;
+    }
+
+    /// Runs `obtain`, which pulls or copies `reference`, and records the image that it brings. Makes
+    /// room first, and tries once more if the disk was too full after all.
+    pub(super) async fn bring<T, F>(
+        &self,
+        reference: &str,
+        obtain: impl Fn() -> F,
+    ) -> Result<T, RuntimeError>
+    where
+        F: Future<Output = Result<T, RuntimeError>>,
+    {
+        let before = self
+            .images
+            .find_local(reference)
+            .await?
+            .map(|it| it.view.id);
+        if before.is_none() {
+            let brought = self.images.records.brought();
+            self.free_space(policy::expected_bytes(brought.values(), reference))
+                .await;
+        }
+        let mut result = obtain().await;
+        if result.as_ref().is_err_and(policy::is_out_of_space)
+            && !self.collect_and_log(Goal::Everything).await.is_empty()
+        {
+            result = obtain().await;
+        }
+        if result.is_ok()
+            && let Some(local) = self.images.find_local(reference).await?
+        {
+            let is_new =
+                before != Some(local.view.id) && policy::has_no_other_name(&local.view, reference);
+            let records = &self.images.records;
+            records
+                .note_use(&local.view, reference, is_new, self.clock.now())
+                .await;
+        }
+        result
+    }
+
+    /// Removes all images that no service refers to, or with `dry_run` only lists them.
+    pub(crate) async fn prune(&self, dry_run: bool) -> Result<Vec<HeldImage>, CollectError> {
+        self.collect(Goal::Unreferenced, dry_run).await
+    }
+
+    /// Collects if `incoming` more bytes would take the disk above its high-water mark. Returns whether
+    /// they would not, afterwards.
+    async fn free_space(&self, incoming: u64) -> bool {
+        let is_needed = || async {
+            self.disk()
+                .await
+                .is_some_and(|it| policy::is_above_mark(it, incoming))
+        };
+        if self.images.records.brought().is_empty() || !is_needed().await {
+            return true;
+        }
+        self.collect_and_log(Goal::Space { incoming }).await;
+        !is_needed().await
+    }
+
+    async fn disk(&self) -> Option<Disk> {
+        let find = || async { self.logs.runtime().folder().await.ok_or(()) };
+        Disk::measure(self.engine_directory.get_or_try_init(find).await.ok()?).await
+    }
+
+    async fn collect_and_log(&self, goal: Goal) -> Vec<HeldImage> {
+        self.collect(goal, false).await.unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot remove unused images");
+            Vec::new()
+        })
+    }
+
+    async fn collect(&self, goal: Goal, dry_run: bool) -> Result<Vec<HeldImage>, CollectError> {
+        let _collecting = self.collecting.lock().await;
+        let started_at = self.clock.now();
+        let mut removed = Vec::new();
+        for candidate in self.candidates().await? {
+            if !goal.requires(candidate.need, self.disk().await) {
+                break;
+            }
+            let containers = self.images.engine.containers_of(candidate.view.id).await?;
+            if !containers.iter().all(|it| self.has_ended(it))
+                || !self.can_be_obtained_again(&candidate).await
+                || self.is_used_since(candidate.view.id, started_at)
+            {
+                continue;
+            }
+            if !dry_run {
+                match self.remove(&candidate.view, &containers).await {
+                    Ok(()) => tracing::info!(image = candidate.name(), "removed an unused image"),
+                    Err(error) if error.is_passing() => return Err(error.into()),
+                    // A container has just been created from it, or another image is built on it.
+                    Err(error) => {
+                        tracing::info!(image = candidate.name(), %error, "keeping an image");
+                        continue;
+                    }
+                }
+            }
+            removed.push(HeldImage {
+                id: candidate.view.id.to_string(),
+                names: vec![image::familiar(candidate.name())],
+                bytes: candidate.view.bytes,
+                created_at: candidate.view.created_at,
+            });
+        }
+        Ok(removed)
+    }
+
+    /// Returns the images that no service requires and no user has named, in the order of removal.
+    async fn candidates(&self) -> Result<Vec<Candidate>, CollectError> {
+        let Images {
+            engine,
+            records,
+            peers,
+            ..
+        } = &*self.images;
+        let brought = records.brought();
+        if brought.is_empty() {
+            return Ok(Vec::new());
+        }
+        let needed = peers.needed_images().await.ok_or(CollectError::NoManager)?;
+        let mut candidates = Vec::new();
+        for (id, record) in brought {
+            match engine.find(&id.to_string()).await? {
+                Some(view) => {
+                    let provenance = records.provenance(&view);
+                    candidates.extend(Candidate::new(view, record, provenance, &needed));
+                }
+                None => records.forget(id).await,
+            }
+        }
+        candidates.sort_by_key(|it| (it.need == Need::History, it.record.used_at));
+        Ok(candidates)
+    }
+
+    fn has_ended(&self, container: &ListedContainer) -> bool {
+        let record = container
+            .task
+            .and_then(|task| self.statuses.record_of(task));
+        !container.running && record.is_some_and(|record| record.has_ended())
+    }
+
+    /// Returns whether a task has obtained the image after the managers were asked.
+    fn is_used_since(&self, image: Digest, since: Timestamp) -> bool {
+        let brought = self.images.records.brought();
+        brought
+            .get(&image)
+            .is_some_and(|it| (since..=self.clock.now()).contains(&it.used_at))
+    }
+
+    /// Returns whether a registry has the image, or another node keeps a copy.
+    async fn can_be_obtained_again(&self, candidate: &Candidate) -> bool {
+        if let Some(reference) = candidate.registry_reference() {
+            let found = self.images.engine.find_in_registry(&reference, None).await;
+            if found.as_ref().err().is_none_or(policy::needs_credentials) {
+                return true;
+            }
+        }
+        let holders = self.images.holders(&candidate.reference_by_id()).await;
+        let here = self.images.peers.membership().map(|(here, _)| here);
+        let outlasts =
+            |holder: &ImageHolder| here.is_some_and(|here| candidate.is_outlasted_by(holder, here));
+        holders.iter().any(outlasts)
+    }
+
+    async fn remove(
+        &self,
+        view: &ImageView,
+        containers: &[ListedContainer],
+    ) -> Result<(), RuntimeError> {
+        for container in containers {
+            match self.logs.remove_container(&container.id).await {
+                Ok(()) | Err(RuntimeError::NoSuchContainer(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        // Without force, the engine removes an image by its ID only if it has at most one name.
+        let id = view.id.to_string();
+        let names = view.tags.iter().chain(&view.registry_references);
+        for name in names.chain([&id]) {
+            // Another task may have moved the tag to a newer image.
+            let named = self.images.engine.find(name).await?;
+            if named.is_some_and(|it| it.id == view.id) {
+                self.images.engine.remove(name).await?;
+            }
+        }
+        self.images.records.forget(view.id).await;
+        Ok(())
+    }
+}

@@ -1,0 +1,280 @@
+//! The rules of image collection. Performs no I/O.
+
+use swarmr_protocol::image::{ImageHolder, NeededImages, Provenance};
+use swarmr_runtime::RuntimeError;
+use swarmr_runtime::images::ImageView;
+use swarmr_spec::{NodeId, image};
+
+use crate::images::records::BroughtImage;
+use crate::node::disk::{Amount, Disk};
+
+/// Collection begins above this use of the disk, in percent, and ends below [`LOW_WATER_MARK`]. The
+/// kubelet has the same defaults.
+const HIGH_WATER_MARK: u64 = 85;
+const LOW_WATER_MARK: u64 = 80;
+
+/// How much is to be removed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Goal {
+    /// Enough to get below the low-water mark with `incoming` more bytes.
+    Space {
+        incoming: u64,
+    },
+    Unreferenced,
+    Everything,
+}
+
+/// What services need an image for, if they do not require it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Need {
+    Nothing,
+    /// It belongs to a revision before the previous one.
+    History,
+}
+
+impl Goal {
+    /// Returns whether an image with this need must go, if the disk is in this state.
+    pub(super) fn requires(self, need: Need, disk: Option<Disk>) -> bool {
+        match (self, need) {
+            (Self::Everything, _) | (Self::Unreferenced, Need::Nothing) => true,
+            (Self::Unreferenced, Need::History) => false,
+            (Self::Space { incoming }, Need::Nothing) => {
+                disk.is_some_and(|disk| is_above(disk, incoming, LOW_WATER_MARK))
+            }
+            // These go only to keep the disk from becoming low, with a margin.
+            (Self::Space { incoming }, Need::History) => disk.is_some_and(|disk| {
+                let is_short =
+                    |it: Amount, more| it.free.saturating_sub(more) < it.threshold * 3 / 2;
+                is_short(disk.bytes, incoming) || is_short(disk.inodes, 0)
+            }),
+        }
+    }
+}
+
+pub(super) fn is_above_mark(disk: Disk, incoming: u64) -> bool {
+    is_above(disk, incoming, HIGH_WATER_MARK)
+}
+
+fn is_above(disk: Disk, incoming: u64, percent: u64) -> bool {
+    let is_above =
+        |it: Amount, more| it.free.saturating_sub(more) < it.total / 100 * (100 - percent);
+    is_above(disk.bytes, incoming) || is_above(disk.inodes, 0)
+}
+
+/// Estimates the space that a pull needs from the repository's earlier images. The engine holds the
+/// compressed and the unpacked layers at once.
+pub(super) fn expected_bytes<'a>(
+    brought: impl Iterator<Item = &'a BroughtImage>,
+    reference: &str,
+) -> u64 {
+    let repository = image::repository(reference);
+    let earlier = brought.filter(|it| {
+        it.references
+            .iter()
+            .any(|it| image::repository(it) == repository)
+    });
+    let newest = earlier.max_by_key(|it| it.used_at);
+    newest.map_or(0, |it| it.bytes.saturating_mul(2))
+}
+
+pub(super) fn is_out_of_space(error: &RuntimeError) -> bool {
+    error.to_string().to_lowercase().contains("no space left")
+}
+
+/// Returns whether a registry has refused a lookup without credentials. Those of a service that no
+/// longer uses the image are not known, so the image is assumed to be where it was pulled from.
+pub(super) fn needs_credentials(error: &RuntimeError) -> bool {
+    let text = error.to_string().to_lowercase();
+    let words = [
+        "denied",
+        "unauthorized",
+        "authentication required",
+        "no basic auth",
+    ];
+    words.iter().any(|word| text.contains(word))
+}
+
+/// Returns whether all names of an image can come from obtaining `reference`. If not, it was here before.
+pub(super) fn has_no_other_name(view: &ImageView, reference: &str) -> bool {
+    is_named_only_by(view, &[reference.to_owned()])
+}
+
+fn is_named_only_by(view: &ImageView, references: &[String]) -> bool {
+    let is_own_tag = |tag: &String| references.iter().any(|it| image::familiar(it) == *tag);
+    let is_own_repository = |pulled: &String| {
+        let repository = image::repository(pulled);
+        references
+            .iter()
+            .any(|it| image::repository(it) == repository)
+    };
+    view.tags.iter().all(is_own_tag) && view.registry_references.iter().all(is_own_repository)
+}
+
+/// An image that may be removed.
+#[derive(Debug)]
+pub(super) struct Candidate {
+    pub(super) view: ImageView,
+    pub(super) record: BroughtImage,
+    pub(super) need: Need,
+    provenance: Provenance,
+}
+
+impl Candidate {
+    /// Returns `None` if a service requires the image, or a user has given it another name.
+    pub(super) fn new(
+        view: ImageView,
+        record: BroughtImage,
+        provenance: Provenance,
+        needed: &NeededImages,
+    ) -> Option<Self> {
+        let is_meant = |reference: &String| match image::digest(reference) {
+            Some(digest) => {
+                digest == view.id
+                    || provenance.aliases.contains(&digest)
+                    || record.references.contains(reference)
+            }
+            None => view.tags.contains(&image::familiar(reference)),
+        };
+        if needed.required.iter().any(is_meant) || !is_named_only_by(&view, &record.references) {
+            return None;
+        }
+        let need = if needed.history.iter().any(is_meant) {
+            Need::History
+        } else {
+            Need::Nothing
+        };
+        Some(Self {
+            view,
+            record,
+            need,
+            provenance,
+        })
+    }
+
+    pub(super) fn name(&self) -> &str {
+        self.record.references.last().map_or("", String::as_str)
+    }
+
+    pub(super) fn reference_by_id(&self) -> String {
+        image::pinned(self.name(), &self.view.id.to_string())
+    }
+
+    /// Returns the digest reference under which a registry had the image, if one had it.
+    pub(super) fn registry_reference(&self) -> Option<String> {
+        let repository = image::repository(self.name());
+        let pulled = self.view.registry_references.first().cloned();
+        pulled.or_else(|| {
+            let manifest = self.view.is_manifest.then_some(self.view.id);
+            let digest = image::digest(self.name()).or(manifest)?;
+            let was_published = self.provenance.repositories.contains(&repository);
+            was_published.then(|| format!("{repository}@{digest}"))
+        })
+    }
+
+    /// Returns whether `holder` keeps its copy longer than this node does. Originals go before copies,
+    /// and then lower IDs, so that two nodes never each rely on the other.
+    pub(super) fn is_outlasted_by(&self, holder: &ImageHolder, here: NodeId) -> bool {
+        let own_rank = (self.provenance.copied_from.is_some(), here);
+        holder.node != here && (holder.copied_from().is_some(), holder.node) < own_rank
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmr_protocol::image::{ImageDetails, ImagePlatform};
+    use swarmr_spec::{Digest, Timestamp};
+
+    use super::*;
+
+    const ID: Digest = Digest::from_bytes([1; 32]);
+
+    fn candidate(tags: &[&str], required: &[&str], history: &[&str]) -> Option<Candidate> {
+        let texts = |texts: &[&str]| texts.iter().map(ToString::to_string).collect::<Vec<_>>();
+        let view = ImageView {
+            id: ID,
+            layers: Vec::new(),
+            platform: ImagePlatform::default(),
+            is_manifest: false,
+            tags: texts(tags),
+            registry_references: Vec::new(),
+            bytes: 0,
+            created_at: Timestamp(0),
+            tagged_at: None,
+        };
+        let record = BroughtImage {
+            references: texts(&["app:1"]),
+            ..BroughtImage::default()
+        };
+        let needed = NeededImages {
+            required: texts(required).into_iter().collect(),
+            history: texts(history).into_iter().collect(),
+        };
+        Candidate::new(view, record, Provenance::default(), &needed)
+    }
+
+    #[test]
+    fn required_images_and_those_that_a_user_has_named_are_kept() {
+        let need = |tags, required, history| candidate(tags, required, history).map(|it| it.need);
+        let pinned = format!("other:2@{ID}");
+        let by_id = [pinned.as_str()];
+        assert_eq!(need(&["app:1"], &["app:2"], &[]), Some(Need::Nothing));
+        assert_eq!(need(&["app:1"], &[], &["app:1"]), Some(Need::History));
+        assert_eq!(need(&["app:1"], &["docker.io/library/app:1"], &[]), None);
+        assert_eq!(need(&[], &by_id, &[]), None);
+        assert_eq!(need(&["app:1", "mine:1"], &[], &[]), None);
+        // The tag has moved to a newer image.
+        assert_eq!(need(&[], &["app:1"], &[]), Some(Need::Nothing));
+    }
+
+    #[test]
+    fn older_revisions_go_only_before_the_disk_is_low() {
+        let removes = |total_gib: u64, free_gib: u64, incoming_gib: u64| {
+            let disk = Disk {
+                bytes: Amount::of_bytes(total_gib << 30, free_gib << 30),
+                inodes: Amount::of_inodes(0, 0),
+            };
+            let goal = Goal::Space {
+                incoming: incoming_gib << 30,
+            };
+            [Need::Nothing, Need::History].map(|need| goal.requires(need, Some(disk)))
+        };
+        assert_eq!(removes(100, 21, 0), [false, false]);
+        assert_eq!(removes(100, 19, 0), [true, false]);
+        assert_eq!(removes(100, 7, 0), [true, true]);
+        assert_eq!(removes(100, 30, 25), [true, true]);
+    }
+
+    #[test]
+    fn of_two_nodes_with_the_only_copies_exactly_one_may_remove_its_own() {
+        let origin = Some(NodeId::from_bits(9));
+        let may_remove = |here, own_source, other, other_source| {
+            let mut candidate = candidate(&[], &[], &[]).unwrap();
+            candidate.provenance.copied_from = own_source;
+            let mut details = ImageDetails::default();
+            details.provenance.copied_from = other_source;
+            let holder = ImageHolder {
+                node: NodeId::from_bits(other),
+                hostname: String::new(),
+                image: ID,
+                details: Some(details),
+                is_trusted: false,
+            };
+            candidate.is_outlasted_by(&holder, NodeId::from_bits(here))
+        };
+        for (first, second) in [
+            (origin, origin),
+            (origin, None),
+            (None, origin),
+            (None, None),
+        ] {
+            assert_ne!(
+                may_remove(1, first, 2, second),
+                may_remove(2, second, 1, first)
+            );
+        }
+        assert!(
+            !may_remove(1, origin, 1, None),
+            "its own copy does not count"
+        );
+    }
+}

@@ -1,0 +1,72 @@
+//! The capacity of a file system, and when it counts as low.
+
+use std::path::Path;
+
+use nix::sys::statvfs::statvfs;
+
+/// A disk is low if less than a tenth of it is free, and less than this.
+const ENOUGH_BYTES: u64 = 5 << 30;
+const ENOUGH_INODES: u64 = 100_000;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Disk {
+    pub(crate) bytes: Amount,
+    /// Zero if the file system does not count them.
+    pub(crate) inodes: Amount,
+}
+
+/// One resource of a file system, as `df` reports it: without what is reserved for root.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Amount {
+    pub(crate) total: u64,
+    pub(crate) free: u64,
+    /// It is low if less than this is free.
+    pub(crate) threshold: u64,
+}
+
+impl Amount {
+    pub(crate) fn of_bytes(total: u64, free: u64) -> Self {
+        Self::new(total, free, ENOUGH_BYTES)
+    }
+
+    pub(crate) fn of_inodes(total: u64, free: u64) -> Self {
+        Self::new(total, free, ENOUGH_INODES)
+    }
+
+    fn new(total: u64, free: u64, enough: u64) -> Self {
+        Self {
+            total,
+            free,
+            threshold: (total / 10).min(enough),
+        }
+    }
+
+    pub(crate) const fn is_low(self) -> bool {
+        self.free < self.threshold
+    }
+}
+
+impl Disk {
+    /// Measures the file system that contains `path`. Performs blocking I/O.
+    pub(crate) fn of(path: &Path) -> Option<Self> {
+        let disk = statvfs(path).ok()?;
+        let bytes = |blocks: u64| blocks.saturating_mul(disk.fragment_size());
+        let used = bytes(disk.blocks().saturating_sub(disk.blocks_free()));
+        let free = bytes(disk.blocks_available());
+        Some(Self {
+            bytes: Amount::of_bytes(used.saturating_add(free), free),
+            inodes: Amount::of_inodes(disk.files(), disk.files_available()),
+        })
+    }
+
+    /// Like [`Self::of`], on a thread that may block.
+    pub(crate) async fn measure(path: &Path) -> Option<Self> {
+        let path = path.to_owned();
+        let measured = tokio::task::spawn_blocking(move || Self::of(&path));
+        measured.await.ok().flatten()
+    }
+
+    pub(crate) const fn is_low(self) -> bool {
+        self.bytes.is_low() || self.inodes.is_low()
+    }
+}

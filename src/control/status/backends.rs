@@ -1,0 +1,77 @@
+//! Status findings about routes whose requests fail: those without a backend, and those with many
+//! 5xx responses.
+
+use std::collections::BTreeMap;
+
+use swarmr_api_types::status::StatusReport;
+use swarmr_spec::ServiceId;
+use swarmr_state::State;
+use swarmr_state::assignment::AssignedRoute;
+use swarmr_state::objects::condition::FailingRoute;
+
+use super::MAX_PROBLEMS;
+use super::alerts::{ROUTE_ERRORS, ROUTE_WITHOUT_BACKENDS};
+
+pub(super) fn describe(state: &State, report: &mut StatusReport) {
+    let mut failing: BTreeMap<ServiceId, Vec<&FailingRoute>> = BTreeMap::new();
+    for node in state.nodes().filter(|node| node.responds()) {
+        for route in &node.description.condition.failing_routes {
+            failing.entry(route.service).or_default().push(route);
+        }
+    }
+    let mut routes = state.assigned_routes();
+    routes.retain(|it| it.route.weight != Some(0));
+    let limit = report.problems.len() + MAX_PROBLEMS;
+    for routes in routes.chunk_by(|one, other| one.service == other.service) {
+        let [first, ..] = routes else { continue };
+        if report.problems.len() >= limit {
+            break;
+        }
+        if first.backends.is_empty() && !first.wakes {
+            describe_missing_backends(state, first, report);
+        } else if let Some(failing) = failing.get(&first.service) {
+            describe_errors(routes, failing, report);
+        }
+    }
+}
+
+fn describe_missing_backends(state: &State, route: &AssignedRoute, report: &mut StatusReport) {
+    let name = &route.service_name;
+    let next = match state.service(route.service) {
+        // The report has a warning for it.
+        Some(service) if service.stopped => return,
+        Some(service) if service.spec.replicas() == Some(0) => {
+            format!("scale {name} up, or remove its routes")
+        }
+        Some(_) => format!("swarmr service ps {name} shows why"),
+        None => format!("check that the selector of {name} matches tasks that are ready"),
+    };
+    let what = format!(
+        "route {}{} has no backend, because no task of {name} is ready",
+        route.route.host, route.route.path
+    );
+    report.problem(ROUTE_WITHOUT_BACKENDS, (name, None), what, next);
+}
+
+/// Reports the worst of a service's routes. A node may still report one that has been removed.
+fn describe_errors(routes: &[AssignedRoute], failing: &[&FailingRoute], report: &mut StatusReport) {
+    let worst = failing
+        .iter()
+        .filter_map(|failing| {
+            let mut routes = routes.iter();
+            let route =
+                routes.find(|it| it.route.host == failing.host && it.route.path == failing.path)?;
+            Some((failing, &route.service_name))
+        })
+        .max_by_key(|(failing, _)| failing.percent);
+    if let Some((route, name)) = worst {
+        let what = format!(
+            "route {}{} of {name} answers about {}% of its requests with a 5xx status",
+            route.host, route.path, route.percent
+        );
+        let next = format!(
+            "check that {name} listens on the route's port, and see swarmr service logs {name}"
+        );
+        report.problem(ROUTE_ERRORS, (name, None), what, next);
+    }
+}
