@@ -20,6 +20,10 @@ pub struct Revision {
     /// Whether this is the current revision.
     #[serde(default)]
     pub current: bool,
+    /// Whether its tasks have worked. An automatic rollback returns to the newest such revision. For
+    /// the current one, that is recorded when its update completes or it is replaced.
+    #[serde(default)]
+    pub healthy: bool,
     /// A summary of the changes from the previous revision.
     #[serde(default, deserialize_with = "nullable")]
     pub changes: Vec<String>,
@@ -60,6 +64,7 @@ fn render(service: &swarmr_state::Service, place: usize) -> Option<Revision> {
         created_at: revision.at,
         cause: revision.cause.to_string(),
         current: revision.number == service.revision(),
+        healthy: revision.was_healthy,
         changes: former.map_or_else(Vec::new, |former| differences(&former.spec, &revision.spec)),
         spec: None,
     })

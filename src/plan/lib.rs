@@ -39,7 +39,7 @@ use swarmr_spec::kubernetes::WorkloadKind;
 use swarmr_spec::{Mode, ServiceId, Timestamp};
 use swarmr_state::{Change, State};
 
-use self::reconcile::rollout::{deadline, drain, failure_policy, rebalance, update};
+use self::reconcile::rollout::{deadline, drain, failure_policy, handover, rebalance, update};
 use self::reconcile::scheduler::{place, sharing};
 use self::reconcile::{
     enforce, gate, global, job, node_loss, ordered, reap, replicas, restart, stopped, volumes,
@@ -148,6 +148,7 @@ fn prepare<'a>(
 
 /// Runs the steps of a reconciliation that come after placement.
 fn finish(mut reconciler: ServiceReconciler<'_>) -> ReconcileResult {
+    handover::step(&mut reconciler);
     gate::open(&mut reconciler);
     workload::hold_maturing(&mut reconciler);
     reconciler.record_waiting_reasons();

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use swarmr_spec::TaskId;
 use swarmr_spec::{ServiceId, Timestamp};
 use swarmr_state::assignment::{Assignment, ManagerAddr, Stamp};
 use swarmr_state::command::TaskReport;
@@ -42,6 +43,9 @@ pub enum ToManager {
     Called(BTreeSet<ServiceId>),
     /// The progress of a volume that is being moved to this node.
     Transfer(TransferReport),
+    /// The tasks that this node's proxy has removed as backends, but to which it still has requests in
+    /// flight. Replaces the previous list. Sent from level 4.
+    RequestsInFlight(BTreeSet<TaskId>),
 }
 
 /// A message from the leader to the agent.

@@ -76,6 +76,10 @@ impl Proxy {
         self.0.endpoints.drained().await;
     }
 
+    pub(crate) fn endpoints(&self) -> &Endpoints {
+        &self.0.endpoints
+    }
+
     /// Serves the listener's connections until `stop`. Then it drops the listener, closes each
     /// connection as soon as that loses no request, and returns when all have ended, which includes
     /// upgraded ones. Dropping the future closes them at once.

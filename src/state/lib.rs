@@ -132,7 +132,7 @@ pub struct State {
     /// Nodes that are drained. This field and the following ones are indexes, which are rebuilt
     /// from the tables above and never stored.
     drained: OrdSet<NodeId>,
-    /// Nodes that are down or unreachable.
+    /// Nodes that are down or unreachable, or whose engine is down.
     down: OrdSet<NodeId>,
     /// Nodes that cannot install some network.
     blocked: OrdSet<NodeId>,
@@ -271,7 +271,8 @@ impl State {
             .collect()
     }
 
-    /// Returns whether a node is neither drained nor down, so that its tasks do not have to move.
+    /// Returns whether a node is neither drained nor down, and has a working engine, so that its tasks do
+    /// not have to move.
     pub fn is_steady(&self, node: NodeId) -> bool {
         !self.drained.contains(&node) && !self.down.contains(&node)
     }

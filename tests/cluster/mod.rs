@@ -33,6 +33,7 @@ pub(crate) mod random;
 mod reads;
 mod refusal;
 mod registries;
+mod releases;
 mod remote;
 mod rescue;
 mod restart;

@@ -6,7 +6,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 use testhosts::{LocalNode, Output};
 
-use super::look::{cluster, list, run, text};
+use super::look::{cluster, converged, list, run, text};
 use crate::api::docker_clients;
 use crate::api::harness::encoded;
 
@@ -190,8 +190,9 @@ fn dockers_own_client_deploys_and_removes_stacks() {
             said
         };
         docker("stack deploy -c compose.yml --resolve-image never shop");
-        // Both clients derive the same specs from a file, so nothing changes. swarmr only waits for
-        // the tasks.
+        converged(node, "shop_web", 2).unwrap();
+        converged(node, "shop_db", 1).unwrap();
+        // Both clients derive the same specs from a file, so nothing changes.
         let same = stack(node, folder.path(), &["deploy", "shop"]);
         assert!(
             same.succeeded() && same.stderr.contains("nothing to change"),

@@ -191,7 +191,7 @@ fn calls_are_written_as_their_releases_understand_them() {
         }]),
         ControlResponse::SteadyTime(Timestamp(5_000)),
         ControlResponse::Batch(vec![ControlResponse::Done]),
-        ControlResponse::NeededImages(swarmr_protocol::image::NeededImages {
+        ControlResponse::NeededImages(image::NeededImages {
             required: [text("web:2")].into(),
             history: [text("web:1")].into(),
         }),
@@ -201,7 +201,7 @@ fn calls_are_written_as_their_releases_understand_them() {
                 container_name: text("main"),
                 task: TaskId::from_bits(1),
                 task_name: text("team_web.1"),
-                service: swarmr_spec::ServiceId::from_bits(2),
+                service: ServiceId::from_bits(2),
                 service_name: text("team_web"),
                 revision: 3,
                 stack: text("team"),
@@ -253,6 +253,7 @@ fn sessions_are_written_as_their_releases_understand_them() {
         ToManager::AskTime(Timestamp(5_000)),
         ToManager::Called([ServiceId::from_bits(1)].into()),
         ToManager::Transfer(super::volumes::transfer_report()),
+        ToManager::RequestsInFlight([TaskId::from_bits(1)].into()),
     ];
     let to_agent = [
         ToAgent::Redirect {

@@ -19,6 +19,7 @@ mod networking;
 mod page;
 mod postgres;
 mod registry;
+mod releases;
 mod restarts;
 mod routes;
 mod rules;

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::thread;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
@@ -26,6 +27,7 @@ type Pages = BTreeMap<String, (&'static str, Vec<u8>)>;
 pub(super) struct Registry {
     pub(super) port: u16,
     pages: Arc<Mutex<Pages>>,
+    delay: Arc<Mutex<Duration>>,
 }
 
 impl Registry {
@@ -34,13 +36,16 @@ impl Registry {
         let registry = Self {
             port: listener.local_addr()?.port(),
             pages: Arc::default(),
+            delay: Arc::default(),
         };
         let pages = registry.pages.clone();
+        let delay = registry.delay.clone();
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
                 let pages = pages.clone();
+                let delay = *delay.lock().unwrap();
                 // Errors from clients that disconnect are ignored.
-                thread::spawn(move || drop(answer(&client, &pages)));
+                thread::spawn(move || drop(answer(&client, &pages, delay)));
             }
         });
         Ok(registry)
@@ -63,6 +68,10 @@ impl Registry {
         let (pages, digest) = pages(archive, image, version, padding)?;
         self.pages.lock().unwrap().extend(pages);
         Ok(digest)
+    }
+
+    pub(super) fn delay_blobs(&self, delay: Duration) {
+        *self.delay.lock().unwrap() = delay;
     }
 
     /// Answers every request with an error, until the next `publish`.
@@ -152,7 +161,7 @@ fn digest(content: &[u8]) -> Result<String> {
     ))
 }
 
-fn answer(client: &TcpStream, pages: &Mutex<Pages>) -> Result<()> {
+fn answer(client: &TcpStream, pages: &Mutex<Pages>, delay: Duration) -> Result<()> {
     let mut reader = BufReader::new(client);
     // Engines try TLS first, and fall back to HTTP when the answer is not TLS.
     if reader.fill_buf()?.first() == Some(&0x16) {
@@ -174,6 +183,9 @@ fn answer(client: &TcpStream, pages: &Mutex<Pages>) -> Result<()> {
     }
     let mut words = request.split(' ');
     let (method, path) = (words.next(), words.next().unwrap_or_default());
+    if method == Some("GET") && path.contains("/blobs/") {
+        thread::sleep(delay);
+    }
     let pages = pages.lock().unwrap();
     let (page, is_failing) = (pages.get(path).cloned(), pages.is_empty());
     drop(pages);

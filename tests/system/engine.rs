@@ -23,7 +23,7 @@ pub(super) const FIND_ROWS: &str = "{ grep -aoE 'row-[0-9]{6}' || true; }";
 const TASK_LABEL: &str = "com.docker.swarm.task.id";
 const LARGE_ROW_BYTES: usize = 256 << 10;
 
-const POSTGRES_IMAGE: &str = "postgres-test";
+pub(super) const POSTGRES_IMAGE: &str = "postgres-test";
 /// A kill during the initialisation must not leave a directory on which the server never starts.
 const POSTGRES: &str = "[ -d /data/db ] || { rm -rf /data/new && initdb --auth=trust --locale=C --no-sync --wal-segsize=1 \
      -U postgres -D /data/new && mv /data/new /data/db; } && rm -f /data/db/postmaster.pid && \

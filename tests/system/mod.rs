@@ -5,6 +5,7 @@ mod cluster;
 mod engine;
 mod invariants;
 mod model;
+mod release;
 mod run;
 mod shrink;
 mod step;
@@ -46,6 +47,22 @@ fn a_manager_on_a_full_disk_stops_services_and_then_recovers() {
     let successes = harness.successes.into_inner().unwrap();
     assert_eq!(successes.get(&Action::Stop), Some(&1));
     assert_eq!(successes.get(&Action::Deploy), Some(&2));
+}
+
+#[test]
+fn a_routed_service_answers_throughout_good_and_bad_releases() {
+    let harness = Harness::new(Engine::Fake);
+    let scripts = [
+        "ShipMissingImage; ShipSlowPull; ShipTwoBad",
+        "ShipSlowStart; ShipWrongPort; ShipFailingMigration",
+        "ShipCrash; ShipGood",
+    ];
+    thread::scope(|scope| {
+        for script in scripts {
+            let harness = &harness;
+            scope.spawn(move || assert!(harness.passes(script, &parse_script(script).unwrap())));
+        }
+    });
 }
 
 mod real {

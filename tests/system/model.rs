@@ -23,6 +23,8 @@ pub(super) enum Violation {
     FalseHealth,
     /// The cluster neither converges nor has a reason to wait that it names.
     NotConverged,
+    /// A routed service did not answer during a deployment.
+    Outage,
     Panicked,
 }
 

@@ -11,6 +11,7 @@ use testhosts::{Output, eventually};
 use super::cluster::{Cluster, Fault, HOSTS, KILLED};
 use super::engine::{Engine, FIND_ROWS, Rows, parse_rows};
 use super::model::{Desired, Model, Violation};
+use super::release::ReleaseKind;
 use super::step::{Action, Step};
 use super::workload::Workload;
 use crate::cluster::look::{SOON, text};
@@ -29,6 +30,7 @@ pub(super) struct Run {
     /// Unset for a release that deletes data at once.
     pub(super) can_undelete: bool,
     pub(super) last_row: u32,
+    pub(super) last_release: u32,
     pub(super) slow_backups: Vec<SlowBackup>,
     archives: BTreeMap<Workload, Archive>,
     /// The models at the time of the cluster's backup.
@@ -69,6 +71,7 @@ impl Run {
             faults: Vec::new(),
             is_calm: true,
             last_row: 0,
+            last_release: 0,
             slow_backups: Vec::new(),
             archives: BTreeMap::new(),
             cluster_backup: None,
@@ -200,6 +203,15 @@ impl Run {
             BackUpStoppedSlowly => self.back_up_slowly(workload, "--stop"),
             Restore => self.restore(workload, None),
             RestoreCopy => self.restore(workload, Some(&node)),
+
+            ShipGood => self.ship(&[ReleaseKind::Good]),
+            ShipMissingImage => self.ship(&[ReleaseKind::MissingImage]),
+            ShipSlowPull => self.ship(&[ReleaseKind::SlowPull]),
+            ShipSlowStart => self.ship(&[ReleaseKind::SlowStart]),
+            ShipWrongPort => self.ship(&[ReleaseKind::WrongPort]),
+            ShipCrash => self.ship(&[ReleaseKind::Crash]),
+            ShipFailingMigration => self.ship(&[ReleaseKind::FailingMigration]),
+            ShipTwoBad => self.ship(&[ReleaseKind::WrongPort, ReleaseKind::MissingImage]),
 
             Drain => self.change_node(&format!("swarmr node drain -q --move-volumes {node}")),
             Rejoin | Promote | Demote if host == 0 => Ok(()),

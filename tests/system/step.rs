@@ -56,6 +56,17 @@ actions! {
     Restore: Workload, 4;
     RestoreCopy: Copy, 2;
 
+    /// These deploy a routed stack with a migration; see [`ReleaseKind`](super::release::ReleaseKind).
+    ShipGood: Cluster, 1;
+    ShipMissingImage: Cluster, 1;
+    ShipSlowPull: Cluster, 1;
+    ShipSlowStart: Cluster, 1;
+    ShipWrongPort: Cluster, 1;
+    ShipCrash: Cluster, 1;
+    ShipFailingMigration: Cluster, 1;
+    /// A release on the wrong port, and one with a missing image before the first has failed.
+    ShipTwoBad: Cluster, 1;
+
     /// `node drain --move-volumes`.
     Drain: Host, 3;
     /// The node leaves the cluster, and joins it again with its volumes.

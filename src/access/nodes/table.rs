@@ -221,7 +221,7 @@ impl From<&ToManager> for Request {
             ToManager::Hello { .. } => Self::Hello,
             ToManager::Heartbeat => Self::Heartbeat,
             ToManager::Reports(_) => Self::Reports,
-            ToManager::Applied(_) => Self::Applied,
+            ToManager::Applied(_) | ToManager::RequestsInFlight(_) => Self::Applied,
             ToManager::Described(_) => Self::Described,
             ToManager::MayRun(_) => Self::MayRun,
             ToManager::AskTime(_) => Self::AskTime,

@@ -339,6 +339,11 @@ impl Agent {
         self.drift_checker.driver.called()
     }
 
+    /// Subscribes to the stopping tasks to which this node's proxy still has requests in flight.
+    pub(crate) fn requests_in_flight(&self) -> watch::Receiver<BTreeSet<TaskId>> {
+        self.outputs.requests_in_flight.clone()
+    }
+
     /// Subscribes to the services that are scaled to zero and for which this node's proxy holds
     /// requests.
     pub(crate) fn held_requests(&self) -> watch::Receiver<BTreeSet<ServiceId>> {
@@ -420,6 +425,7 @@ struct Outputs {
     applied: watch::Receiver<Stamp>,
     proxy: watch::Receiver<Option<ProxyStatus>>,
     held_requests: watch::Receiver<BTreeSet<ServiceId>>,
+    requests_in_flight: watch::Receiver<BTreeSet<TaskId>>,
     engine: watch::Receiver<EngineState>,
     machine: watch::Sender<NodeDescription>,
     troubles: watch::Receiver<Vec<String>>,

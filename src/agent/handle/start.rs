@@ -415,6 +415,7 @@ impl Parts {
         Outputs {
             applied: self.routes.applied.subscribe(),
             proxy: self.routes.status.subscribe(),
+            requests_in_flight: self.routes.in_flight.subscribe(),
             held_requests: self.routes.waiting.subscribe(),
             engine: self.watcher.state.subscribe(),
             machine: self.watcher.machine.clone(),

@@ -351,6 +351,10 @@ async fn send_loop(
     remind.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     // Also report an assignment that took effect while the opening messages were being sent.
     applied.mark_changed();
+    let mut in_flight = config.agent.requests_in_flight();
+    if !in_flight.borrow_and_update().is_empty() {
+        in_flight.mark_changed();
+    }
     let mut gathered = Instant::now();
     loop {
         let message = tokio::select! {
@@ -372,7 +376,17 @@ async fn send_loop(
                 if changed.is_err() {
                     return;
                 }
-                ToManager::Applied(*applied.borrow_and_update())
+                let stamp = *applied.borrow_and_update();
+                // The leader stops a confirmed task unless it knows of requests to it.
+                if in_flight.has_changed().unwrap_or(false) {
+                    applied.mark_changed();
+                    ToManager::RequestsInFlight(in_flight.borrow_and_update().clone())
+                } else {
+                    ToManager::Applied(stamp)
+                }
+            }
+            Ok(()) = in_flight.changed() => {
+                ToManager::RequestsInFlight(in_flight.borrow_and_update().clone())
             }
             changed = descriptions.changed() => {
                 if changed.is_err() {

@@ -45,13 +45,39 @@ impl Worker {
     }
 
     /// Returns the error text of the task's status: `err`, or for a running task the warning about
-    /// its image.
-    pub(super) fn or_image_warning(&self, err: String) -> String {
-        match &self.image_warning {
+    /// its ports or its image.
+    pub(super) fn or_warning(&self, err: String) -> String {
+        match self.readiness.warning().or(self.image_warning.as_deref()) {
             Some(warning) if err.is_empty() && self.record.state == TaskState::Running => {
                 format!("warning: {warning}")
             }
             _ => err,
+        }
+    }
+
+    /// Returns whether a task with init containers waits for its predecessor, and has not obtained all its
+    /// images yet. One that is missing must show before that predecessor stops.
+    pub(super) fn has_images_to_prefetch(&self, config: &TaskConfig) -> bool {
+        config.want == DesiredPhase::Ready
+            && self.record.stage == 0
+            && config.init_at(self.prefetched_stage).is_some()
+    }
+
+    /// Obtains the image of the next stage that has not been prefetched.
+    pub(super) async fn prefetch(&mut self, config: &TaskConfig) {
+        let stage = self.prefetched_stage + 1;
+        let current = std::mem::replace(&mut self.image, Image::Missing);
+        let pulled = self
+            .pull(config, config.container_at(stage).image, None)
+            .await;
+        if matches!(
+            std::mem::replace(&mut self.image, current),
+            Image::Obtained(_)
+        ) {
+            self.prefetched_stage = stage;
+        }
+        if let Err(error) = pulled {
+            self.fail(error);
         }
     }
 

@@ -38,6 +38,7 @@ use self::image::Image;
 use self::limit::Limit;
 use self::memory::Memory;
 use self::pod::PodWorker;
+use self::readiness::Patience;
 use self::readiness::ReadinessCheck;
 use self::sockets::TaskSockets;
 use self::storage::TaskStorage;
@@ -83,7 +84,7 @@ pub(crate) struct Shared {
     pub(crate) memory: Arc<Memory>,
     pub(crate) storage: Option<Arc<TaskStorage>>,
     pub(crate) sockets: Option<Arc<TaskSockets>>,
-    /// How long an application may take to listen on its published and routed ports.
+    /// How long an application may take to listen on its published ports.
     pub(crate) listen_within: Duration,
     pub(crate) fence: Arc<Fence>,
     pub(crate) volumes: Arc<Volumes>,
@@ -113,6 +114,8 @@ pub(crate) struct Worker {
     image: Image,
     /// Why an image of this task may differ from the requested one.
     image_warning: Option<String>,
+    /// The last stage whose image was obtained before the first init container was created.
+    prefetched_stage: u32,
     timeouts: u32,
     /// The epoch of the engine connection during which the container was last known to run.
     running_in: Option<u64>,
@@ -156,6 +159,7 @@ impl Worker {
             record,
             image: Image::Unknown,
             image_warning: None,
+            prefetched_stage: 0,
             timeouts: 0,
             running_in: None,
             backoff: Backoff::new(RETRY.0, RETRY.1),
@@ -240,16 +244,26 @@ impl Worker {
                     self.fail(error);
                 }
             }
+            (Step::Create, Some(config)) if self.has_images_to_prefetch(config) => {
+                self.prefetch(config).await
+            }
             (Step::Create, Some(config)) => self.create(config).await,
             (Step::Start, _) => self.start(wanted.is_strict()).await,
             (Step::Advance, Some(config)) => self.advance(config),
             (Step::Listen, Some(config)) => {
-                // A passing health check overrides the port check.
+                // A passing health check overrides the check of published ports.
                 let within = match &self.observed {
                     ObservedState::Present(Phase::Running(Health::Healthy)) => Duration::ZERO,
                     _ => self.shared.listen_within,
                 };
-                self.listen(config, within).await;
+                self.listen(
+                    config,
+                    Patience {
+                        published: within,
+                        waits_for_routes: true,
+                    },
+                )
+                .await;
             }
             (Step::GiveUp(fate), _) => self.give_up(fate),
             (Step::Stop, _) => self.stop(config.map(Arc::as_ref)).await,
@@ -293,7 +307,7 @@ impl Worker {
         self.record.state = update.state;
         self.record.at = self.shared.clock.now();
         self.record.message = update.message.into_owned();
-        self.record.err = self.or_image_warning(update.err);
+        self.record.err = self.or_warning(update.err);
         if self.record.has_ended()
             && let Err(error) = self.release_mount_sources()
         {
@@ -318,7 +332,7 @@ impl Worker {
 
     /// Reports why the task is waiting.
     fn explain(&mut self, reason: String) {
-        let reason = self.or_image_warning(reason);
+        let reason = self.or_warning(reason);
         if !self.record.has_ended() && self.record.err != reason {
             self.record.err = reason;
             self.shared.statuses.put(self.task, &self.record);

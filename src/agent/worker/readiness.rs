@@ -6,6 +6,7 @@ use std::time::Duration;
 use swarmr_runtime::{ListenedPorts, Runtime};
 use swarmr_spec::service::Protocol;
 use swarmr_state::ClusterVersion;
+use swarmr_state::objects::task::AWAITING_PORT;
 use tokio::time::Instant;
 
 use super::Worker;
@@ -29,6 +30,20 @@ pub(crate) struct ReadinessCheck {
     done: bool,
     takes_ipv6: bool,
     open_ports: Vec<(Protocol, u16)>,
+    /// Whether the process has been visible.
+    was_seen: bool,
+    /// The port that was closed at the last check.
+    waiting_reason: Option<String>,
+    warning: Option<String>,
+}
+
+/// How long a check waits for closed ports.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Patience {
+    /// A published port may be one that the application opens late or never.
+    pub(crate) published: Duration,
+    /// Requests to a route's closed port fail, so that wait has no limit of its own.
+    pub(crate) waits_for_routes: bool,
 }
 
 /// The result of one readiness check.
@@ -54,11 +69,23 @@ impl ReadinessCheck {
             done: false,
             takes_ipv6: false,
             open_ports: Vec::new(),
+            was_seen: false,
+            waiting_reason: None,
+            warning: None,
         }
     }
 
+    pub(crate) fn waiting_reason(&self) -> Option<&str> {
+        self.waiting_reason.as_deref()
+    }
+
+    /// Returns a warning if the wait for a published port has timed out.
+    pub(crate) fn warning(&self) -> Option<&str> {
+        self.warning.as_deref()
+    }
+
     /// Returns whether the wait is over: the application listens on every published or routed TCP
-    /// port, its ports cannot be observed, or the wait timed out.
+    /// port, its ports cannot be observed, or the wait for a published port timed out.
     pub(crate) const fn is_done(&self) -> bool {
         self.done
     }
@@ -80,7 +107,7 @@ impl ReadinessCheck {
         runtime: &dyn Runtime,
         config: &TaskConfig,
         pid: i64,
-        within: Duration,
+        patience: Patience,
     ) -> Readiness {
         let since = *self.since.get_or_insert_with(Instant::now);
         let is_tcp = |(protocol, port)| (protocol == Protocol::Tcp).then_some(port);
@@ -94,13 +121,14 @@ impl ReadinessCheck {
             runtime.listened_ports(pid, &all).await
         };
         let Some(listened) = listened else {
-            if since.elapsed() < UNSEEN {
+            if self.was_seen || since.elapsed() < UNSEEN {
                 let until = Instant::now() + self.poll.pause();
                 return Readiness::Unseen { until };
             }
             self.done = true;
             return Readiness::Open;
         };
+        self.was_seen = true;
         let is_open = |(protocol, port): &(Protocol, u16)| match protocol {
             Protocol::Tcp => listened.all.contains(port),
             Protocol::Udp => listened.udp.contains(port),
@@ -110,28 +138,41 @@ impl ReadinessCheck {
         let open_tcp: Vec<u16> = self.open_ports.iter().copied().filter_map(is_tcp).collect();
         self.takes_ipv6 = open_tcp.is_empty() == published.is_empty()
             && open_tcp.iter().all(|port| listened.ipv6.contains(port));
-        let awaited = published.iter().map(|port| ("published", port));
-        let mut awaited = awaited.chain(routed.iter().map(|port| ("route's", port)));
-        let closed = awaited.find(|(_, port)| !listened.all.contains(*port));
-        match closed.filter(|_| since.elapsed() < within) {
-            Some((kind, port)) => Readiness::Closed {
-                reason: format!("waiting for the application to listen on its {kind} port {port}"),
-                until: Instant::now() + self.poll.pause(),
-            },
-            None => {
-                self.done = true;
-                Readiness::Open
-            }
+        let closed = |ports: &[u16]| {
+            ports
+                .iter()
+                .copied()
+                .find(|port| !listened.all.contains(port))
+        };
+        let awaited_route = closed(&routed).filter(|_| patience.waits_for_routes);
+        let awaited_published = closed(&published).filter(|_| since.elapsed() < patience.published);
+        self.waiting_reason = match (awaited_route, awaited_published) {
+            (Some(port), _) => Some(format!("{AWAITING_PORT} route's port {port}")),
+            (None, Some(port)) => Some(format!("{AWAITING_PORT} published port {port}")),
+            (None, None) => None,
+        };
+        if let Some(reason) = self.waiting_reason.clone() {
+            let until = Instant::now() + self.poll.pause();
+            return Readiness::Closed { reason, until };
         }
+        let timed_out = closed(&published).filter(|_| !patience.published.is_zero());
+        self.warning = timed_out.map(|port| {
+            format!(
+                "the application did not listen on its published port {port} within {} s of its start",
+                patience.published.as_secs()
+            )
+        });
+        self.done = true;
+        Readiness::Open
     }
 }
 
 impl Worker {
     /// Checks the ports once, and pauses if the application may take longer than it has so far.
-    pub(super) async fn listen(&mut self, config: &TaskConfig, within: Duration) {
+    pub(super) async fn listen(&mut self, config: &TaskConfig, patience: Patience) {
         let pid = self.record.container.as_ref().map_or(0, |it| it.pid);
         let runtime = self.shared.runtime.clone();
-        match self.readiness.check(&*runtime, config, pid, within).await {
+        match self.readiness.check(&*runtime, config, pid, patience).await {
             Readiness::Open => {
                 if let Some(container) = &mut self.record.container {
                     container.takes_ipv6 = self.readiness.takes_ipv6();

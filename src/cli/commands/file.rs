@@ -7,10 +7,12 @@ use std::path::Path;
 use base64::Engine as _;
 use clap::{Args, Subcommand};
 use serde::{Deserialize, Serialize};
+use swarmr_api_types::Service;
 use swarmr_api_types::format::{age, natural};
 use swarmr_api_types::{Created, Meta, Renewed};
 use swarmr_client::target;
 use swarmr_spec::config::{Payload, Templating};
+use swarmr_spec::file::{FileId, FileReference};
 use swarmr_spec::service::Labels;
 use swarmr_spec::{Timestamp, parse};
 
@@ -339,6 +341,8 @@ fn write_file(text: &mut SafeText, kind: Kind, file: &File) {
 }
 
 async fn remove(context: &Context, kind: Kind, args: RemoveArgs) -> Result<(), Failure> {
+    // The removal does not depend on this list.
+    let services: Vec<Service> = context.get(&["services"], &[]).await.unwrap_or_default();
     let mut failures = Vec::new();
     for name in &args.names {
         match context
@@ -346,11 +350,31 @@ async fn remove(context: &Context, kind: Kind, args: RemoveArgs) -> Result<(), F
             .delete(&target(&[kind.path(), name], &[]))
             .await
         {
-            Ok(()) => context.print(&format!("{name}\n"))?,
+            Ok(()) => {
+                context.print(&format!("{name}\n"))?;
+                warn_of_rollbacks(context, kind, name, &services);
+            }
             Err(error) => failures.push(error.into()),
         }
     }
     Failure::join(failures)
+}
+
+/// Names the services whose previous spec needs a secret or config that has been removed.
+fn warn_of_rollbacks(context: &Context, kind: Kind, reference: &str, services: &[Service]) {
+    for service in services {
+        let mut files = service.previous_spec.iter().flat_map(|spec| spec.files());
+        let is_removed = |file: FileReference| {
+            let is_of_kind = matches!(file.id, FileId::Secret(_)) == (kind == Kind::Secret);
+            is_of_kind && (file.name == reference || file.id.to_string() == reference)
+        };
+        if files.any(is_removed) {
+            context.say(&format!(
+                "warning: service {} can no longer be rolled back to its previous spec, which uses {reference}",
+                service.spec.name
+            ));
+        }
+    }
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use clap::Args;
 use swarmr_api_types::service::UpdateStatus;
+use swarmr_api_types::task_detail::AWAITING_PORT;
 use swarmr_api_types::{Node, Service, Task};
 use swarmr_spec::{Nanos, Schedule, parse};
 use tokio::signal::unix::{SignalKind, signal};
@@ -95,6 +96,8 @@ pub(crate) struct Operation {
     run: Option<u64>,
     /// Whether a task that keeps exiting ends the wait.
     fails_on_crash_loop: bool,
+    /// Whether tasks that are running have not reached the goal yet, as with a migration.
+    awaits_completion: bool,
 }
 
 impl Operation {
@@ -104,6 +107,7 @@ impl Operation {
             before: None,
             run: None,
             fails_on_crash_loop: false,
+            awaits_completion: false,
         }
     }
 
@@ -114,6 +118,7 @@ impl Operation {
             before: None,
             run: Some(number),
             fails_on_crash_loop: false,
+            awaits_completion: false,
         }
     }
 
@@ -125,6 +130,7 @@ impl Operation {
             before: before.as_ref().map(began),
             run: None,
             fails_on_crash_loop: false,
+            awaits_completion: false,
         }
     }
 
@@ -132,6 +138,14 @@ impl Operation {
         Self {
             wants_rollback: true,
             ..Self::update(before)
+        }
+    }
+
+    #[must_use]
+    pub(crate) fn awaiting_completion(self) -> Self {
+        Self {
+            awaits_completion: true,
+            ..self
         }
     }
 
@@ -229,10 +243,15 @@ impl Watcher<'_> {
             self.context.say(&next_run(schedule, &service));
             return Ok(Some(Ok(())));
         }
-        let view = self.tracker.evaluate(&snapshot, self.started.elapsed());
+        let mut view = self.tracker.evaluate(&snapshot, self.started.elapsed());
+        let is_running =
+            snapshot.settled.is_none() && snapshot.tasks.iter().any(|it| it.state == "running");
+        if view.verdict == Verdict::Converged && self.operation.awaits_completion && is_running {
+            view.verdict = Verdict::Waiting;
+        }
         self.painter.paint(&view.lines);
         if matches!(view.verdict, Verdict::Converged) {
-            // Warn about images that could not be refreshed, even with --quiet.
+            // Warn about closed ports and images that could not be refreshed, even with --quiet.
             let errors = snapshot.tasks.iter().filter(|task| task.state == "running");
             let errors: BTreeSet<&str> = errors.map(|task| task.error.as_str()).collect();
             for warning in errors.iter().filter(|error| error.starts_with("warning: ")) {
@@ -240,7 +259,10 @@ impl Watcher<'_> {
             }
         }
         Ok(match view.verdict {
-            Verdict::Waiting => self.crash_loop(&snapshot).map(Err),
+            Verdict::Waiting => {
+ let closed_port = || self.closed_port(&service, &snapshot);
+ self.crash_loop(&snapshot).or_else(closed_port).map(Err)
+}
             Verdict::Converged => Some(Ok(())),
             // The requested step succeeded. The user decides whether to promote the update.
             Verdict::AwaitsPromotion(message) => {
@@ -298,6 +320,23 @@ impl Watcher<'_> {
              remove it with \"swarmr service rm {service}\".",
             service = self.service
         )))
+    }
+
+    /// A new service has no update that could fail at its progress deadline.
+    fn closed_port(&self, service: &Service, snapshot: &Snapshot) -> Option<Failure> {
+        let deadline = service.spec.update_policy().progress_deadline?;
+        if snapshot.update.is_some() || self.started.elapsed() < deadline.to_std() {
+            return None;
+        }
+        let task = snapshot
+            .tasks
+            .iter()
+            .find(|it| it.state == "starting" && it.error.starts_with(AWAITING_PORT))?;
+        let failure = Failure::new(
+            Exit::TimedOut,
+            format!("timed out after {deadline} of {}", task.error),
+        );
+        Some(failure.next("Check the route's port, and that the application listens on 0.0.0.0."))
     }
 
     fn may_recover(&self, failure: &Failure) -> bool {

@@ -1,7 +1,8 @@
 //! Deploys a stack through the API. Used by the CLI and the web UI.
 //!
 //! Networks come first, then secrets and configs, network policies, services and selector services.
-//! Objects that already match are left unchanged, so deploying is idempotent.
+//! Objects that already match are left unchanged, so deploying is idempotent, except that what has failed
+//! is tried again.
 
 mod change;
 mod error;
@@ -11,6 +12,7 @@ mod networks;
 mod objects;
 mod order;
 mod remove;
+mod retry;
 mod routes;
 mod services;
 
@@ -26,6 +28,7 @@ pub use self::services::{DeployedService, deploy_services, place as deploy_servi
 use swarmr_api_types::Service;
 use swarmr_compose::{NAMESPACE, Stack};
 
+use self::services::{Unchanged, deploy_all, shares_a_port};
 use crate::{Client, ClientError, filters, target};
 
 /// The options of a deployment.
@@ -131,8 +134,19 @@ pub async fn deploy(
         files::resolve_all(&mut spec, &secrets, &configs);
         specs.push((spec, client));
     }
-    let deployed = deploy_services(specs, &existing, &gone, &networks, journal).await?;
-    remove_services(client, gone, None, journal).await?;
+    // Those that hold a port are removed earlier.
+    let mut removed_last = gone.clone();
+    removed_last.retain(|old| !specs.iter().any(|(spec, _)| shares_a_port(&old.spec, spec)));
+    let deployed = deploy_all(
+        specs,
+        &existing,
+        &gone,
+        &networks,
+        Unchanged::RetryIfFailed,
+        journal,
+    )
+    .await?;
+    remove_services(client, removed_last, None, journal).await?;
     objects::ensure(
         client,
         &stack.selector_services,

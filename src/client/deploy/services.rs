@@ -1,6 +1,6 @@
 //! Creates the services of a stack, or updates those that differ from the Compose files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_api_types::format::word;
 use swarmr_api_types::namespace::Namespace;
@@ -17,6 +17,8 @@ use super::DeployError;
 use super::change::{ChangeLog, DeployMode, Verb};
 use super::images::{is_pinned_form, pinned_image};
 use super::objects::list;
+use super::remove::remove_services;
+use super::retry;
 use super::routes::{Handover, remove_routes};
 use crate::{Client, target};
 
@@ -37,12 +39,39 @@ pub struct DeployedService {
 
 /// Creates or updates services, each through its own client, in an order in which routes can move
 /// between them. `existing` holds the deployed services. Those in `obsolete` are about to be
-/// removed, so they give up routes too. `networks` maps network IDs to names.
+/// removed, so they give up routes too. One that holds a port that is needed is removed at once. `networks` maps network IDs to names.
 pub async fn deploy_services(
+    pending: Vec<(ServiceSpec, &Client)>,
+    existing: &[Service],
+    obsolete: &[Service],
+    networks: &BTreeMap<String, String>,
+    journal: &mut ChangeLog<'_>,
+) -> Result<Vec<DeployedService>, DeployError> {
+    deploy_all(
+        pending,
+        existing,
+        obsolete,
+        networks,
+        Unchanged::Keep,
+        journal,
+    )
+    .await
+}
+
+/// What happens to a service whose spec does not change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Unchanged {
+    Keep,
+    RetryIfFailed,
+}
+
+/// Like [`deploy_services`].
+pub(super) async fn deploy_all(
     mut pending: Vec<(ServiceSpec, &Client)>,
     existing: &[Service],
     obsolete: &[Service],
     networks: &BTreeMap<String, String>,
+    unchanged: Unchanged,
     journal: &mut ChangeLog<'_>,
 ) -> Result<Vec<DeployedService>, DeployError> {
     let by_name = |service: &Service| (service.spec.name.clone(), service.clone());
@@ -51,8 +80,16 @@ pub async fn deploy_services(
     let mut handover = Handover::new(desired, existing, obsolete);
     let mut deployed = Vec::new();
     while !pending.is_empty() {
-        let next = pending.iter().position(|(spec, _)| handover.is_free(spec));
+        let names: BTreeSet<&str> = pending.iter().map(|(spec, _)| spec.name.as_str()).collect();
+        let may_go = |spec: &ServiceSpec| !follows_any(spec, &names, &current);
+        let next = pending
+            .iter()
+            .position(|(spec, _)| may_go(spec) && handover.is_free(spec));
+        let next = next.or_else(|| pending.iter().position(|(spec, _)| may_go(spec)));
         let (spec, client) = pending.remove(next.unwrap_or(0));
+        let port_holders = obsolete.iter().filter(|it| shares_a_port(&it.spec, &spec));
+        let port_holders = port_holders.filter_map(|it| current.remove(&it.spec.name));
+        remove_services(client, port_holders.collect(), None, journal).await?;
         for (name, conflicting) in handover.take_for(&spec) {
             let Some(holder) = current.get_mut(&name) else {
                 continue;
@@ -70,9 +107,37 @@ pub async fn deploy_services(
             }
         }
         let previous = current.get(&spec.name);
-        deployed.push(place(client, spec, previous, networks, journal).await?);
+        let changes = journal.changes;
+        let mut placed = place(client, spec, previous, networks, journal).await?;
+        if unchanged == Unchanged::RetryIfFailed && journal.changes == changes {
+            retry::retry_if_failed(client, &mut placed, journal).await?;
+        }
+        deployed.push(placed);
     }
     Ok(deployed)
+}
+
+/// Returns whether a service must be written after one of `pending`. Otherwise it would find the previous
+/// release of that dependency, or none, and go ahead. A first deployment needs no order.
+fn follows_any(
+    spec: &ServiceSpec,
+    pending: &BTreeSet<&str>,
+    existing: &BTreeMap<String, Service>,
+) -> bool {
+    let mut dependencies = spec.swarmr.iter().flat_map(|it| &it.depends_on);
+    dependencies.any(|it| {
+        pending.contains(it.service.as_str())
+            && (existing.contains_key(&it.service) || existing.contains_key(&spec.name))
+    })
+}
+
+/// Returns whether two services publish the same port, as after a rename.
+pub(super) fn shares_a_port(one: &ServiceSpec, other: &ServiceSpec) -> bool {
+    let mut published = one.ports().iter().filter(|it| it.published_port != 0);
+    published.any(|port| {
+        let mut others = other.ports().iter();
+        others.any(|it| it.published_port == port.published_port && it.protocol == port.protocol)
+    })
 }
 
 /// Creates or updates one service. `networks` maps network IDs to names.
@@ -166,11 +231,11 @@ fn is_in_progress(update: Option<&UpdateStatus>) -> bool {
     update.is_some_and(|update| !word(&update.state).ends_with("completed"))
 }
 
-/// Returns whether the service has converged. An unchanged job counts as converged, because it does
-/// not run again.
+/// Returns whether the service has converged. An unchanged job counts as converged, unless
+/// `retry` finds that it is running or has failed.
 fn is_converged(service: &Service) -> bool {
     let status = service.service_status.unwrap_or_default();
-    let all_run = status.running_tasks >= status.desired_tasks;
+    let all_run = status.running_tasks >= status.expected_tasks();
     service.spec.mode.is_job() || (all_run && !is_in_progress(service.update_status.as_ref()))
 }
 

@@ -169,7 +169,7 @@ fn dependencies(scope: &Scope<'_>, service: &mut Fields<'_>) -> Vec<Dependency> 
             all.push(Dependency {
                 service: scope.scoped(&name),
                 condition,
-                on_update: false,
+                on_update: condition != Condition::Started,
             });
         } else if scope.left_out.contains(&name) && required {
             fields.error("this service is disabled by its profiles: add --profile, or set \"required: false\"");
@@ -222,7 +222,8 @@ pub(super) fn cycle<'a>(services: impl Iterator<Item = &'a ServiceSpec>) -> Opti
 }
 
 /// Keys whose values are durations.
-const DURATIONS: [&str; 7] = [
+const DURATIONS: [&str; 8] = [
+    "drain_timeout",
     "replace_after",
     "missed_window",
     "progress_deadline",

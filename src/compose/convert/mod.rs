@@ -232,7 +232,10 @@ pub(crate) fn convert(
         .map(|(name, fields)| service::service(&scope, &name, fields, &mut used))
         .collect();
     let written_cycle = extension::cycle(services.iter().map(|it| &it.spec));
-    let services = task::merge(&scope, services);
+    let mut services = task::merge(&scope, services);
+    services
+        .iter_mut()
+        .for_each(ServiceSpec::apply_safe_update_defaults);
     if let Some(cycle) = written_cycle.or_else(|| extension::cycle(services.iter())) {
         let message = format!("dependency cycle between services: {}", cycle.join(", "));
         findings.error(&place, "services", message);

@@ -206,7 +206,7 @@ fn condition_page() -> String {
     node.description.condition.memory_pressure = true;
     let mut state = State::default();
     let init = Op::InitCluster(Box::new(begun_by(node)));
-    state.apply(1, swarmr_state::Command::new(state.clock(), init));
+    state.apply(1, Command::new(state.clock(), init));
     let mut page = Page::default();
     cluster::collect(&state, &Default::default(), &mut page);
     page.finish()

@@ -31,6 +31,12 @@ pub(super) fn of_services(state: &State, report: &mut StatusReport) {
     for service in state.services() {
         warn_of_weights(state, service, report);
         warn_of_failures(state, service, report);
+        if let Some(why) = state.missing_rollback_file(service) {
+            let name = service.name();
+            report.warnings.push(format!(
+                "service {name} cannot be rolled back to its previous spec: {why}"
+            ));
+        }
     }
 }
 

@@ -6,6 +6,9 @@
 //! connection can reach a task that was signalled. The leader waits for confirmations, not for a
 //! fixed delay. An unresponsive node soon stops being ready, and a responsive one that does not
 //! confirm is waited for at most [`CONFIRM_TIMEOUT`].
+//!
+//! A task to which a proxy then still has requests in flight waits for them, up to its service's drain
+//! timeout.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -29,13 +32,15 @@ pub(super) struct Draining {
     waiting: BTreeMap<TaskId, Stamp>,
     /// Assignments with a batch's stamp or a later one do not list its tasks as backends.
     batches: BTreeMap<Stamp, Batch>,
+    /// The confirmed tasks that have requests in flight, each with its deadline.
+    finishing: BTreeMap<TaskId, Instant>,
     drained: BTreeSet<TaskId>,
 }
 
 /// Tasks that began to stop together, and so wait for the same nodes. It is never empty.
 #[derive(Debug)]
 struct Batch {
-    deadline: Instant,
+    began_at: Instant,
     tasks: BTreeSet<TaskId>,
 }
 
@@ -49,7 +54,10 @@ impl Draining {
             });
             match stopping {
                 None => self.forget(id),
-                Some(_) if self.waiting.contains_key(&id) || self.drained.contains(&id) => {}
+                Some(_)
+                    if self.waiting.contains_key(&id)
+                        || self.finishing.contains_key(&id)
+                        || self.drained.contains(&id) => {}
                 // A task that never ran is in no load balancer, unless one does not wait for readiness.
                 Some(task)
                     if task.status.state < TaskState::Running
@@ -60,7 +68,7 @@ impl Draining {
                 Some(_) => {
                     self.waiting.insert(id, stamp);
                     let batch = self.batches.entry(stamp).or_insert_with(|| Batch {
-                        deadline: Instant::now() + CONFIRM_TIMEOUT,
+                        began_at: Instant::now(),
                         tasks: BTreeSet::new(),
                     });
                     batch.tasks.insert(id);
@@ -77,11 +85,11 @@ impl Draining {
     /// Marks the tasks as drained whose removal all ready nodes have confirmed, or whose deadline
     /// has passed. Returns whether any task has newly finished draining.
     pub(super) fn confirm(&mut self, state: &State, sessions: &Sessions) -> bool {
-        let (now, batches) = (Instant::now(), self.batches.len());
+        let now = Instant::now();
         self.batches.retain(|since, batch| {
             let mut ready = state.nodes().filter(|it| it.status.state == NodeState::Ready);
             if let Some(laggard) = ready.find(|node| !sessions.has_applied(node.id, *since)) {
-                if now < batch.deadline {
+                if now < batch.began_at + CONFIRM_TIMEOUT {
                     return true;
                 }
                 let (tasks, node) = (batch.tasks.len(), laggard.id);
@@ -89,16 +97,23 @@ impl Draining {
             }
             for task in &batch.tasks {
                 self.waiting.remove(task);
-                self.drained.insert(*task);
+                self.finishing.insert(*task, batch.began_at + drain_timeout(state, *task));
             }
             false
         });
-        self.batches.len() < batches
+        let before = self.drained.len();
+        let finished = self.finishing.extract_if(.., |task, deadline| {
+            *deadline <= now || !sessions.has_requests_in_flight(*task)
+        });
+        self.drained.extend(finished.map(|(task, _)| task));
+        self.drained.len() > before
     }
 
     /// Returns the earliest deadline of a task that is still draining.
     pub(super) fn next_deadline(&self) -> Option<Instant> {
-        self.batches.values().next().map(|batch| batch.deadline)
+        let oldest = self.batches.values().next();
+        let confirmation = oldest.map(|batch| batch.began_at + CONFIRM_TIMEOUT);
+        self.finishing.values().copied().chain(confirmation).min()
     }
 
     /// Returns whether a draining task's deadline has passed.
@@ -109,6 +124,7 @@ impl Draining {
 
     fn forget(&mut self, task: TaskId) {
         self.drained.remove(&task);
+        self.finishing.remove(&task);
         if let Some(since) = self.waiting.remove(&task)
             && let Some(batch) = self.batches.get_mut(&since)
         {
@@ -118,6 +134,13 @@ impl Draining {
             }
         }
     }
+}
+
+fn drain_timeout(state: &State, task: TaskId) -> Duration {
+    let service = state
+        .task(task)
+        .and_then(|it| state.service_or_departed(it.service));
+    service.map_or(Duration::ZERO, |it| it.spec.drain_timeout().to_std())
 }
 
 #[cfg(test)]

@@ -85,6 +85,10 @@ impl Leader {
                     ToManager::Transfer(report) => {
                         self.transfers.report(&self.store.state(), node, report);
                     }
+                    ToManager::RequestsInFlight(tasks) => {
+                        self.sessions.set_requests_in_flight(node, tasks);
+                        self.assigner.confirmed();
+                    }
                     ToManager::Applied(stamp) => {
                         self.sessions.applied(node, stamp);
                         self.assigner.confirmed();

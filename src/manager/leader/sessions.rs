@@ -1,10 +1,10 @@
 //! The agent sessions of this term: which nodes are connected, and which assignment each was last
 //! sent and has applied.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use swarmr_spec::NodeId;
+use swarmr_spec::{NodeId, TaskId};
 use swarmr_state::assignment::{AssignmentParts, Stamp};
 use tokio::sync::watch;
 
@@ -32,6 +32,8 @@ struct Session {
     id: SessionId,
     outbox: Outbox,
     applied: Stamp,
+    /// The stopping tasks to which the node's proxy has requests in flight.
+    requests_in_flight: BTreeSet<TaskId>,
 }
 
 impl Sessions {
@@ -40,6 +42,7 @@ impl Sessions {
             id,
             outbox,
             applied: Stamp::default(),
+            requests_in_flight: BTreeSet::new(),
         };
         self.sessions.insert(node, session);
     }
@@ -69,6 +72,18 @@ impl Sessions {
         if let Some(session) = self.sessions.get_mut(&node) {
             session.applied = session.applied.max(stamp);
         }
+    }
+
+    pub(super) fn set_requests_in_flight(&mut self, node: NodeId, tasks: BTreeSet<TaskId>) {
+        if let Some(session) = self.sessions.get_mut(&node) {
+            session.requests_in_flight = tasks;
+        }
+    }
+
+    pub(super) fn has_requests_in_flight(&self, task: TaskId) -> bool {
+        self.sessions
+            .values()
+            .any(|it| it.requests_in_flight.contains(&task))
     }
 
     /// Queues an assignment, unless its content equals that of the last one. Returns whether it did.

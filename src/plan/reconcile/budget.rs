@@ -8,6 +8,7 @@ use swarmr_state::objects::task::{Slot, TaskState};
 use swarmr_state::{Node, Task};
 
 use super::reconciler::ServiceReconciler;
+use super::rollout::handover;
 use super::{ordered, restart};
 
 /// The number of a service's slots that are available, and the number that must remain so.
@@ -33,6 +34,7 @@ impl Budget {
         };
         let stays = |task: &Task| {
             !is_stopping(task)
+                && !handover::is_outgoing(reconciler, task)
                 && !restart::has_lost_node(reconciler, task)
                 && !is_overridden(reconciler, task)
                 && !ordered::is_surplus(reconciler, task.slot)

@@ -1,15 +1,22 @@
 //! Start order: evaluates the conditions of a service's dependencies.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use swarmr_spec::Mode;
 use swarmr_spec::extension::dependency::{Condition, Dependency};
+use swarmr_spec::{Mode, Nanos, ServiceSpec, Timestamp, UpdatePolicy};
 use swarmr_state::objects::dependency::{DependencyState, Unmet};
 use swarmr_state::objects::job::{Job, Outcome, completed_by_run};
-use swarmr_state::objects::task::{Slot, TaskState};
+use swarmr_state::objects::revision::RevisionCause;
+use swarmr_state::objects::service::{Hold, Rollout, RolloutState};
+use swarmr_state::objects::task::{DesiredState, Slot, TaskState};
 use swarmr_state::{Service, State, Task};
 
 use super::reconciler::ServiceReconciler;
+use super::rollout::probation;
+
+/// A stack's services are written one after the other, so a dependency's update can begin, and even
+/// fail, this long before that of its dependant.
+const SAME_RELEASE_WITHIN: Nanos = Nanos::from_secs(10);
 
 /// Returns the first unmet dependency. With `of_updates`, only dependencies that gate updates are
 /// considered.
@@ -20,6 +27,96 @@ pub(crate) fn unmet(reconciler: &ServiceReconciler<'_>, of_updates: bool) -> Opt
         .iter()
         .filter(|dependency| dependency.on_update || !of_updates)
         .find_map(|dependency| lacks(reconciler.state, dependency, of_updates))
+}
+
+/// Returns whether the tasks of every run of a job wait for its dependencies, and not only the first.
+pub(crate) fn gate_every_run(spec: &ServiceSpec) -> bool {
+    let mut dependencies = spec.swarmr.iter().flat_map(|it| &it.depends_on);
+    spec.mode.is_job() && spec.schedule().is_none() && dependencies.any(|it| it.on_update)
+}
+
+/// Returns why an update that has not replaced a task yet will never get past its dependencies.
+pub(crate) fn failure(
+    reconciler: &mut ServiceReconciler<'_>,
+    rollout: &Rollout,
+    policy: &UpdatePolicy,
+) -> Option<String> {
+    let state = reconciler.state;
+    let dependencies = &reconciler.service.spec.swarmr.as_ref()?.depends_on;
+    if rollout.state != RolloutState::Updating
+        || !dependencies.iter().any(|it| it.on_update)
+        || reconciler
+            .tasks()
+            .any(|task| probation::is_new(reconciler, rollout, task))
+        || !reconciler
+            .slots()
+            .into_iter()
+            .any(|slot| is_outdated(reconciler, slot))
+    {
+        return None;
+    }
+    let since = rollout.resumed_at.unwrap_or(rollout.started_at);
+    for dependency in dependencies.iter().filter(|it| it.on_update) {
+        let service = state.find_service_named(&dependency.service);
+        if service.is_some_and(|it| has_failed(state, it, dependency.condition, since)) {
+            return Some(format!("because service {} has failed", dependency.service));
+        }
+    }
+    // A migration may take as long as it needs, and an update of the dependency has its own deadline.
+    let unmet = unmet(reconciler, true).filter(|it| {
+        it.condition != Condition::Completed && it.standing != DependencyState::Updating
+    })?;
+    let allowed = policy.progress_deadline?;
+    if since + allowed > reconciler.now {
+        reconciler.wake(since + allowed);
+        return None;
+    }
+    Some(format!("after {allowed} of {unmet}"))
+}
+
+fn is_outdated(reconciler: &ServiceReconciler<'_>, slot: Slot) -> bool {
+    let current = reconciler.in_slot(slot).rfind(|it| it.is_wanted());
+    let current = current.or_else(|| reconciler.in_slot(slot).next_back());
+    current.is_some_and(|task| !reconciler.is_clean(task))
+}
+
+/// Returns whether a dependency has failed for an update that began at `since`.
+fn has_failed(state: &State, service: &Service, condition: Condition, since: Timestamp) -> bool {
+    let must_complete = condition == Condition::Completed;
+    if let Some(job) = &service.job {
+        let end = job.run(job.iteration).and_then(|run| run.end.as_ref());
+        return must_complete && end.is_some_and(|it| it.outcome == Outcome::Failed);
+    }
+    let is_of_same_release = |at: Timestamp| at + SAME_RELEASE_WITHIN >= since;
+    let was_rolled_back = service.revisions.last().is_some_and(|it| {
+        matches!(it.cause, RevisionCause::RolledBackByItself { .. }) && is_of_same_release(it.at)
+    });
+    match &service.rollout {
+        _ if was_rolled_back => true,
+        Some(rollout) if rollout.is_unfinished() => {
+            let began_at = rollout.resumed_at.unwrap_or(rollout.started_at);
+            rollout.state.is_paused()
+                && rollout.hold != Some(Hold::User)
+                && (must_complete || is_of_same_release(began_at))
+        }
+        _ => {
+            let mut last = last_tasks(state, service);
+            must_complete && last.any(|task| task.has_failed() && !task.is_wanted())
+        }
+    }
+}
+
+/// Returns the newest task of each slot.
+fn last_tasks<'a>(state: &'a State, service: &Service) -> impl Iterator<Item = &'a Task> + use<'a> {
+    let mut last: BTreeMap<Slot, &Task> = BTreeMap::new();
+    for task in state.tasks_of(service.id) {
+        let known = last.entry(task.slot).or_insert(task);
+        if (task.is_wanted(), task.meta.created_at) > (known.is_wanted(), known.meta.created_at) {
+            *known = task;
+        }
+    }
+    last.into_values()
+        .filter(|task| task.desired != DesiredState::Remove)
 }
 
 /// Returns how far a dependency is from meeting its condition, or `None` once the condition holds.
@@ -39,11 +136,15 @@ fn lacks(state: &State, dependency: &Dependency, of_updates: bool) -> Option<Unm
             unmet(DependencyState::Missing)
         };
     };
-    let rolls = service
+    let is_updating = service
         .rollout
         .as_ref()
-        .is_some_and(|rollout| rollout.state.is_active());
-    if of_updates && rolls {
+        .is_some_and(|rollout| match dependency.condition {
+            // Until then, the completed tasks may be those of the previous release.
+            Condition::Completed => rollout.is_unfinished(),
+            Condition::Started | Condition::Healthy => of_updates && rollout.state.is_active(),
+        });
+    if is_updating {
         return unmet(DependencyState::Updating);
     }
     match progress(state, service, dependency.condition) {
@@ -57,9 +158,21 @@ fn progress(state: &State, service: &Service, condition: Condition) -> (u64, u64
     if let (Some(job), Condition::Completed) = (&service.job, condition) {
         return job_progress(state, service, job);
     }
+    let mut superseded = BTreeSet::new();
+    if condition == Condition::Completed {
+        // What an earlier release has completed does not count once the slot has run a later one.
+        let current = last_tasks(state, service).map(|it| (it.slot, it.spec_version));
+        let current: BTreeMap<Slot, u64> = current.collect();
+        let tasks = state.tasks_of(service.id);
+        superseded.extend(
+            tasks
+                .filter(|it| current.get(&it.slot) != Some(&it.spec_version))
+                .map(|it| it.id),
+        );
+    }
     let reached: BTreeSet<Slot> = state
         .tasks_of(service.id)
-        .filter(|task| holds(state, task, condition))
+        .filter(|task| holds(state, task, condition) && !superseded.contains(&task.id))
         .map(|task| task.slot)
         .collect();
     let reached = reached.len() as u64;

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use swarmr_spec::Availability;
 use swarmr_state::objects::claims::Claims;
 use swarmr_state::objects::task::{DesiredState, TaskState};
-use swarmr_state::{Node, Task};
+use swarmr_state::objects::usage::Reserved;
+use swarmr_state::{Node, State, Task};
 
 use super::reconciler::ServiceReconciler;
 use super::restart;
@@ -54,7 +55,8 @@ pub(crate) fn reject_misplaced(
             && node.unmet_constraint(reconciler.spec_of(&task)).is_some();
         let needs = needs.filter(|_| !is_exempt);
         if settled
-            && (needs.is_some_and(|needs| !needs.suits(node)) || overcommits(&task, node, capacity))
+            && (needs.is_some_and(|needs| !needs.suits(node))
+                || overcommits(reconciler.state, &task, node, capacity))
         {
             if reconciler.is_exclusive(&task) {
                 // Its successor must not overlap with it, so the task counts as finished only when
@@ -93,10 +95,31 @@ fn needs_of<'n, 'a>(
     needs.get(&version).filter(|_| task.slot.node().is_none())
 }
 
-fn overcommits(task: &Task, node: &Node, capacity: &CapacityTracker<'_>) -> bool {
-    let (usage, has) = (capacity.actual_usage(node.id), &node.description);
+fn overcommits(state: &State, task: &Task, node: &Node, capacity: &CapacityTracker<'_>) -> bool {
+    let usage = capacity.actual_usage(node.id);
+    let has = &node.description;
     let exceeds = |claims: &Claims| usage.taken.exceeds(claims, has);
+    // Placements in this pass are left out, because their overlap is not in the state yet.
+    let stored = state.usage(node.id);
+    let cpus = usage.nano_cpus.min(stored.nano_cpus);
+    let memory = usage.memory_bytes.min(stored.memory_bytes);
+    let is_short = |amount: fn(&Reserved) -> i64, used: i64, total: i64| {
+        amount(&task.reserved) > 0 && used > total && used - overlap(state, node, amount) > total
+    };
     task.claims.as_deref().is_some_and(exceeds)
-        || (task.reserved.nano_cpus > 0 && usage.nano_cpus > has.nano_cpus)
-        || (task.reserved.memory_bytes > 0 && usage.memory_bytes > has.memory_bytes)
+        || is_short(|it| it.nano_cpus, cpus, has.nano_cpus)
+        || is_short(|it| it.memory_bytes, memory, has.memory_bytes)
+}
+
+/// Returns how much is reserved twice on a node, by tasks that start only after another one there.
+fn overlap(state: &State, node: &Node, amount: fn(&Reserved) -> i64) -> i64 {
+    let unstarted = state
+        .tasks_on(node.id)
+        .filter(|it| it.status.state < TaskState::Starting);
+    let amounts = unstarted.filter_map(|task| {
+        let old = state.task(task.gate.after?)?;
+        let shares_node = old.node == task.node && old.occupies_node();
+        shares_node.then(|| amount(&task.reserved).min(amount(&old.reserved)))
+    });
+    amounts.sum()
 }

@@ -1,16 +1,14 @@
 //! Lets a prepared task start once the conditions of its `Gate` are met: the restart delay has
 //! elapsed, its predecessor has stopped, and the service's dependencies are satisfied.
 
-use swarmr_spec::{Nanos, Timestamp, retry_after};
+use swarmr_spec::{Timestamp, retry_after};
 use swarmr_state::objects::fence::FENCED_AFTER;
 use swarmr_state::objects::task::{CrashLoop, DesiredState, Fence, TaskState, Waiting};
 use swarmr_state::{ClusterVersion, Task};
 
 use super::reconciler::ServiceReconciler;
+use super::rollout::handover;
 use super::{depends, node_loss, ordered};
-
-/// Maximum wait for a predecessor to stop, unless the two tasks must never run at once.
-const STOP_TIMEOUT: Nanos = Nanos::from_secs(60);
 
 /// Maximum number of characters of a task's error that are repeated in its successor's status.
 const REASON_CHARS_MAX: usize = 120;
@@ -29,7 +27,14 @@ pub(crate) fn open(reconciler: &mut ServiceReconciler<'_>) {
             continue;
         }
         match closed(reconciler, &task) {
-            None => reconciler.set_desired(task.id, DesiredState::Running),
+            None => match handover::outgoing(reconciler, &task).map(|old| old.id) {
+                None => reconciler.set_desired(task.id, DesiredState::Running),
+                // A reason other than the restart delay lets the node prepare the task.
+                Some(old) if task.gate.not_before.is_some() => {
+                    reconciler.hold(task.id, Waiting::Predecessor(old))
+                }
+                Some(_) => {}
+            },
             Some((waiting, until)) => {
                 reconciler.hold(task.id, waiting);
                 if let Some(until) = until {
@@ -68,7 +73,7 @@ fn closed(reconciler: &ServiceReconciler<'_>, task: &Task) -> Option<(Waiting, O
         // The timeout restarts when the predecessor's node returns, because the node could not be
         // instructed to stop the predecessor any earlier.
         let since = task.meta.created_at.max(reconciler.node_since(predecessor));
-        let until = since + STOP_TIMEOUT;
+        let until = since.max(predecessor.meta.updated_at) + reconciler.stop_timeout(predecessor);
         if until > reconciler.now {
             return Some((Waiting::Predecessor(predecessor.id), Some(until)));
         }
@@ -115,8 +120,7 @@ fn restart_delay(reconciler: &ServiceReconciler<'_>, task: &Task, until: Timesta
     // A registry's `Retry-After` may request a delay of an hour. Show the error that caused so long
     // a wait, even before there is a crash loop.
     let is_requested = last.is_some_and(|status| retry_after::find(&status.err).is_some());
-    let has_completed = last.is_some_and(|status| status.state == TaskState::Complete);
-    if has_completed || (task.restarts.streak < 2 && !is_requested) {
+    if task.restarts.streak < 2 && !is_requested {
         return Waiting::RestartDelay(until);
     }
     let last = last.map_or_else(String::new, |status| {

@@ -36,6 +36,9 @@ pub(crate) fn is_surplus(reconciler: &ServiceReconciler<'_>, slot: Slot) -> bool
 pub(crate) fn settle(reconciler: &mut ServiceReconciler<'_>) -> Vec<Slot> {
     let mut surplus = reconciler.slots();
     surplus.retain(|slot| is_surplus(reconciler, *slot));
+    if let Some(unready) = first_unready(reconciler).filter(|_| !surplus.is_empty()) {
+        surplus.retain(|slot| !hold_member(reconciler, *slot, unready));
+    }
     stop_downwards(reconciler, &surplus, DesiredState::Remove);
 
     let (new, old) = (
@@ -55,6 +58,36 @@ pub(crate) fn settle(reconciler: &mut ServiceReconciler<'_>) -> Vec<Slot> {
         slots.push(slot);
     }
     slots
+}
+
+/// Returns the lowest slot that stays but is not ready. Removing a healthy member meanwhile could cost
+/// the service its majority.
+fn first_unready(reconciler: &ServiceReconciler<'_>) -> Option<Slot> {
+    reconciler
+        .service
+        .spec
+        .ordered()
+        .filter(|it| !it.parallel_start)?;
+    reconciler.slots().into_iter().find(|slot| {
+        !is_surplus(reconciler, *slot)
+            && reconciler.in_slot(*slot).any(|task| task.is_wanted())
+            && !reconciler.is_slot_available(*slot)
+    })
+}
+
+/// Keeps a surplus slot's task while `unready` is not ready, and returns whether the slot has one that
+/// serves and may stay on its node.
+fn hold_member(reconciler: &mut ServiceReconciler<'_>, slot: Slot, unready: Slot) -> bool {
+    let member = reconciler.in_slot(slot).find(|task| {
+        reconciler.is_available(task)
+            && !reconciler.is_leaving(task)
+            && !restart::has_lost_node(reconciler, task)
+    });
+    let Some(id) = member.map(|task| task.id) else {
+        return false;
+    };
+    reconciler.hold(id, Waiting::Ordered(unready));
+    true
 }
 
 /// Stops the tasks of `slots`, which must be in ascending order, each once those of the higher

@@ -13,7 +13,7 @@ use swarmr_state::{ClusterVersion, Task};
 
 use super::reconciler::{ServiceReconciler, Successor};
 use super::{budget, node_loss};
-use crate::reconcile::rollout::flight;
+use crate::reconcile::rollout::{flight, handover};
 
 /// Creates successors for the ended and lost tasks of these slots.
 pub(crate) fn repair(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) {
@@ -246,7 +246,7 @@ fn restarted(reconciler: &ServiceReconciler<'_>, task: &Task) -> Successor {
         spec_version,
         gate: Gate {
             not_before,
-            after: reconciler.still_stopping(task),
+            after: outgoing(reconciler, task).or_else(|| reconciler.still_stopping(task)),
             dependencies: task.waits_for_dependencies(),
         },
         in_rollout: false,
@@ -254,6 +254,11 @@ fn restarted(reconciler: &ServiceReconciler<'_>, task: &Task) -> Successor {
         taken_at: None,
         restarts,
     }
+}
+
+/// The next attempt of a stop-first replacement must not start beside the old task either.
+fn outgoing(reconciler: &ServiceReconciler<'_>, task: &Task) -> Option<TaskId> {
+    handover::outgoing(reconciler, task).map(|old| old.id)
 }
 
 /// Returns the restart delay after an ended task, and its successor's [`Restarts::streak`] and
@@ -266,6 +271,9 @@ fn back_off(
     backoff: &Backoff,
     streak: u64,
 ) -> (Nanos, u64, u64) {
+    if task.status.state == TaskState::Complete {
+        return (backoff.delay(0), 0, 0);
+    }
     let rejections = task.restarts.rejections;
     if task.status.state != TaskState::Rejected {
         let exits = streak.saturating_sub(rejections);
@@ -322,7 +330,9 @@ pub(crate) fn moved(reconciler: &ServiceReconciler<'_>, task: &Task) -> Successo
             not_before: task.gate.not_before.filter(|start| *start > reconciler.now),
             // If the old task's node returns before the successor is placed, the successor waits
             // for the old task to stop.
-            after: reconciler.still_stopping(task).or(Some(task.id)),
+            after: outgoing(reconciler, task)
+                .or_else(|| reconciler.still_stopping(task))
+                .or(Some(task.id)),
             dependencies: task.waits_for_dependencies(),
         },
         in_rollout: task.in_rollout && task.running_since.is_none(),

@@ -116,7 +116,12 @@ impl NeededImages {
             let versions: BTreeSet<u64> = unfinished.map(|it| it.spec_version).collect();
             let running = versions.iter().filter_map(|it| service.spec_at(*it));
             let previous = service.previous.iter().map(|it| &it.spec);
-            for spec in running.chain(previous).chain([&service.spec]) {
+            let target = service.rollback_target().map(|it| it.spec);
+            for spec in running
+                .chain(previous)
+                .chain(&target)
+                .chain([&service.spec])
+            {
                 needed.required.extend(images_of(spec));
             }
             for revision in &service.revisions {

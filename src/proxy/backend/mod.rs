@@ -3,7 +3,7 @@
 mod http1;
 mod link;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
@@ -14,6 +14,7 @@ use http1::Http1;
 use link::Http2;
 pub(crate) use link::{Failure, Link};
 use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
 use tokio::time::{Instant, timeout};
 
 use crate::limits::{
@@ -52,6 +53,18 @@ impl Endpoints {
         });
         // An endpoint that came back no longer needs to drain.
         self.drained.notify_waiters();
+    }
+
+    /// Returns the removed tasks to which requests are in flight, and a future that completes when that
+    /// may have changed.
+    pub(crate) fn draining(&self) -> (BTreeSet<String>, Notified<'_>) {
+        let changed = self.drained.notified();
+        let all = lock(&self.all);
+        let draining = all.iter().filter(|(_, endpoint)| endpoint.is_draining());
+        (
+            draining.map(|((task, _), _)| task.clone()).collect(),
+            changed,
+        )
     }
 
     pub(crate) async fn drained(&self) {

@@ -23,6 +23,10 @@ pub struct Status {
     /// No request is in flight to a backend that this version or an earlier one has removed, and
     /// none will be sent there. That also holds if no process is running.
     pub drained: u64,
+    /// Like `drained`, except for the tasks in `draining`.
+    pub listed: u64,
+    /// The IDs of the tasks that are no longer backends, but still have requests in flight.
+    pub draining: BTreeSet<String>,
     /// Why some or all routes cannot be served.
     pub problems: Vec<String>,
     /// The IDs of the services for which requests are held until they have a backend.

@@ -110,6 +110,16 @@ impl Instance {
         self.applied.as_ref().is_some_and(|it| drained >= it.serial)
     }
 
+    /// Returns whether [`Self::draining`] covers all backends that were removed so far.
+    pub(super) fn has_listed(&self) -> bool {
+        let listed = self.activity.borrow().listed;
+        self.is_drained() || self.applied.as_ref().is_some_and(|it| listed >= it.serial)
+    }
+
+    pub(super) fn draining(&self) -> impl Iterator<Item = String> + use<> {
+        self.activity.borrow().draining.clone().into_iter()
+    }
+
     pub(super) fn waiting(&self) -> impl Iterator<Item = String> + use<> {
         self.activity.borrow().waiting.clone().into_iter()
     }

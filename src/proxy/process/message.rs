@@ -64,6 +64,10 @@ pub(super) struct Activity {
     /// No request is in flight to a backend that was removed by the configuration with this serial
     /// number, or by an earlier one.
     pub(super) drained: u64,
+    /// Of the backends that the configurations up to this serial number have removed, only the tasks in
+    /// `draining` have requests in flight. 0 from a process of an earlier release.
+    pub(super) listed: u64,
+    pub(super) draining: BTreeSet<String>,
     /// The services for which requests are held until they have a backend.
     pub(super) waiting: BTreeSet<String>,
 }

@@ -68,7 +68,7 @@ pub async fn serve(socket: ControlSocket) -> io::Result<()> {
         serving: TaskTracker::new(),
         retiring: CancellationToken::new(),
         configured: watch::Sender::new(0),
-        drained: watch::Sender::new(0),
+        draining: watch::Sender::default(),
     };
     tokio::select! {
         () = server.accept(listener) => {}
@@ -99,8 +99,8 @@ struct Server {
     retiring: CancellationToken,
     /// The serial number of the configuration in effect.
     configured: watch::Sender<u64>,
-    /// See [`Activity::drained`].
-    drained: watch::Sender<u64>,
+    /// All of the activity but `waiting`.
+    draining: watch::Sender<Activity>,
 }
 
 /// A socket on which connections are accepted until this is dropped.
@@ -219,28 +219,39 @@ impl Server {
     }
 
     async fn next_activity(&self, known: &Activity) -> Activity {
-        let (mut drained, mut waiting) = (self.drained.subscribe(), self.proxy.waiting());
-        let is_known = *drained.borrow_and_update() == known.drained
-            && *waiting.borrow_and_update() == known.waiting;
-        if is_known {
+        let mut draining = self.draining.subscribe();
+        let mut waiting = self.proxy.waiting();
+        let current = || Activity {
+            waiting: self.proxy.waiting().borrow().clone(),
+            ..self.draining.borrow().clone()
+        };
+        waiting.mark_unchanged();
+        if current() == *known {
             tokio::select! {
-                Ok(()) = drained.changed() => {}
+                Ok(()) = draining.changed() => {}
                 Ok(()) = waiting.changed() => {}
                 () = sleep(HEARTBEAT) => {}
             }
         }
-        Activity {
-            drained: *drained.borrow(),
-            waiting: waiting.borrow().clone(),
-        }
+        current()
     }
 
     async fn track_draining(&self) {
         let mut configured = self.configured.subscribe();
-        while configured.changed().await.is_ok() {
+        loop {
             let serial = *configured.borrow_and_update();
-            self.proxy.drained().await;
-            self.drained.send_replace(serial);
+            let (tasks, changed) = self.proxy.endpoints().draining();
+            self.draining.send_modify(|activity| {
+                if tasks.is_empty() {
+                    activity.drained = serial;
+                }
+                activity.listed = serial;
+                activity.draining = tasks;
+            });
+            tokio::select! {
+                Ok(()) = configured.changed() => {}
+                () = changed => {}
+            }
         }
     }
 

@@ -217,6 +217,7 @@ impl Supervisor {
         let before = status.borrow().clone();
         let is_configured = self.is_accepting() || !matches!(desired, Desired::Serving(_));
         let is_drained = self.instances.iter().all(Instance::is_drained);
+        let is_listed = self.instances.iter().all(Instance::has_listed);
         let next = Status {
             configured: if is_configured {
                 version
@@ -224,6 +225,8 @@ impl Supervisor {
                 before.configured
             },
             drained: if is_drained { version } else { before.drained },
+            listed: if is_listed { version } else { before.listed },
+            draining: self.instances.iter().flat_map(Instance::draining).collect(),
             problems: self.problems(),
             waiting: self.instances.iter().flat_map(Instance::waiting).collect(),
         };

@@ -94,6 +94,9 @@ impl Runtime for FakeRuntime {
             )));
         }
         if !lock(&self.inner.state).pulled.contains(image) {
+            if let Some(seconds) = super::state::number_after(image, "pulls-for-") {
+                tokio::time::sleep(Duration::from_secs(seconds.into())).await;
+            }
             self.change(|state| state.pulled.insert(image.to_owned()));
         }
         Ok(())
@@ -231,7 +234,11 @@ impl Runtime for FakeRuntime {
         record.ok_or_else(|| no_such(container))
     }
 
-    async fn listened_ports(&self, _pid: i64, among: &[u16]) -> Option<ListenedPorts> {
+    async fn listened_ports(&self, pid: i64, among: &[u16]) -> Option<ListenedPorts> {
+        let is_closed = |it: &FakeContainer| it.pid == pid && !it.listens(SystemClock.now());
+        if lock(&self.inner.state).containers.values().any(is_closed) {
+            return Some(ListenedPorts::default());
+        }
         let listened = lock(&self.inner.listened).clone();
         match listened {
             Listened::Everything => Some(both(among.iter().copied().collect())),

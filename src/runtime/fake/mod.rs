@@ -16,6 +16,9 @@
 //! | `stubborn` | ignores its stop signal |
 //! | `unready` | fails every probe and every command, including those of hooks |
 //! | `unready-from-A`, `unready-until-B`, `unready-from-A-until-B` | does so only from A or until B seconds after its start |
+//! | `closed` | listens on no port |
+//! | `listens-after-SECONDS` | listens only that long after its start |
+//! | `pulls-for-SECONDS` | uses an image whose pull takes that long |
 //! | `missing` | uses an image that no registry has |
 //! | `only-on-HOST` | uses an image that is `missing` on other hosts |
 //! | `crashes-on-HOST` | is `broken` on that host |

@@ -9,6 +9,7 @@ use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 use swarmr_io::clock::{Clock as _, SystemClock};
+use swarmr_spec::Nanos;
 use swarmr_spec::network::Subnet;
 use swarmr_spec::{ClusterId, ContainerSpec, NetworkId, TaskId, Timestamp};
 
@@ -41,7 +42,7 @@ pub(super) struct FakeContainer {
     pub(super) image: String,
     pub(super) labels: BTreeMap<String, String>,
     pub(super) phase: Phase,
-    pid: i64,
+    pub(super) pid: i64,
     addresses: BTreeMap<String, Ipv4Addr>,
     has_healthcheck: bool,
     /// Whether it is expected to exit by itself.
@@ -75,6 +76,12 @@ pub(super) struct FakeNetwork {
     gateway: Ipv4Addr,
 }
 
+pub(super) fn number_after(image: &str, word: &str) -> Option<u32> {
+    let (_, rest) = image.split_once(word)?;
+    let digits = rest.split(|it: char| !it.is_ascii_digit()).next();
+    digits?.parse().ok()
+}
+
 impl FakeContainer {
     pub(super) const fn is_running(&self) -> bool {
         matches!(self.phase, Phase::Running(_))
@@ -93,9 +100,12 @@ impl FakeContainer {
 
     /// Returns the number that follows `word` in the image name.
     pub(super) fn number_after(&self, word: &str) -> Option<u32> {
-        let (_, rest) = self.image.split_once(word)?;
-        let digits = rest.split(|it: char| !it.is_ascii_digit()).next();
-        digits?.parse().ok()
+        number_after(&self.image, word)
+    }
+
+    pub(super) fn listens(&self, now: Timestamp) -> bool {
+        let delay = Nanos::from_secs(self.number_after("listens-after-").unwrap_or(0).into());
+        !self.image.contains("closed") && (delay == Nanos::ZERO || self.started_at + delay <= now)
     }
 
     /// Returns the PID of the real process whose resource usage this container reports, if its
@@ -171,7 +181,7 @@ impl FakeState {
     }
 
     pub(super) fn has_image(&self, image: &str) -> bool {
-        let must_be_pulled = ["missing", "private", "only-on-"]
+        let must_be_pulled = ["missing", "private", "only-on-", "pulls-for-"]
             .iter()
             .any(|it| image.contains(it))
             || image == SANDBOX_IMAGE;

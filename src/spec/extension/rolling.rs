@@ -16,6 +16,10 @@ pub struct RollingExtension {
     /// How long a new task may take to start running before it counts as failed. 0 means no limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub progress_deadline: Option<Nanos>,
+    /// How long a task's routed requests in flight may take before it gets its stop signal, whatever
+    /// it is stopped for. Only that of `Swarmr.Update` applies. Defaults to 30 s.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub drain_timeout: Option<Nanos>,
     /// Stages of an update. After each step the update pauses until it is promoted to the next.
     /// After the last step it updates all remaining slots. Rollbacks do not use steps.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -48,6 +52,7 @@ impl RollingExtension {
     /// The default progress deadline. It is long enough to pull a large image, but does not let a
     /// stuck rollout hang overnight.
     pub const PROGRESS_DEADLINE: Nanos = Nanos::from_secs(10 * 60);
+    pub const DRAIN_TIMEOUT: Nanos = Nanos::from_secs(30);
     /// The minimum monitor time of an update with a maximum error rate. A request's outcome takes
     /// up to this long to reach the leader, through a node's sample and the leader's poll.
     pub const ERROR_RATE_MONITOR: Nanos = Nanos::from_secs(15);

@@ -18,6 +18,7 @@ use crate::extension::{
 };
 use crate::network::{DEFAULT_BRIDGE, is_nodes_own};
 use crate::nullable::{is_default, nullable};
+use crate::policy::{FailureAction, UpdateOrder};
 use crate::policy::{RestartPolicy, UpdateConfig, UpdatePolicy};
 use crate::schedule::Schedule;
 use crate::time::Nanos;
@@ -203,6 +204,44 @@ impl ServiceSpec {
             true => monitor.max(RollingExtension::ERROR_RATE_MONITOR),
             false => monitor,
         }
+    }
+
+    /// Returns how long a stopping task may finish its routed requests before it gets its stop signal.
+    pub fn drain_timeout(&self) -> Nanos {
+        let set = self.update_extension().and_then(|it| it.drain_timeout);
+        set.unwrap_or(RollingExtension::DRAIN_TIMEOUT)
+    }
+
+    /// Makes a routed service update start-first and roll back on failure, unless it has an update
+    /// policy of its own, or two of its tasks in one slot could get in each other's way.
+    pub fn apply_safe_update_defaults(&mut self) {
+        let has_own_pace = self
+            .update_extension()
+            .is_some_and(|it| it.has_bounds() || it.recreate);
+        let mut mounts = self.containers().flat_map(|it| &it.spec.mounts);
+        let is_stateful = mounts.any(|it| !it.read_only && !it.source.is_empty())
+            || self.ordered().is_some()
+            || self.is_strict_single();
+        drop(mounts);
+        let has_host_ports = self
+            .ports()
+            .iter()
+            .any(|it| it.publish_mode == PublishMode::Host);
+        let is_eligible =
+            self.has_routes() && !self.mode.is_job() && !is_stateful && !has_host_ports;
+        if !is_eligible || has_own_pace || self.update_config.is_some() {
+            return;
+        }
+        let start_first = |failure_action| UpdateConfig {
+            parallelism: 1,
+            failure_action: Some(failure_action),
+            monitor: Some(UpdatePolicy::MONITOR),
+            order: Some(UpdateOrder::StartFirst),
+            ..UpdateConfig::default()
+        };
+        self.update_config = Some(start_first(FailureAction::Rollback));
+        self.rollback_config
+            .get_or_insert(start_first(FailureAction::Pause));
     }
 
     fn update_extension(&self) -> Option<&RollingExtension> {

@@ -148,8 +148,20 @@ fn check_strict(spec: &ServiceSpec, found: &mut Findings) {
 
 fn check_rolling(field: &str, rolling: &RollingExtension, found: &mut Findings) {
     check_known(field, &rolling.other, found);
+    if let Some(timeout) = rolling
+        .drain_timeout
+        .filter(|_| field.ends_with("Rollback"))
+    {
+        found.add(
+            format!("{field}.DrainTimeout"),
+            timeout.to_string(),
+            "a service has one drain timeout",
+            "set Swarmr.Update.DrainTimeout instead",
+        );
+    }
     for (name, length) in [
         ("ProgressDeadline", rolling.progress_deadline),
+        ("DrainTimeout", rolling.drain_timeout),
         ("StepDelay", rolling.step_delay),
     ] {
         if let Some(length) = length {

@@ -34,9 +34,10 @@ fn check(spec: &ServiceSpec) -> Findings {
         is_workload: spec.workload().is_some(),
         ..Findings::default()
     };
-    match found.is_workload {
-        true => check_owned_name(&spec.name, &mut found),
-        false => check_service_name(&spec.name, &mut found),
+    if found.is_workload {
+        check_owned_name(&spec.name, &mut found);
+    } else if !is_dotted_stack_name(spec) {
+        check_service_name(&spec.name, &mut found);
     }
     check_replicas(&spec.mode, &mut found);
     check_containers(spec, &mut found);
@@ -68,18 +69,32 @@ fn check(spec: &ServiceSpec) -> Findings {
     found
 }
 
-pub(super) fn check_service_name(name: &str, found: &mut Findings) {
-    let is_allowed = |char: char| char.is_ascii_alphanumeric() || matches!(char, '-' | '_');
-    let fits = !name.is_empty()
+/// Compose allows dots in the names of services, and DNS does between the labels of a name.
+fn is_dotted_stack_name(spec: &ServiceSpec) -> bool {
+    let own = spec.stack().and_then(|stack| spec.name.strip_prefix(stack));
+    own.is_some_and(|own| own.matches('.').count() == spec.name.matches('.').count())
+        && spec.name.len() <= MAX_LABEL_LENGTH
+        && spec.name.split('.').all(is_dns_label)
+}
+
+const fn is_label_char(char: char) -> bool {
+    char.is_ascii_alphanumeric() || matches!(char, '-' | '_')
+}
+
+fn is_dns_label(name: &str) -> bool {
+    !name.is_empty()
         && name.len() <= MAX_LABEL_LENGTH
-        && name.chars().all(is_allowed)
+        && name.chars().all(is_label_char)
         && !name.starts_with(['-', '_'])
-        && !name.ends_with(['-', '_']);
-    if !fits {
+        && !name.ends_with(['-', '_'])
+}
+
+pub(super) fn check_service_name(name: &str, found: &mut Findings) {
+    if !is_dns_label(name) {
         found.name(
             "Name",
             name,
-            is_allowed,
+            is_label_char,
             "name must be valid as a DNS name component: 1 to 63 letters, digits, '-' and '_', beginning and ending with a letter or digit",
         );
     }

@@ -11,8 +11,10 @@ use super::{Applied, check_version, not_found};
 use crate::State;
 use crate::command::Reply;
 use crate::objects::files::{File, FileSpec, Files};
+use crate::objects::level::ClusterVersion;
 use crate::objects::meta::Meta;
 use crate::objects::rejected::{Kind, Rejected};
+use crate::objects::service::Rollout;
 use crate::objects::service::Service;
 use crate::store::file_followers::names_file;
 
@@ -245,18 +247,29 @@ impl State {
         self.remove_file(|state| &mut state.secrets, id)
     }
 
-    /// Removes all versions of a secret or config. Fails if a service uses any of them.
+    /// Removes all versions of a secret or config. Fails if a service uses any of them, or would after the
+    /// failure of its current update.
     pub fn remove_file<S: FileSpec>(&mut self, table: FileTable<S>, id: S::Id) -> Applied {
         let files = table(self);
         let file = files.all.get(&id).ok_or_else(|| not_found(S::KIND, &id))?;
         let name = file.spec.name().to_owned();
         let versions = files.versions(&name);
         let ids: BTreeSet<FileId> = versions.iter().map(|id| (*id).into()).collect();
+        let is_used =
+            |spec: &ServiceSpec| mounts_any(spec, &ids) || names_file(spec, S::FILE_KIND, &name);
+        let keeps_rollback_targets = self.level() >= ClusterVersion::FOURTH;
         let services: Vec<String> = self
             .services
             .values()
             .filter(|service| {
-                mounts_any(&service.spec, &ids) || names_file(&service.spec, S::FILE_KIND, &name)
+                // An update that may still fail needs its way back.
+                let may_roll_back = keeps_rollback_targets
+                    && service.rollout.as_ref().is_some_and(Rollout::is_update);
+                is_used(&service.spec)
+                    || (may_roll_back
+                        && service
+                            .rollback_target()
+                            .is_some_and(|it| is_used(&it.spec)))
             })
             .map(|service| service.name().to_owned())
             .collect();
@@ -283,6 +296,11 @@ impl State {
     /// Checks that every secret and config that a spec refers to exists under the referenced name.
     pub(super) fn check_files(&self, spec: &ServiceSpec) -> Result<(), Rejected> {
         spec.files().try_for_each(|file| self.check_file(file))
+    }
+
+    /// Returns why a service cannot return to its previous spec, if a secret or config of that is gone.
+    pub fn missing_rollback_file(&self, service: &Service) -> Option<Rejected> {
+        self.check_files(&service.previous.as_ref()?.spec).err()
     }
 
     fn check_file(&self, file: FileReference) -> Result<(), Rejected> {

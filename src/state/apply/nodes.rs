@@ -403,7 +403,7 @@ impl State {
             self.tunnel_addrs.insert(node.tunnel_addr);
         }
         let drained = node.is_some_and(|node| node.is_drained());
-        let down = node.is_some_and(|node| !node.responds());
+        let down = node.is_some_and(|node| !node.responds() || node.is_engine_down());
         let blocked = node.is_some_and(|node| !node.blocked_networks.is_empty());
         for (set, is_in) in [
             (&mut self.drained, drained),

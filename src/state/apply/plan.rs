@@ -320,9 +320,15 @@ impl State {
         if service.spec_version != spec_version {
             return false;
         }
+        let has_completed = !rollout.is_unfinished();
         let service = Arc::make_mut(service);
         service.rollout = Some(rollout);
         service.meta.write(index, at);
+        if has_completed {
+            let mut service = service.clone();
+            self.record_health(&mut service, at);
+            self.services.insert(id, Arc::new(service));
+        }
         self.touched.service(id, index);
         true
     }

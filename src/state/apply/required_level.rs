@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use swarmr_spec::extension::RollingExtension;
 use swarmr_spec::{ClusterSpec, Role, ServiceSpec};
 
 use crate::State;
@@ -124,6 +125,7 @@ pub(crate) fn is_ready(node: &Node) -> bool {
 pub(crate) fn needs_of(spec: &ServiceSpec) -> ClusterVersion {
     let pins_a_volume = spec.named_volumes().any(|mount| mount.pin() == Some(true));
     match spec.autoscale() {
+        _ if spec.drain_timeout() != RollingExtension::DRAIN_TIMEOUT => ClusterVersion::FOURTH,
         _ if spec.uses_routing() || spec.uses_pod_features() || spec.uses_scheduling_features() => {
             ClusterVersion::THIRD
         }

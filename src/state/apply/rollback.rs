@@ -2,15 +2,18 @@
 
 use std::sync::Arc;
 
-use swarmr_spec::{ServiceId, ServiceSpec, Timestamp};
+use swarmr_spec::{Nanos, ServiceId, ServiceSpec, Timestamp};
 
 use super::{Applied, check_version, jobs};
-use crate::State;
 use crate::command::Reply;
 use crate::objects::job::completed_by_run;
 use crate::objects::rejected::{Kind, Rejected};
 use crate::objects::revision::RevisionCause;
 use crate::objects::service::{Previous, Rollout, RolloutState, Service};
+use crate::{ClusterVersion, State, Task};
+
+/// How long a task that has failed repeatedly must run before it counts as working.
+const STABLE_AFTER: Nanos = Nanos::from_secs(60);
 
 /// The target and the cause of a rollback.
 struct Rollback<'a> {
@@ -38,7 +41,10 @@ impl State {
             service.current_versions(),
             version,
         )?;
-        let to = previous_of(service)?;
+        let to = service
+            .previous
+            .clone()
+            .ok_or_else(|| no_previous(service))?;
         let back = Rollback {
             previous: Some(present(service)),
             cause: RevisionCause::RolledBack {
@@ -81,7 +87,9 @@ impl State {
         message: &str,
     ) -> Applied {
         let service = self.known_service(id)?;
-        let to = previous_of(service)?;
+        let to = service
+            .rollback_target()
+            .ok_or_else(|| no_previous(service))?;
         let back = Rollback {
             previous: None,
             cause: RevisionCause::RolledBackByItself {
@@ -109,6 +117,38 @@ impl State {
         Ok(Reply::Done)
     }
 
+    /// Records in a service's revisions whether its current spec works, if its tasks show that.
+    pub(super) fn record_health(&self, service: &mut Service, at: Timestamp) {
+        if self.level() >= ClusterVersion::FOURTH
+            && let Some(is_healthy) = self.health_of(service, at)
+        {
+            service.record_health(is_healthy);
+        }
+    }
+
+    /// Returns whether a service's current spec works. `None` while that is not known, as during its
+    /// rollout or without tasks.
+    pub fn health_of(&self, service: &Service, now: Timestamp) -> Option<bool> {
+        if service.rollout.as_ref().is_some_and(Rollout::is_unfinished) {
+            return None;
+        }
+        let wanted = || self.tasks_of(service.id).filter(|task| task.is_wanted());
+        let keeps_failing = |task: &Task| {
+            task.restarts.streak >= 2
+                && task
+                    .running_since
+                    .is_none_or(|since| now - since < STABLE_AFTER)
+        };
+        // An update that tolerates failures can complete while old tasks still serve.
+        let had_failures = service.rollout.as_ref().is_some_and(|it| it.failures > 0);
+        let is_current = |task: &Task| !had_failures || task.spec_version == service.spec_version;
+        if wanted().any(|task| task.is_serving() && is_current(task) && !keeps_failing(task)) {
+            Some(true)
+        } else {
+            wanted().any(|task| keeps_failing(task)).then_some(false)
+        }
+    }
+
     fn begin_rollback(
         &mut self,
         index: u64,
@@ -130,6 +170,7 @@ impl State {
         let endpoint = self.allocate_endpoint(id, &back.to.spec, &service.endpoint)?;
         let mut service = Arc::unwrap_or_clone(service);
         service.record_initial_revision();
+        self.record_health(&mut service, at);
         let mut spec_version = back.to.spec_version;
         if self.has_unreachable_tasks(&service, &back.to.spec) {
             (spec_version, service.renewed) = (index, index);
@@ -164,11 +205,10 @@ impl State {
     }
 }
 
-fn previous_of(service: &Service) -> Result<Previous, Rejected> {
-    let no_previous = || Rejected::NoPreviousSpec {
+fn no_previous(service: &Service) -> Rejected {
+    Rejected::NoPreviousSpec {
         name: service.name().to_owned(),
-    };
-    service.previous.clone().ok_or_else(no_previous)
+    }
 }
 
 fn present(service: &Service) -> Previous {

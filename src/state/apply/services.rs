@@ -125,6 +125,7 @@ impl State {
         let resumes = !redeploys && resumes(&service, &spec);
         let mut service = Arc::unwrap_or_clone(service);
         service.record_initial_revision();
+        self.record_health(&mut service, at);
         // A lower partition continues the last update, and so keeps its rollback target.
         let continues = !redeploys && self.releases_partition(&service, &spec);
         // A workload is rolled back by a write of its earlier template.

@@ -38,7 +38,7 @@ impl Changes {
         let mut services: BTreeSet<ServiceId> =
             services.filter_map(either).map(|it| it.id).collect();
         if old.level() != new.level() {
-            services.extend(new.services.keys());
+            services.extend(new.services.keys().chain(new.departed.keys()));
         } else if !networks.is_empty() {
             let affected = new.services().filter(|service| {
                 let mut used = [old, new]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::{ServiceSpec, Timestamp};
 
-use super::service::Service;
+use super::service::{Previous, Service};
 
 /// One spec in a service's history. Scaling alone creates no revision, because a rollback should
 /// restore the image and settings but keep the current number of replicas.
@@ -20,6 +20,9 @@ pub struct Revision {
     /// The spec version that this revision's tasks carry, so that a rollback recognizes tasks that
     /// were never replaced.
     pub spec_version: u64,
+    /// Whether its tasks have worked. Recorded from format level 4, when its rollout completes and
+    /// when another revision replaces it.
+    pub was_healthy: bool,
 }
 
 /// The reason why a revision was created.
@@ -80,6 +83,40 @@ impl Service {
             .map(|revision| revision.number)
     }
 
+    /// Returns where an automatic rollback goes: to the newest spec that has worked, at the present
+    /// scale, or else to the previous one.
+    pub fn rollback_target(&self) -> Option<Previous> {
+        let previous = self.previous.as_ref()?;
+        let mut earlier = self
+            .revisions
+            .iter()
+            .rev()
+            .filter(|it| it.spec_version != self.spec_version);
+        match earlier.find(|it| it.was_healthy) {
+            Some(healthy) if healthy.spec_version != previous.spec_version => {
+                let mut spec = healthy.spec.clone();
+                Arc::make_mut(&mut spec).mode = previous.spec.mode.clone();
+                Some(Previous {
+                    spec,
+                    spec_version: healthy.spec_version,
+                })
+            }
+            _ => Some(previous.clone()),
+        }
+    }
+
+    /// Records whether the current spec's tasks work.
+    pub(crate) fn record_health(&mut self, is_healthy: bool) {
+        let current = self.spec_version;
+        for revision in self
+            .revisions
+            .iter_mut()
+            .filter(|it| it.spec_version == current)
+        {
+            revision.was_healthy = is_healthy;
+        }
+    }
+
     /// Records the current spec as the first revision of a service that predates revisions.
     pub(crate) fn record_initial_revision(&mut self) {
         if self.revisions.is_empty() {
@@ -114,6 +151,10 @@ impl Service {
             cause,
             spec: self.spec.clone(),
             spec_version: self.spec_version,
+            was_healthy: self
+                .revisions
+                .iter()
+                .any(|it| it.was_healthy && it.spec_version == self.spec_version),
         });
         let limit = self.spec.swarmr.as_ref().map_or(
             swarmr_spec::extension::Extension::REVISIONS,
@@ -121,8 +162,16 @@ impl Service {
         );
         let surplus = (self.revisions.len() as u64).saturating_sub(limit.max(1));
         // `surplus` is at most the vector's length, so it fits in a usize.
-        self.revisions
-            .drain(..usize::try_from(surplus).unwrap_or(0));
+        let surplus = usize::try_from(surplus).unwrap_or(0);
+        // However many broken releases follow it, the last one that worked stays.
+        let last_healthy = self.revisions.iter().rposition(|it| it.was_healthy);
+        match last_healthy.filter(|position| *position < surplus && limit > 1) {
+            Some(position) => {
+                self.revisions.drain(position + 1..=surplus);
+                self.revisions.drain(..position);
+            }
+            None => drop(self.revisions.drain(..surplus)),
+        }
     }
 }
 

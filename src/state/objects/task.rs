@@ -82,6 +82,10 @@ pub enum Displaced {
 
 /// The beginning of the error of a task that its node has stopped for using too much disk space.
 pub const EVICTED: &str = "evicted: ";
+/// How the error of a task begins that is starting and has a closed port.
+pub const AWAITING_PORT: &str = "waiting for the application to listen on its";
+/// The status message of a task that has all that it needs in order to start.
+pub const PREPARED: &str = "prepared";
 
 impl Task {
     /// Returns whether its desired state is ready or running.

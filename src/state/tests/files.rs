@@ -10,8 +10,9 @@ use swarmr_spec::{SecretId, SecretSpec};
 use super::rules::rejected;
 use super::*;
 use crate::assignment::Stamp;
-use crate::command::{ServiceAction, ServiceChange};
+use crate::command::{Change, ServiceAction, ServiceChange};
 use crate::objects::rejected::{Kind, Rejected};
+use crate::objects::service::{Rollout, RolloutState};
 use crate::objects::task::TaskState;
 use crate::store::check::check;
 
@@ -145,7 +146,7 @@ fn services_move_to_the_new_version_in_one_step_and_can_return() {
 }
 
 #[test]
-fn rollback_to_a_removed_secret_is_rejected() {
+fn a_secret_stays_until_the_update_is_over_and_a_rollback_to_it_is_then_rejected() {
     let mut log = Log::started();
     create(&mut log, 1, "a", "old");
     log.create(1, with_secret(named("web"), 1, "a"));
@@ -157,6 +158,18 @@ fn rollback_to_a_removed_secret_is_rejected() {
         version,
         change,
     });
+    let refused = rejected(log.apply(Op::RemoveSecret { id: secret(1) }));
+    assert!(matches!(refused, Rejected::FileInUse { .. }), "{refused}");
+    let web = log.state.service(id).unwrap();
+    let completed = Change::SetRollout {
+        service: id,
+        spec_version: web.spec_version,
+        rollout: Box::new(Rollout {
+            state: RolloutState::Completed,
+            ..web.rollout.clone().unwrap()
+        }),
+    };
+    log.plan(vec![completed]);
     assert_eq!(log.apply(Op::RemoveSecret { id: secret(1) }), Reply::Done);
     let version = log.version_of(1);
     let change = Box::new(ServiceChange::RollBack);

@@ -53,6 +53,9 @@ fn unavailable_image_gives_advice_and_the_old_one_keeps_serving() -> Result<()> 
     })?;
     let serving = running(&api, "web")?;
     let old = serving.iter().filter(|task| image(task) == "web:1").count();
-    ensure!(old == 1, "one at a time, and the first one failed: {old}");
+    ensure!(
+        old == 2,
+        "a task stopped for a successor without an image: {old}"
+    );
     Ok(())
 }

@@ -337,7 +337,8 @@ def dependencies(keys: Json, enabled: set[str]) -> list[Json]:
             dependency.pop("restart", None)
         condition = dependency.pop("condition").split("_")[1]
         if name in enabled:
-            result.append({"Service": f"{STACK}_{name}", "Condition": condition})
+            gates_updates = {} if condition == "started" else {"OnUpdate": True}
+            result.append({"Service": f"{STACK}_{name}", "Condition": condition, **gates_updates})
     return result
 
 

@@ -12,7 +12,8 @@ use std::sync::Arc;
 
 use swarmr_protocol::load::ProxyStatus;
 use swarmr_proxy::process::Status;
-use swarmr_spec::{NetworkId, ServiceId};
+use swarmr_spec::{NetworkId, ServiceId, TaskId};
+use swarmr_state::ClusterVersion;
 use swarmr_state::assignment::{Assignment, Stamp};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
@@ -33,6 +34,8 @@ struct Submitted {
     index: Option<u64>,
     /// The version of the proxy's configuration.
     version: u64,
+    /// Whether the leader waits for each task's requests. Otherwise the confirmation waits for all.
+    reports_tasks: bool,
 }
 
 /// Passes assignments to the proxy.
@@ -52,6 +55,8 @@ pub(crate) struct Tracker {
     pub(crate) drained: watch::Sender<Stamp>,
     /// The newest assignment that is in effect in both the kernel and the proxy.
     pub(crate) applied: watch::Sender<Stamp>,
+    /// The tasks that are no longer backends, but still have requests in flight.
+    pub(crate) in_flight: watch::Sender<BTreeSet<TaskId>>,
     pub(crate) status: watch::Sender<Option<ProxyStatus>>,
     /// The services that are scaled to zero and for which the proxy holds requests.
     pub(crate) waiting: watch::Sender<BTreeSet<ServiceId>>,
@@ -72,6 +77,7 @@ pub(crate) fn connect(
         progress,
         drained: watch::Sender::default(),
         applied: watch::Sender::default(),
+        in_flight: watch::Sender::default(),
         status: watch::Sender::default(),
         waiting: watch::Sender::default(),
     };
@@ -88,6 +94,7 @@ impl Submitter {
     ) {
         let mut next = Submitted {
             stamp: assignment.stamp,
+            reports_tasks: assignment.level >= ClusterVersion::FOURTH,
             ..Submitted::default()
         };
         if let Some(driver) = &self.driver {
@@ -125,7 +132,14 @@ impl Tracker {
             let proxy = self.proxy.borrow_and_update().clone();
             let in_kernel = self.progress.borrow_and_update().applied;
             draining.submit(submitted.stamp, submitted.version, Instant::now());
-            let drained = draining.advance(proxy.drained, Instant::now());
+            let mut drained = proxy.drained;
+            if submitted.reports_tasks {
+                // The leader must learn of these before the confirmation.
+                let tasks = proxy.draining.iter().filter_map(|it| it.parse().ok());
+                publish(&self.in_flight, tasks.collect());
+                drained = drained.max(proxy.listed);
+            }
+            let drained = draining.advance(drained, Instant::now());
             publish(&self.drained, drained);
             publish(&self.applied, drained.min(in_kernel));
             if proxy.configured >= submitted.version {

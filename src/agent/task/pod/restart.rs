@@ -25,6 +25,9 @@ pub(crate) struct Attempts {
     recent: Vec<Timestamp>,
 }
 
+/// Keeps a container that exits with 0 at once from being restarted in a busy loop.
+const SHORTEST_DELAY: Nanos = Nanos(100_000_000);
+
 /// A container's run that has just ended.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Run {
@@ -47,6 +50,10 @@ impl Attempts {
             return Some(self.kubelet_delay(run.length));
         }
         let backoff = spec.backoff();
+        if !run.has_failed {
+            self.streak = 0;
+            return Some(backoff.delay(0).max(SHORTEST_DELAY));
+        }
         if backoff.resets_after(run.length) {
             self.streak = 0;
         }

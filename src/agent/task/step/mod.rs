@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use swarmr_runtime::{Health, Phase};
 use swarmr_spec::Timestamp;
 use swarmr_state::assignment::DesiredPhase;
-use swarmr_state::objects::task::{ContainerStatus, EVICTED, TaskState};
+use swarmr_state::objects::task::{ContainerStatus, EVICTED, PREPARED, TaskState};
 
 use super::fence::Permit;
 use super::pod::record::PodRecord;
@@ -279,7 +279,13 @@ fn run(input: &StepInput<'_>) -> Step {
 /// Runs an init container to completion, as part of preparing the task.
 fn run_init(input: &StepInput<'_>, init: Init<'_>) -> Step {
     let Init { name, place, total } = init;
-    let message = format!("preparing: init {place} of {total} {name}");
+    let is_held = *input.observed == ObservedState::Present(Phase::Created)
+        && input.want == Some(DesiredPhase::Ready);
+    let message = if is_held {
+        PREPARED.to_owned()
+    } else {
+        format!("preparing: init {place} of {total} {name}")
+    };
     if input.record.state < TaskState::Preparing || input.record.message != message {
         return report(TaskState::Preparing, message);
     }
@@ -288,9 +294,7 @@ fn run_init(input: &StepInput<'_>, init: Init<'_>) -> Step {
         ObservedState::Absent => prepare(input),
         // Do not start the init container yet: it could interfere with the task that this one
         // replaces, which is still running.
-        ObservedState::Present(Phase::Created) if input.want == Some(DesiredPhase::Ready) => {
-            Step::Wait(None)
-        }
+        ObservedState::Present(Phase::Created) if is_held => Step::Wait(None),
         ObservedState::Present(Phase::Created) => match input.networks {
             NetworksReady::Missing(reason) | NetworksReady::Behind(reason) => {
                 Step::Wait(reason.clone())
@@ -331,7 +335,7 @@ fn prepare(input: &StepInput<'_>) -> Step {
 
 fn launch(input: &StepInput<'_>) -> Step {
     if input.record.state < TaskState::Ready {
-        return report(TaskState::Ready, "prepared");
+        return report(TaskState::Ready, PREPARED);
     }
     if input.want == Some(DesiredPhase::Ready) {
         return Step::Wait(None);

@@ -464,7 +464,7 @@ fn an_init_container_runs_to_its_end_before_the_next() {
     // An init container waits and stops together with its task.
     assert_eq!(
         preparing(DesiredPhase::Ready, Present(CREATED)),
-        Step::Wait(None)
+        report(TaskState::Preparing, PREPARED)
     );
     assert_eq!(
         preparing(DesiredPhase::Stopped, Present(RUNNING)),

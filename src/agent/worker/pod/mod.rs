@@ -30,6 +30,7 @@ use tokio::time::Instant;
 
 use self::blocked::Blocked;
 use self::checks::Monitor;
+use super::readiness::Patience;
 use super::{Worker, sleep_until};
 use crate::task::config::{DesiredTask, TaskConfig};
 use crate::task::fence::Permit;
@@ -92,7 +93,10 @@ impl PodWorker {
         let saved = base.record.pod.clone();
         let saved = saved.filter(|pod| pod.members.len() == members.len());
         let pod = saved.map_or_else(|| first_record(&base, &members, sandbox), |pod| *pod);
-        let checks_images = base.shared.images.is_some() || config.spec.workload().is_some();
+        // A task that waits for its predecessor must show a missing image before that one stops.
+        let checks_images = base.shared.images.is_some()
+            || config.spec.workload().is_some()
+            || config.want == DesiredPhase::Ready;
         let live = pod.members.iter().map(|member| Live {
             needs_image: checks_images && member.restarts == 0,
             ..Live::default()
@@ -260,7 +264,11 @@ impl PodWorker {
             true => Duration::ZERO,
             false => self.base.shared.listen_within,
         };
-        self.base.listen(&self.config, within).await;
+        let patience = Patience {
+            published: within,
+            waits_for_routes: !self.has_adopted && self.config.spec.workload().is_none(),
+        };
+        self.base.listen(&self.config, patience).await;
         if self.base.readiness.is_done() {
             (self.pod.listens, self.has_adopted) = (true, false);
         }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use swarmr_runtime::Phase;
 use swarmr_spec::extension::ContainerRole;
+use swarmr_state::objects::task::AWAITING_PORT;
 use swarmr_state::objects::task::{ContainerPhase, ContainerReport, ContainerStatus, TaskDetail};
 use tokio::time::Instant;
 
@@ -60,7 +61,10 @@ impl PodWorker {
             Some(member) => member.explained(),
             None if self.pod.listens => String::new(),
             None if self.has_adopted => return None,
-            None => "waiting for the application to listen on its ports".to_owned(),
+            None => match self.base.readiness.waiting_reason() {
+                Some(reason) => reason.to_owned(),
+                None => format!("{AWAITING_PORT} ports"),
+            },
         };
         let is_init = |it: &Member| matches!(it.role, ContainerRole::Init | ContainerRole::Sidecar);
         let waiting = match self.members.iter().any(is_init) {

@@ -20,6 +20,7 @@ const COLUMNS: Columns = Columns {
         ("Cause", "CAUSE"),
         ("Changes", "CHANGES"),
         ("Current", "CURRENT"),
+        ("Healthy", "HEALTHY"),
     ],
 };
 
@@ -69,6 +70,7 @@ fn row(revision: &Revision, now: Timestamp) -> Data {
         ("Created", age::ago(revision.created_at, now).into()),
         ("Cause", revision.cause.clone().into()),
         ("Changes", revision.changes.join(", ").into()),
+        ("Healthy", revision.healthy.to_string().into()),
         ("Current", revision.current.to_string().into()),
     ])
 }
@@ -81,6 +83,7 @@ mod tests {
     fn the_current_revision_is_marked() {
         let now: Timestamp = "2026-11-23T03:00:00Z".parse().unwrap();
         let revision = |revision, cause: &str, changes: &[&str], current| Revision {
+            healthy: true,
             revision,
             created_at: "2026-11-23T02:00:00Z".parse().unwrap(),
             cause: cause.to_owned(),

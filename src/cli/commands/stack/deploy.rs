@@ -3,12 +3,10 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
-use futures::StreamExt as _;
-use futures::stream::FuturesUnordered;
 use swarmr_api_types::Service;
 use swarmr_client::deploy::{
-    ChangeLog, DeployMode, DeployOptions, DeployedService, Deployment, Kind, ListedFile, files_of,
-    label_of, remove_object,
+    ChangeLog, DeployMode, DeployOptions, Deployment, Kind, ListedFile, files_of, label_of,
+    remove_object,
 };
 use swarmr_compose::{Stack, stack_name};
 use swarmr_spec::{Nanos, parse};
@@ -16,10 +14,10 @@ use swarmr_spec::{Nanos, parse};
 use super::images::ImageFlags;
 use super::source::SourceFlags;
 use super::undo::undo;
+use super::wait::Waiter;
 use crate::commands::route;
 use crate::connect::context::{Context, filters};
 use crate::output::failure::{Exit, Failure};
-use crate::progress::{self, Operation, ProgressFlags};
 
 #[derive(Debug, Args)]
 pub(crate) struct DeployArgs {
@@ -87,16 +85,17 @@ pub(super) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failu
             route::announce(context, &routed).await;
         }
     };
+    let waiter = Waiter::new(context, &stack, args.timeout, args.quiet);
     let mut journal = ChangeLog::new(context, mode, args.quiet);
     let placed = deploy(context, stack, &args.images, args.prune, &mut journal).await?;
-    if journal.changes == 0 && !args.quiet {
-        context.say("nothing to change");
+    if !args.quiet {
+        report_unchanged(context, &journal, &placed);
     }
     if args.dry_run || args.detach == Some(true) {
         announce().await;
         return Ok(());
     }
-    if let Err(failure) = wait(context, &args, placed.services).await {
+    if let Err(failure) = waiter.wait(placed.services).await {
         if !args.rollback || failure.exit == Exit::Interrupted {
             return Err(failure);
         }
@@ -114,7 +113,7 @@ pub(super) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failu
             &mut journal,
         )
         .await?;
-        wait(context, &args, deployed).await?;
+        waiter.wait(deployed).await?;
         return Err(failure.next("The stack was rolled back."));
     }
     if args.prune {
@@ -127,11 +126,25 @@ pub(super) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failu
 pub(super) async fn diff(context: &Context, args: DiffArgs) -> Result<(), Failure> {
     let stack = args.source.stack(context, &args.stack)?;
     let mut journal = ChangeLog::new(context, DeployMode::DryRun, false);
-    deploy(context, stack, &args.images, args.prune, &mut journal).await?;
-    if journal.changes == 0 {
-        context.say("nothing to change");
-    }
+    let placed = deploy(context, stack, &args.images, args.prune, &mut journal).await?;
+    report_unchanged(context, &journal, &placed);
     Ok(())
+}
+
+fn report_unchanged(context: &Context, journal: &ChangeLog<'_>, deployment: &Deployment) {
+    if journal.changes > 0 {
+        return;
+    }
+    let unfinished = deployment.services.iter().filter(|it| !it.is_converged);
+    let names: Vec<&str> = unfinished.map(|it| it.name.as_str()).collect();
+    if names.is_empty() {
+        context.say("nothing to change");
+    } else {
+        context.say(&format!(
+            "the specs are up to date, but these services have not converged: {}",
+            names.join(", ")
+        ));
+    }
 }
 
 /// Deploys the stack. In a dry run, only reports the changes.
@@ -149,47 +162,6 @@ async fn deploy(
         prunes,
     };
     Ok(swarmr_client::deploy::deploy(&order, stack, journal).await?)
-}
-
-/// Waits for all services concurrently, and reports each one as it converges.
-async fn wait(
-    context: &Context,
-    args: &DeployArgs,
-    services: Vec<DeployedService>,
-) -> Result<(), Failure> {
-    let flags = &ProgressFlags::silent(args.timeout);
-    let services = services.into_iter().filter(|service| !service.is_converged);
-    let mut waits: FuturesUnordered<_> = services
-        .map(|service| async move {
-            let operation = match service.before {
-                Some(before) => Operation::update(before),
-                None => Operation::create(),
-            };
-            let outcome = progress::wait(context, &service.id, operation, flags).await;
-            (service.name, outcome)
-        })
-        .collect();
-    let all = waits.len();
-    let (mut done, mut failures) = (0, Vec::new());
-    while let Some((name, outcome)) = waits.next().await {
-        match outcome {
-            Ok(()) => {
-                done += 1;
-                if !args.quiet {
-                    context.say(&format!("service {name} converged ({done} of {all})"));
-                }
-            }
-            Err(failure) if failure.exit == Exit::Interrupted => {
-                let next = format!(
-                    "Use \"swarmr stack ps {}\" to check its progress.",
-                    args.stack
-                );
-                return Err(failure.next(next));
-            }
-            Err(failure) => failures.push(failure.about(&name)),
-        }
-    }
-    Failure::join(failures)
 }
 
 /// Removes the stack's secrets and configs that are not in its Compose files and that no service

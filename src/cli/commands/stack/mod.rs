@@ -6,6 +6,7 @@ mod list;
 mod remove;
 mod source;
 mod undo;
+mod wait;
 
 use clap::{Args, Subcommand};
 use swarmr_client::deploy::{label_of, stack_services};

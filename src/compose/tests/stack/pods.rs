@@ -129,11 +129,11 @@ fn services_that_share_a_network_namespace_become_one_task() {
     let awaits = |spec: &ServiceSpec| json!(spec.extension().depends_on);
     assert_eq!(
         awaits(web),
-        json!([{"Service": "s_db", "Condition": "healthy"}])
+        json!([{"Service": "s_db", "Condition": "healthy", "OnUpdate": true}])
     );
     assert_eq!(
         awaits(client),
-        json!([{"Service": "s_web", "Condition": "healthy"}])
+        json!([{"Service": "s_web", "Condition": "healthy", "OnUpdate": true}])
     );
     assert_eq!(
         json!(db.extension().update),

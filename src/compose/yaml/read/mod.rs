@@ -2,9 +2,10 @@
 
 mod builder;
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
-use granit_parser::Parser;
+use granit_parser::{ErrorKind, Event, Parser, ScanError, Span};
 use swarmr_spec::text_file;
 
 use self::builder::Builder;
@@ -13,6 +14,8 @@ use crate::node::{Node, Place, Value};
 
 /// Maximum file size.
 const MAX_BYTES: usize = 4 << 20;
+/// Limits the passes of [`separate_comments`]. The parser reports the comments that are left.
+const MAX_REREAD_BYTES: usize = 4 * MAX_BYTES;
 
 /// An error from parsing a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,9 +56,9 @@ pub(crate) fn documents(
         };
         wrong(&place, error.to_string())
     })?;
+    let text = &separate_comments(text);
     let mut builder = Builder::new(file, findings);
-    let options = granit_parser::options! { emit_comments: false };
-    for event in Parser::new_from_str_with_options(text, options) {
+    for event in events(text) {
         match event {
             Ok((event, span)) => builder.take(event, &span)?,
             Err(error) => return Err(builder.refused(&error, text)),
@@ -65,6 +68,30 @@ pub(crate) fn documents(
         .documents
         .retain(|document| document.value != Value::Null);
     Ok(builder.documents)
+}
+
+fn events(text: &str) -> impl Iterator<Item = Result<(Event<'_>, Span), ScanError>> {
+    Parser::new_from_str_with_options(text, granit_parser::options! { emit_comments: false })
+}
+
+/// Puts a space before each comment that directly follows a closing quote or bracket. YAML requires
+/// one, but Docker's parsers do not. Only the parser can tell such a comment from text, so each costs
+/// a pass over the file.
+fn separate_comments(text: &str) -> Cow<'_, str> {
+    let mut text = Cow::Borrowed(text);
+    if !["\"#", "'#", "]#", "}#"].iter().any(|it| text.contains(it)) {
+        return text;
+    }
+    for _ in 0..MAX_REREAD_BYTES / text.len() {
+        let error = events(&text).find_map(Result::err);
+        let comment = error.filter(|it| *it.kind() == ErrorKind::CommentNotSeparated);
+        let position = comment.and_then(|it| text.char_indices().nth(it.marker().index()));
+        match position {
+            Some((offset, '#')) => text.to_mut().insert(offset, ' '),
+            _ => break,
+        }
+    }
+    text
 }
 
 #[cfg(test)]
@@ -90,6 +117,16 @@ mod tests {
                 None
             ]
         );
+    }
+
+    #[test]
+    fn a_comment_may_follow_a_closing_quote_or_bracket() {
+        let node =
+            tree("é: \"x\"# one\nb: 'y'#two\nc: [z]# three\nd: it's\"#text\ne: |\n  \"k\"#v\n")
+                .unwrap();
+        let texts = ["é", "b", "d", "e"].map(|key| node.get(key).unwrap().as_text().unwrap());
+        assert_eq!(texts, ["x", "y", "it's\"#text", "\"k\"#v\n"]);
+        assert_eq!(node.get("d").unwrap().place.line, 4);
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Handlers for services.
 
 pub(crate) mod actions;
+mod docker_stack;
 pub(crate) mod docker_wait;
 mod mounts;
 mod names;
@@ -87,6 +88,7 @@ async fn new_service(
         admission::namespaces::apply_defaults(&mut spec, &*api.read().await?)?;
     }
     admission::autoscale::scale_new(&mut spec)?;
+    docker_stack::adjust_new(&req.headers, &mut spec);
     resolve_networks(api, &mut spec).await?;
     admission::ports::check_reserved(&spec, &api.control.local_state())?;
     let id = ServiceId::from_bits(api.control.fresh_id());
@@ -143,6 +145,9 @@ pub(crate) async fn update(api: &Api, req: &BufferedRequest, name: &str) -> Hand
     }
     let mut change = change(api, req, &service).await?;
     let mut warnings = resolve_forced_update(api, req, &service.spec, &mut change).await?;
+    if let ServiceChange::Spec(spec) = &mut change {
+        docker_stack::adjust_update(&req.headers, &service.spec, spec);
+    }
     let image = &spec_after(&service, &change)
         .task_template
         .container_spec

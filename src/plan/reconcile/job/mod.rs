@@ -6,7 +6,6 @@ mod history;
 mod limits;
 mod run;
 
-use swarmr_spec::Nanos;
 use swarmr_state::Task;
 use swarmr_state::objects::job::Run;
 use swarmr_state::objects::task::DesiredState;
@@ -14,9 +13,6 @@ use swarmr_state::objects::task::DesiredState;
 use super::reconciler::ServiceReconciler;
 use super::wait::Wait;
 use crate::nodes::capacity::CapacityTracker;
-
-/// Maximum time that a run's tasks wait for those of replaced runs to stop.
-const STOP_TIMEOUT: Nanos = Nanos::from_secs(60);
 
 pub(crate) use history::prune;
 
@@ -95,12 +91,9 @@ pub(crate) fn has_completed(task: &Task) -> bool {
 }
 
 /// Returns whether a run's tasks may be created. They wait for the tasks of replaced runs to stop,
-/// for at most a minute.
+/// until those have had their time.
 fn may_begin(reconciler: &mut ServiceReconciler<'_>, run: &Run) -> bool {
-    let until = run.started_at + STOP_TIMEOUT;
-    if until <= reconciler.now {
-        return true;
-    }
+    let deadline = |task: &Task| run.started_at + reconciler.stop_timeout(task);
     let stopping: Vec<_> = reconciler
         .tasks()
         .filter(|task| !task.is_wanted() && task.occupies_node() && !reconciler.is_lost(task))
@@ -111,11 +104,12 @@ fn may_begin(reconciler: &mut ServiceReconciler<'_>, run: &Run) -> bool {
                 number < run.number && job.is_some_and(|job| !job.is_live(number))
             })
         })
-        .map(|task| task.id)
+        .filter(|task| deadline(task) > reconciler.now)
         .collect();
-    if stopping.is_empty() {
+    let Some(until) = stopping.iter().map(|task| deadline(task)).max() else {
         return true;
-    }
+    };
+    let stopping = stopping.iter().map(|task| task.id).collect();
     reconciler.wake(until);
     reconciler.wait(Wait::RunsStopping(stopping));
     false

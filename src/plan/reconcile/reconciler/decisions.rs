@@ -10,8 +10,8 @@ use swarmr_state::{Change, Task};
 
 use super::ServiceReconciler;
 use crate::nodes::capacity::CapacityTracker;
-use crate::reconcile::ordered;
 use crate::reconcile::wait::Wait;
+use crate::reconcile::{depends, ordered};
 
 impl ServiceReconciler<'_> {
     pub(crate) fn set_desired(&mut self, id: TaskId, desired: DesiredState) {
@@ -56,7 +56,9 @@ impl ServiceReconciler<'_> {
             .as_ref()
             .is_some_and(|extension| !extension.depends_on.is_empty());
         let gate = Gate {
-            dependencies: ordered::starts_in_turn(self, slot) || (depends && !self.has_started()),
+            dependencies: ordered::starts_in_turn(self, slot)
+                || (depends && !self.has_started())
+                || depends::gate_every_run(&self.service.spec),
             ..gate
         };
         let successor = Successor {
@@ -122,6 +124,26 @@ impl ServiceReconciler<'_> {
             }
             _ => self.changes.push(Change::Assign { task: id, node }),
         }
+    }
+
+    /// Makes a task that this reconciliation has created wait for `old`. Returns `false` for any other
+    /// task, whose gate cannot be changed any more.
+    pub(crate) fn gate_behind(&mut self, id: TaskId, old: TaskId) -> bool {
+        let Some((task, Some(created_by))) = self.task_index.change_with_origin(id) else {
+            return false;
+        };
+        let Some(Change::ReplaceTask { new, .. }) = self.changes.get_mut(created_by) else {
+            return false;
+        };
+        let gate = Gate {
+            after: Some(old),
+            ..*task.gate
+        };
+        new.gate = gate.into();
+        new.desired = DesiredState::Ready;
+        task.gate = new.gate.clone();
+        task.desired = new.desired;
+        true
     }
 
     pub(crate) fn delete(&mut self, id: TaskId) {

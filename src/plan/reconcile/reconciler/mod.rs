@@ -16,13 +16,17 @@ use swarmr_state::{Change, Job, Service, State, Task};
 use super::spec_change::SpecChange;
 use super::task_index::TaskIndex;
 use super::wait::Wait;
-use super::{budget, node_loss, ordered, volumes};
+use super::{budget, depends, node_loss, ordered, volumes};
 use crate::ReconcileResult;
 use crate::nodes::demand::{Demand, Demands};
 use crate::nodes::filters::Requirements;
-use crate::reconcile::rollout::{flight, strategy, update};
+use crate::reconcile::rollout::{flight, probation, strategy, update};
 
 pub(crate) use decisions::Successor;
+
+const STOP_TIMEOUT_MIN: Nanos = Nanos::from_secs(60);
+/// The time for a task's removal from load balancing, and for the report of its end.
+const STOP_MARGIN: Nanos = Nanos::from_secs(20);
 
 #[derive(Debug)]
 pub(crate) struct ServiceReconciler<'a> {
@@ -91,7 +95,7 @@ impl<'a> ServiceReconciler<'a> {
         };
         reconciler.is_recreating =
             !reconciler.spec_changes.is_empty() && strategy::is_recreating(&reconciler);
-        let delay = update::policy(&reconciler).delay;
+        let delay = probation::delay(&reconciler, &update::policy(&reconciler));
         let limit = state.cluster().and_then(|it| it.spec.task_history_limit());
         let most = limit.unwrap_or(usize::MAX).max(1);
         let unsettled = reconciler.task_index.only(most).filter(|(_, only)| {
@@ -181,11 +185,11 @@ impl<'a> ServiceReconciler<'a> {
         self.in_slot(slot).any(|task| self.is_available(task))
     }
 
-    /// Returns whether the last rollout is a rollback.
+    /// Returns whether a rollback is active or paused.
     pub(crate) fn is_rolling_back(&self) -> bool {
         self.rollout
             .as_ref()
-            .is_some_and(|it| it.state.is_rollback())
+            .is_some_and(|it| it.state.is_rollback() && it.is_unfinished())
     }
 
     /// The spec that a task runs.
@@ -252,23 +256,33 @@ impl<'a> ServiceReconciler<'a> {
         }
     }
 
-    /// Returns the spec version for a new slot. While a staged update has steps left, only those
-    /// steps may increase the number of tasks with the new spec, so the slot gets the most common
-    /// outdated version.
+    /// Returns the spec version for a new slot. It gets an outdated one while a staged update has steps
+    /// left or an update waits for a dependency, because the new spec must not spread then, and while an
+    /// update is stuck, because more capacity is needed now.
     pub(crate) fn new_slot_version(&self) -> u64 {
-        if crate::reconcile::rollout::steps::next(self).is_none() {
-            return self.service.spec_version;
-        }
-        self.commonest_outdated_version()
-            .unwrap_or(self.service.spec_version)
+        let is_updating = self.rollout.as_ref().is_some_and(Rollout::is_update);
+        let outdated = if crate::reconcile::rollout::steps::next(self).is_some()
+            || (is_updating && depends::unmet(self, true).is_some())
+        {
+            self.commonest_outdated_version()
+        } else if probation::is_stuck(self) {
+            self.commonest_outdated_version_of(|task| self.is_available(task))
+        } else {
+            None
+        };
+        outdated.unwrap_or(self.service.spec_version)
     }
 
     /// Returns the outdated spec version that most of the desired tasks have.
     pub(crate) fn commonest_outdated_version(&self) -> Option<u64> {
+        self.commonest_outdated_version_of(Task::is_wanted)
+    }
+
+    fn commonest_outdated_version_of(&self, is_counted: impl Fn(&Task) -> bool) -> Option<u64> {
         let mut counts: BTreeMap<u64, u64> = BTreeMap::new();
         for task in self.tasks() {
             let known = self.service.spec_at(task.spec_version).is_some();
-            if known && task.is_wanted() && !self.is_clean(task) {
+            if known && is_counted(task) && !self.is_clean(task) {
                 *counts.entry(task.spec_version).or_default() += 1;
             }
         }
@@ -315,6 +329,23 @@ impl<'a> ServiceReconciler<'a> {
     /// Returns whether this task and its successor must never run at once.
     pub(crate) fn is_strict(&self, task: &Task) -> bool {
         self.service.spec.is_strict_single() || self.spec_of(task).is_strict_single()
+    }
+
+    /// Returns how long a task on a live node is waited for after it was to stop. That covers its
+    /// requests in flight and its grace period.
+    pub(crate) fn stop_timeout(&self, task: &Task) -> Nanos {
+        let grace = self
+            .spec_of(task)
+            .task_template
+            .container_spec
+            .stop_grace_period();
+        let parts = [self.service.spec.drain_timeout(), grace, STOP_MARGIN];
+        Nanos(
+            parts
+                .iter()
+                .fold(0, |sum: i64, it| sum.saturating_add(it.0)),
+        )
+        .max(STOP_TIMEOUT_MIN)
     }
 
     /// Returns since when a task's node has been in its current state.

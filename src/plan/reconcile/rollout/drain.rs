@@ -15,7 +15,7 @@ use swarmr_state::objects::drain_blocker::DrainBlocker;
 use swarmr_state::objects::task::{DesiredState, Gate, Replacement, Slot, TaskState, Waiting};
 
 use super::flight::{self, InFlightSlots, Progress};
-use super::{strategy, update};
+use super::{handover, strategy, update};
 use crate::nodes::capacity::CapacityTracker;
 use crate::reconcile::budget::{self, Budget};
 use crate::reconcile::reconciler::{ServiceReconciler, Successor};
@@ -23,15 +23,15 @@ use crate::reconcile::scheduler::{place, quota};
 use crate::reconcile::wait::Wait;
 use crate::reconcile::{restart, volumes};
 
-/// The tasks of a slot that moves start-first.
+/// The tasks of a slot that moves while its old task keeps running.
 #[derive(Debug)]
 pub(crate) struct Pair {
-    /// The task that keeps serving until the new one is running.
+    /// The task that keeps serving until the new one is running, or with stop-first prepared.
     pub(crate) old: Arc<Task>,
     pub(crate) new: Arc<Task>,
 }
 
-/// Returns the old and the new task of a slot in which a start-first move is in progress.
+/// Returns the old and the new task of a slot in which such a move is in progress.
 pub(crate) fn pair(reconciler: &ServiceReconciler<'_>, slot: Slot) -> Option<Pair> {
     let mut alive: Vec<Arc<Task>> = reconciler.wanted(slot);
     alive.retain(|task| !task.has_ended() && !restart::has_lost_node(reconciler, task));
@@ -225,12 +225,17 @@ pub(crate) fn move_to(
     node: NodeId,
     order: UpdateOrder,
 ) {
+    let spec_version = reconciler.successor_version(old);
+    let has_quota = quota::exceeded(reconciler, capacity, spec_version).is_none();
     let (old_desired, after) = match order {
         UpdateOrder::StartFirst => (old.desired, None),
+        UpdateOrder::StopFirst if has_quota && handover::applies_to(reconciler, old) => {
+            (old.desired, Some(old.id))
+        }
         UpdateOrder::StopFirst => (DesiredState::Shutdown, Some(old.id)),
     };
     let new = Successor {
-        spec_version: reconciler.successor_version(old),
+        spec_version,
         gate: Gate {
             not_before: None,
             after,

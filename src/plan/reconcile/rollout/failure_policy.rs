@@ -7,7 +7,8 @@ use swarmr_state::Task;
 use swarmr_state::objects::service::{Hold, Rollout, RolloutState};
 use swarmr_state::objects::task::{Slot, TaskState};
 
-use super::{deadline, update};
+use super::{deadline, probation, update};
+use crate::reconcile::depends;
 use crate::reconcile::reconciler::ServiceReconciler;
 
 /// Whether reconciliation continues with the current spec.
@@ -51,6 +52,26 @@ pub(crate) fn count_failures(reconciler: &mut ServiceReconciler<'_>) -> FailureO
         deadline::count_overdue(reconciler, &mut rollout, &policy);
         reconciler.rollout = Some(rollout);
         return FailureOutcome::Continue;
+    }
+    if let Some(because) = depends::failure(reconciler, &rollout, &policy) {
+        // The update cannot continue, whatever the policy is.
+        let failure_action = match policy.failure_action {
+            FailureAction::Continue => FailureAction::Pause,
+            action => action,
+        };
+        let reason = Reason {
+            hold: Hold::Failure(None),
+            because,
+        };
+        return act(
+            reconciler,
+            rollout,
+            &UpdatePolicy {
+                failure_action,
+                ..policy
+            },
+            reason,
+        );
     }
     let ended = count_ended(reconciler, &mut rollout, &policy);
     let overdue = deadline::count_overdue(reconciler, &mut rollout, &policy);
@@ -153,9 +174,9 @@ fn is_failure(
         && task.restarts.count == 0
         && !rollout.overdue.contains(&task.slot);
     let uncounted = task.status.applied_at > rollout.counted_until;
-    let early = task
-        .running_since
-        .is_none_or(|since| task.status.applied_at - since <= policy.monitor);
+    let early = task.running_since.is_none_or(|since| {
+        task.status.applied_at - since <= probation::with_report_latency(policy.monitor)
+    });
     of_rollout && uncounted && early && task.is_wanted() && ended_badly(reconciler, task)
 }
 

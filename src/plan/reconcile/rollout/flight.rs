@@ -10,6 +10,7 @@ use swarmr_state::Task;
 use swarmr_state::encoding::rare::DefaultBox;
 use swarmr_state::objects::task::{DesiredState, Gate, Slot, TaskState};
 
+use super::handover;
 use crate::reconcile::reconciler::{ServiceReconciler, Successor};
 use crate::reconcile::wait::Wait;
 
@@ -173,8 +174,8 @@ pub(crate) fn progress(reconciler: &ServiceReconciler<'_>, task: &Task, delay: N
     }
 }
 
-/// Replaces a slot's task with one of the current spec. With stop-first, the new task waits until
-/// the old one has stopped. With start-first, the old one keeps running until the new one runs. If
+/// Replaces a slot's task with one of the current spec. With stop-first, the old task stops once
+/// the new one is prepared, and the new one starts after that. With start-first, the old one keeps running until the new one runs. If
 /// `in_flight` is set, the slot counts as in flight until the new task runs.
 pub(crate) fn replace(
     reconciler: &mut ServiceReconciler<'_>,
@@ -186,6 +187,8 @@ pub(crate) fn replace(
     let start_first = order == UpdateOrder::StartFirst && serves && !reconciler.is_lost(old);
     let (old_desired, after) = if start_first {
         (old.desired, None)
+    } else if handover::applies_to(reconciler, old) {
+        (old.desired, Some(old.id))
     } else {
         // If the old task's node is down but returns before the new task is placed, the new task
         // waits for the old one to stop.

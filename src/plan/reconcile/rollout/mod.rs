@@ -4,6 +4,8 @@ pub(crate) mod deadline;
 pub(crate) mod drain;
 pub(crate) mod failure_policy;
 pub(crate) mod flight;
+pub(crate) mod handover;
+pub(crate) mod probation;
 pub(crate) mod rebalance;
 pub(crate) mod steps;
 pub(crate) mod strategy;

@@ -10,6 +10,7 @@ use swarmr_state::Task;
 use swarmr_state::objects::task::{Slot, TaskState};
 
 use super::flight::{InFlightSlots, Progress};
+use super::handover;
 use crate::reconcile::ordered;
 use crate::reconcile::reconciler::ServiceReconciler;
 use crate::reconcile::wait::Wait;
@@ -104,6 +105,11 @@ impl Strategy {
         }
     }
 
+    /// Returns whether the user has forbidden that an update makes any slot unavailable.
+    pub(super) const fn allows_no_downtime(self) -> bool {
+        matches!(self, Self::Bounded(bounds) if bounds.without_room == 0)
+    }
+
     /// Returns the number of slots that a rollout may have in flight, or `None` for no limit.
     pub(super) const fn in_flight_limit(self, policy: &UpdatePolicy) -> Option<u64> {
         match self {
@@ -135,8 +141,16 @@ fn is_wanted(reconciler: &ServiceReconciler<'_>, slot: Slot) -> bool {
     reconciler.in_slot(slot).any(|task| task.is_wanted())
 }
 
+/// Returns whether a slot is unavailable, or will be once its new task is prepared.
 fn is_down(reconciler: &ServiceReconciler<'_>, slot: Slot) -> bool {
-    is_wanted(reconciler, slot) && !reconciler.is_slot_available(slot)
+    is_wanted(reconciler, slot)
+        && (!reconciler.is_slot_available(slot) || is_handed_over(reconciler, slot))
+}
+
+fn is_handed_over(reconciler: &ServiceReconciler<'_>, slot: Slot) -> bool {
+    reconciler
+        .in_slot(slot)
+        .any(|task| handover::is_outgoing(reconciler, task))
 }
 
 /// Returns whether `old` may be stopped before its replacement has started, because there is no
@@ -192,7 +206,8 @@ impl Pacer {
         }
         for slot in slots.iter().copied() {
             let wanted = reconciler.wanted(slot);
-            let (is_down, is_doubled) = (is_down(reconciler, slot), wanted.len() > 1);
+            let is_down = is_down(reconciler, slot);
+            let is_doubled = wanted.len() > 1 && !is_handed_over(reconciler, slot);
             let is_updated = wanted.iter().any(|task| reconciler.is_clean(task));
             pacer.down += u64::from(is_down);
             pacer.updated_down += u64::from(is_down && is_updated && !is_doubled);

@@ -8,12 +8,13 @@ use std::sync::Arc;
 
 use swarmr_spec::{Nanos, TaskId, Timestamp, UpdateOrder, UpdatePolicy};
 use swarmr_state::Task;
+use swarmr_state::objects::dependency::Unmet;
 use swarmr_state::objects::service::{Hold, Rollout, RolloutState};
 use swarmr_state::objects::task::{DesiredState, Slot, TaskState};
 
 use super::flight::{self, InFlightSlots, Progress};
 use super::strategy::{Pacer, Strategy};
-use super::{drain, steps};
+use super::{drain, probation, steps};
 use crate::nodes::admission::Admission;
 use crate::reconcile::reconciler::ServiceReconciler;
 use crate::reconcile::wait::{Stage, Wait};
@@ -52,11 +53,18 @@ enum SlotState {
 /// Replaces the outdated tasks in `slots` as far as the policy allows now, and updates the
 /// rollout's state.
 pub(crate) fn step(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) {
-    let (policy, strategy) = (policy(reconciler), Strategy::of(reconciler));
+    let strategy = Strategy::of(reconciler);
+    let mut policy = policy(reconciler);
+    let probation = probation::required(reconciler, &policy);
+    if let Some(length) = probation {
+        probation::wake_at_end(reconciler, length);
+    }
+    let keeps_old = strategy.allows_no_downtime() && probation.is_some();
+    policy.delay = probation::delay(reconciler, &policy);
     let (mut dirty, mut closed, mut moving) = (Vec::new(), Vec::new(), 0);
     let mut flight = InFlightSlots::new(strategy.in_flight_limit(&policy));
     for slot in reconciler.unsettled(slots) {
-        match classify(reconciler, slot, &policy) {
+        match classify(reconciler, slot, &policy, keeps_old) {
             SlotState::Clean(progress) => flight.note(reconciler, progress),
             SlotState::Moving(task) => {
                 moving += 1;
@@ -101,7 +109,9 @@ pub(crate) fn step(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) {
         .rollout
         .as_ref()
         .is_some_and(|it| it.state == RolloutState::Updating);
-    match depends::unmet(reconciler, true).filter(|_| held && !dirty.is_empty()) {
+    let unmet = depends::unmet(reconciler, true).filter(|_| held && !dirty.is_empty());
+    show_dependency(reconciler, unmet.as_ref());
+    match unmet {
         Some(unmet) => waits.push(Wait::Dependency(unmet)),
         None => {
             for task in closed
@@ -136,11 +146,28 @@ pub(crate) fn step(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) {
     }
 }
 
+/// Puts the dependency that an update waits for into its message.
+fn show_dependency(reconciler: &mut ServiceReconciler<'_>, unmet: Option<&Unmet>) {
+    let Some(rollout) = reconciler.rollout.as_mut().filter(|it| it.hold.is_none()) else {
+        return;
+    };
+    let waiting = format!("{} is ", rollout.noun());
+    match unmet {
+        Some(unmet) => rollout.message = format!("{waiting}{unmet}"),
+        None if rollout.message.starts_with(&waiting) => {
+            rollout.message = format!("{} in progress", rollout.noun());
+        }
+        None => {}
+    }
+}
+
 /// Returns how long the settled slots are monitored. Only an update waits for its error rate.
 fn monitor_time(reconciler: &ServiceReconciler<'_>, policy: &UpdatePolicy) -> Nanos {
     match &reconciler.rollout {
         _ if reconciler.workload().is_some() => Nanos::ZERO,
-        Some(rollout) if rollout.is_update() => reconciler.service.spec.update_monitor(),
+        Some(rollout) if rollout.is_update() => {
+            probation::with_report_latency(reconciler.service.spec.update_monitor())
+        }
         _ => policy.monitor,
     }
 }
@@ -159,11 +186,13 @@ pub(crate) fn is_open(reconciler: &ServiceReconciler<'_>, slot: Slot) -> bool {
     node.is_some_and(|node| node.takes_tasks() && admission.reject(node).is_none())
 }
 
-/// Classifies a slot and stops its redundant tasks.
+/// Classifies a slot and stops its redundant tasks. With `keeps_old`, an outdated task keeps running
+/// even beside a new one that is ready.
 fn classify(
     reconciler: &mut ServiceReconciler<'_>,
     slot: Slot,
     policy: &UpdatePolicy,
+    keeps_old: bool,
 ) -> SlotState {
     if let Some(moving) = drain::pair(reconciler, slot) {
         return if flight::is_overdue(reconciler, slot) {
@@ -185,11 +214,13 @@ fn classify(
     };
     if !best.has_ended() && !reconciler.is_lost(best) {
         for other in wanted.iter().filter(|other| other.id != best.id) {
+            let has_taken_over =
+                runs(best) && best.is_ready() && reconciler.matures_at(best).is_none();
             let keeps_serving = policy.order == UpdateOrder::StartFirst
-                && !(runs(best) && best.is_ready() && reconciler.matures_at(best).is_none())
+                && (keeps_old || !has_taken_over)
                 && runs(other)
                 && !reconciler.is_clean(other);
-            if !keeps_serving {
+            if !keeps_serving && best.gate.after != Some(other.id) {
                 reconciler.set_desired(other.id, DesiredState::Shutdown);
             }
         }
@@ -241,10 +272,12 @@ fn take(
     for old in taken.iter().take_while(|_| spend(remaining)) {
         flight::replace(reconciler, old, order, true);
     }
+    let is_stuck = probation::is_stuck(reconciler);
     for old in dirty {
         // Replacing a task that has no node and was not created by a rollout costs no availability,
-        // so the in-flight limit does not apply. In a staged update, it still does.
+        // so the in-flight limit does not apply. In a staged or stuck update, it still does.
         let free = old.node.is_none() && !old.in_rollout && !stepped;
+        let free = free && (!is_stuck || old.waiting.is_some());
         // The successor of a deleted pod gets its chance to run, or a drain would spread a broken template.
         let free = free && (reconciler.workload().is_none() || old.waiting.is_some());
         let order = match *remaining {
@@ -302,7 +335,11 @@ fn record(
 }
 
 fn complete(rollout: &mut Rollout, now: Timestamp) {
-    rollout.message = format!("{} completed", rollout.noun());
+    // A failed task shows its own error. Other causes would be lost, as a rollback can complete at once.
+    rollout.message = match rollout.message.strip_prefix("update rolled back because ") {
+        Some(cause) => format!("rollback completed; the update failed because {cause}"),
+        None => format!("{} completed", rollout.noun()),
+    };
     rollout.hold = None;
     rollout.state = if rollout.state.is_rollback() {
         RolloutState::RollbackCompleted

@@ -89,20 +89,21 @@ pub(crate) fn assign_within_quota(
     false
 }
 
-/// Records why no node is eligible for a task. An exhausted quota is the better reason, because
+/// Places a task behind its slot's old one, or records why no node is eligible for it. An exhausted quota is the better reason, because
 /// more nodes would not help.
 fn hold_unplaceable(
     reconciler: &mut ServiceReconciler<'_>,
-    capacity: &CapacityTracker<'_>,
+    capacity: &mut CapacityTracker<'_>,
     filters: (&Requirements<'_>, &Affinity<'_>),
     task: &Task,
     waiting: Waiting,
 ) {
     let waiting = match surge::fall_back(reconciler, capacity, filters, task, waiting) {
-        waiting @ Waiting::NoSuitableNode(_) => {
+        Ok(node) => return reconciler.assign(task.id, node, capacity),
+        Err(waiting @ Waiting::NoSuitableNode(_)) => {
             quota::exceeded(reconciler, capacity, task.spec_version).unwrap_or(waiting)
         }
-        waiting => waiting,
+        Err(waiting) => waiting,
     };
     reconciler.hold(task.id, waiting);
 }

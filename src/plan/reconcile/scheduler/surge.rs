@@ -5,6 +5,9 @@
 //! slot's old task is stopped first instead. That happens only if the filters confirm that the new
 //! task can then run, within the service's limit of unavailable tasks, and not while the rollout is
 //! paused.
+//!
+//! Even then, the new task is prepared before the old one stops (see `handover`). It is placed on the
+//! old one's node beyond that node's capacity, which is safe because the two never run at once.
 
 use std::sync::Arc;
 
@@ -20,25 +23,55 @@ use crate::nodes::filters::Requirements;
 use crate::nodes::nominations::nominated_node;
 use crate::reconcile::budget::Budget;
 use crate::reconcile::reconciler::ServiceReconciler;
-use crate::reconcile::rollout::strategy;
+use crate::reconcile::rollout::{handover, strategy};
 
-/// Returns what an unschedulable task waits for. If the task fits only once the slot's old task is
-/// gone, stops the old task and makes the new one wait for it.
+/// Fails with what an unschedulable task waits for. If the task fits only once the slot's old task is
+/// gone, makes it wait for the old one's end, and returns the node on which it can be prepared meanwhile.
 pub(crate) fn fall_back(
     reconciler: &mut ServiceReconciler<'_>,
     capacity: &CapacityTracker<'_>,
     (needs, affinity): (&Requirements<'_>, &Affinity<'_>),
     task: &Task,
     waiting: Waiting,
-) -> Waiting {
+) -> Result<NodeId, Waiting> {
     if !matches!(waiting, Waiting::NoSuitableNode(_)) {
-        return waiting;
+        return Err(waiting);
     }
-    make_way(reconciler, task, waiting, |reconciler, gone| {
+    let blocker = find_blocker(reconciler, task, |gone| {
         let mut nodes = gone.iter().filter_map(|other| other.node);
         nodes.any(|node| fits_without(reconciler, capacity, (needs, affinity), gone, node))
             && is_within_quota(reconciler, capacity, task, gone)
-    })
+    });
+    let old = blocker.ok_or(waiting)?;
+    place_behind(reconciler, capacity, task, &old).ok_or_else(|| stop(reconciler, &old))
+}
+
+/// Makes a task start only once `old` has ended, and returns the node of `old`. Returns `None` if the
+/// task needs something that cannot be allocated twice.
+fn place_behind(
+    reconciler: &mut ServiceReconciler<'_>,
+    capacity: &CapacityTracker<'_>,
+    task: &Task,
+    old: &Task,
+) -> Option<NodeId> {
+    let node = old.node.filter(|_| handover::applies_to(reconciler, old))?;
+    let demand = reconciler.demand(task.spec_version);
+    let volumes = reconciler.state.task_volumes(task);
+    let is_possible = demand.request.is_empty()
+        && capacity.exhausted_for(&demand.networks, node).is_none()
+        && quota::exceeded(reconciler, capacity, task.spec_version).is_none()
+        && volumes
+            .iter()
+            .all(|it| it.bound_node().is_none_or(|bound| bound == node))
+        && (task.gate.after == Some(old.id) || reconciler.gate_behind(task.id, old.id));
+    is_possible.then_some(node)
+}
+
+fn stop(reconciler: &mut ServiceReconciler<'_>, old: &Task) -> Waiting {
+    if old.is_wanted() {
+        reconciler.set_desired(old.id, DesiredState::Shutdown);
+    }
+    Waiting::Predecessor(old.id)
 }
 
 /// Like [`fall_back`], for a task that has a node but exceeds its namespace's quota.
@@ -48,24 +81,23 @@ pub(crate) fn fall_back_for_quota(
     task: &Task,
     waiting: Waiting,
 ) -> Waiting {
-    make_way(reconciler, task, waiting, |reconciler, gone| {
-        is_within_quota(reconciler, capacity, task, gone)
-    })
+    let fits = |gone: &[Arc<Task>]| is_within_quota(reconciler, capacity, task, gone);
+    find_blocker(reconciler, task, fits).map_or(waiting, |old| stop(reconciler, &old))
 }
 
-/// `fits` returns whether the task can be placed once the given tasks have stopped.
-fn make_way(
-    reconciler: &mut ServiceReconciler<'_>,
+/// Returns the earlier task of the slot that is in the way, and is stopping or may be stopped. `fits`
+/// returns whether the task can be placed once the given tasks have stopped.
+fn find_blocker(
+    reconciler: &ServiceReconciler<'_>,
     task: &Task,
-    waiting: Waiting,
-    fits: impl Fn(&ServiceReconciler<'_>, &[Arc<Task>]) -> bool,
-) -> Waiting {
+    fits: impl Fn(&[Arc<Task>]) -> bool,
+) -> Option<Arc<Task>> {
     let paused = reconciler
         .rollout
         .as_ref()
         .is_some_and(|rollout| rollout.state.is_paused());
     if paused || nominated_node(task).is_some() {
-        return waiting;
+        return None;
     }
     let old: Vec<Arc<Task>> = reconciler
         .in_slot(task.slot)
@@ -73,14 +105,12 @@ fn make_way(
         .filter(|old| old.occupies_node() && !reconciler.is_lost(old))
         .cloned()
         .collect();
-    let with_place = |old: &&Arc<Task>| fits(reconciler, std::slice::from_ref(*old));
+    let with_place = |old: &&Arc<Task>| fits(std::slice::from_ref(*old));
     let mut stopping = old.iter().filter(|old| !old.is_wanted());
     if let Some(old) = stopping.find(with_place) {
-        return Waiting::Predecessor(old.id);
+        return Some(old.clone());
     }
-    let Some(old) = old.iter().filter(|old| old.is_wanted()).find(with_place) else {
-        return waiting;
-    };
+    let old = old.iter().filter(|old| old.is_wanted()).find(with_place)?;
     // Other tasks of the service may be stopping. If they free enough capacity, this slot's old
     // task can keep running.
     let leaving: Vec<Arc<Task>> = reconciler
@@ -88,15 +118,10 @@ fn make_way(
         .filter(|other| !other.is_wanted() && other.occupies_node() && !reconciler.is_lost(other))
         .cloned()
         .collect();
-    if fits(reconciler, &leaving)
-        || !strategy::may_stop_first(reconciler, old)
-        || (task.in_move && !Budget::of(reconciler).allows(old))
-    {
-        return waiting;
-    }
-    let old = old.id;
-    reconciler.set_desired(old, DesiredState::Shutdown);
-    Waiting::Predecessor(old)
+    let may_stop = handover::is_outgoing(reconciler, old)
+        || (strategy::may_stop_first(reconciler, old)
+            && (!task.in_move || Budget::of(reconciler).allows(old)));
+    (may_stop && !fits(&leaving)).then(|| old.clone())
 }
 
 fn is_within_quota(

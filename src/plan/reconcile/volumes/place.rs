@@ -118,12 +118,12 @@ fn choose(
     if let Some(required) = required(state, &uses)? {
         let node = filters
             .among(state, capacity, &required)
-            .map_err(|waiting| {
+            .or_else(|waiting| {
                 let mut nodes = required.nodes.iter();
                 let predecessor = nodes.find_map(|node| {
                     wait_for_predecessor(reconciler, capacity, filters, task, *node)
                 });
-                predecessor.unwrap_or(waiting)
+                predecessor.unwrap_or(Err(waiting))
             })?;
         return match departed_writer(state, &uses, node) {
             Some(writer) => Err(Waiting::Predecessor(writer)),
@@ -134,10 +134,11 @@ fn choose(
         if filters.reject(state, capacity, node).is_none() {
             return Ok(Some(node));
         }
-        let waiting = brief_outage(reconciler, node)
-            .or_else(|| wait_for_predecessor(reconciler, capacity, filters, task, node));
-        if let Some(waiting) = waiting {
+        if let Some(waiting) = brief_outage(reconciler, node) {
             return Err(waiting);
+        }
+        if let Some(outcome) = wait_for_predecessor(reconciler, capacity, filters, task, node) {
+            return outcome.map(Some);
         }
     }
     match filters.without_other_copy(state, capacity, &uses)? {
@@ -264,14 +265,14 @@ fn brief_outage(reconciler: &mut ServiceReconciler<'_>, node: NodeId) -> Option<
 }
 
 /// Makes a task wait for its slot's old task, if the old task is the only reason why the new one
-/// does not fit on `node`.
+/// does not fit on `node`. It is placed already if it can be prepared meanwhile.
 fn wait_for_predecessor(
     reconciler: &mut ServiceReconciler<'_>,
     capacity: &CapacityTracker<'_>,
     filters: &Filters<'_>,
     task: &Task,
     node: NodeId,
-) -> Option<Waiting> {
+) -> Option<Result<NodeId, Waiting>> {
     let mut slot = reconciler.in_slot(task.slot);
     if !slot.any(|old| old.node == Some(node) && old.occupies_node()) {
         return None;
@@ -281,8 +282,8 @@ fn wait_for_predecessor(
         (&filters.needs, &filters.affinity),
         Waiting::NoSuitableNode(Vec::new()),
     );
-    let waiting = surge::fall_back(reconciler, capacity, needs, task, no_node);
-    matches!(waiting, Waiting::Predecessor(_)).then_some(waiting)
+    let outcome = surge::fall_back(reconciler, capacity, needs, task, no_node);
+    matches!(outcome, Ok(_) | Err(Waiting::Predecessor(_))).then_some(outcome)
 }
 
 impl Filters<'_> {

@@ -7,6 +7,7 @@ use swarmr_spec::id::Ids;
 use swarmr_spec::{NodeId, TaskId, Timestamp};
 use swarmr_state::command::TaskReport;
 use swarmr_state::objects::fence::ENDED_AFTER;
+use swarmr_state::objects::task::PREPARED;
 use swarmr_state::objects::task::{ContainerStatus, DesiredState, TaskDetail, TaskState};
 use swarmr_state::{State, Task};
 
@@ -143,7 +144,10 @@ impl Agents {
                     None => self.step(task, image),
                 };
                 if container > task.status.state {
-                    let report = report(node.id, task.id, container, now);
+                    let mut report = report(node.id, task.id, container, now);
+                    if container == TaskState::Preparing && self.next_init(state, task).is_some() {
+                        PREPARED.clone_into(&mut report.message);
+                    }
                     reports.push(TaskReport {
                         container: (image != Image::Stalls).then(|| process(container)),
                         ..report

@@ -42,6 +42,7 @@ pub(crate) fn spec(name: &str, words: &Words) -> ServiceSpec {
     };
     let template = &mut spec.task_template;
     template.container_spec.image = word("image").unwrap_or("app:1").to_owned();
+    template.container_spec.stop_grace_period = word("grace").map(length);
     template.force_update = word("force").map_or(0, number);
     template.restart_policy = restart_policy(words);
     template.placement = placement(words);

@@ -72,6 +72,8 @@ struct StoredRevision {
     cause: RevisionCause,
     spec: Place,
     spec_version: u64,
+    #[serde(default, skip_serializing_if = "is_default")]
+    was_healthy: bool,
 }
 
 impl From<Service> for Stored {
@@ -95,6 +97,7 @@ impl From<Service> for Stored {
                 cause: revision.cause,
                 spec: place(&mut table, &revision.spec),
                 spec_version: revision.spec_version,
+                was_healthy: revision.was_healthy,
             })
             .collect();
         Self {
@@ -160,6 +163,7 @@ impl TryFrom<Stored> for Service {
                     cause: revision.cause,
                     spec: at(revision.spec)?,
                     spec_version: revision.spec_version,
+                    was_healthy: revision.was_healthy,
                 })
             })
             .collect::<Result<_, String>>()?;
@@ -214,6 +218,7 @@ mod tests {
     fn service() -> Service {
         let (one, two) = (spec("web:1"), spec("web:2"));
         let revision = |number, spec: &Arc<ServiceSpec>| Revision {
+            was_healthy: true,
             number,
             at: Timestamp(1),
             cause: RevisionCause::Updated,

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 
 use swarmr_spec::extension::ContainerRole;
 use swarmr_state::assignment::DesiredPhase;
-use swarmr_state::objects::task::TaskState;
+use swarmr_state::objects::task::{PREPARED, TaskState};
 
 use crate::task::fence::Permit;
 use crate::task::step::{AWAITING_LEASE, LEASE_EXPIRED, NetworksReady, StatusUpdate, TaskRecord};
@@ -172,6 +172,14 @@ impl<'a> PodInput<'a> {
         }
     }
 
+    /// Returns whether the task has done all that it can before it is allowed to start.
+    fn is_held(&self) -> bool {
+        self.want == Some(DesiredPhase::Ready)
+            && self.find(Status::NeedsImage).is_none()
+            && self.find(Status::Blocked).is_none()
+            && (self.sandbox == SandboxState::Created || self.find(Status::Created).is_some())
+    }
+
     fn has_main_run(&self) -> bool {
         let mut members = self.members.iter();
         members.any(|it| it.role == ContainerRole::Main && it.has_run)
@@ -303,13 +311,14 @@ fn progress(input: &PodInput<'_>) -> Option<PodStep> {
     }
     let created = input.find(Status::Created);
     if created.is_some_and(|(_, it)| it.role == ContainerRole::Main) {
-        return (*state < TaskState::Ready).then(|| report(TaskState::Ready, "prepared"));
+        return (*state < TaskState::Ready).then(|| report(TaskState::Ready, PREPARED));
     }
     let is_init = |it: &&MemberState<'_>| it.role == ContainerRole::Init;
     let current = match input
         .active()
         .find(|(_, it)| is_init(it) && it.holds_back())
     {
+        _ if input.is_held() => PREPARED.to_owned(),
         Some((position, init)) => {
             let place = input.members[..=position].iter().filter(is_init).count();
             let total = input.members.iter().filter(is_init).count();

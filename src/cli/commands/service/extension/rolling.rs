@@ -17,6 +17,10 @@ pub(super) struct RollingFlags {
     /// Like --update-progress-deadline, for a rollback [default: 10m]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     rollback_progress_deadline: Option<Nanos>,
+    /// How long a stopping task may finish the requests of its routes before it gets its stop signal
+    /// [default: 30s]
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    drain_timeout: Option<Nanos>,
     /// Tasks that an update may start above the number of replicas, such as 1 or 25% (rounded up);
     /// "none" removes the setting
     #[arg(long, value_name = "COUNT|PERCENT")]
@@ -109,6 +113,7 @@ impl RollingFlags {
         ];
         apply_pace(spec, |it| &mut it.rollback, amounts, self.rollback_recreate);
         let has_update_flags = self.update_progress_deadline.is_some()
+            || self.drain_timeout.is_some()
             || self.update_steps.is_some()
             || self.update_step_delay.is_some()
             || self.update_steps_by.is_some()
@@ -117,6 +122,7 @@ impl RollingFlags {
             let extension = spec.swarmr.get_or_insert_default();
             let update = extension.update.get_or_insert_default();
             update.progress_deadline = self.update_progress_deadline.or(update.progress_deadline);
+            update.drain_timeout = self.drain_timeout.or(update.drain_timeout);
             if let Some(Steps(steps)) = &self.update_steps {
                 update.steps.clone_from(steps);
             }

@@ -37,7 +37,7 @@ pub(in crate::commands::service) struct PolicyFlags {
     update_monitor: Option<Nanos>,
     /// What to do when more tasks fail than --update-max-failure-ratio allows [default: pause]
     #[arg(long, value_parser = values::update_failure_action())]
-    update_failure_action: Option<FailureAction>,
+    pub(in crate::commands::service) update_failure_action: Option<FailureAction>,
     /// Fraction of tasks that may fail during an update, from 0 to 1 [default: 0]
     #[arg(long, value_name = "RATIO", value_parser = parse::ratio)]
     update_max_failure_ratio: Option<f32>,

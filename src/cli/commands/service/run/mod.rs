@@ -14,6 +14,7 @@ use std::path::Path;
 use swarmr_api_types::{Service, Swarm};
 use swarmr_client::deploy::{ChangeLog, DeployMode, DeployedService, Reporter, deploy_service};
 use swarmr_compose::Folder;
+use swarmr_spec::FailureAction;
 use swarmr_spec::container::Mount;
 use swarmr_spec::routing::{HttpRoute, Routing};
 use swarmr_spec::{Mode, Nanos, ServiceSpec, UpdateOrder, validate};
@@ -143,6 +144,9 @@ fn translate(args: &mut RunArgs, name: &str, routing: &Routing) -> Result<(), Fa
     // The URL then keeps answering during an update. With mounts, two tasks might write the same data.
     if !service.lists.route.is_empty() && service.lists.mount.is_empty() {
         policies.update_order.get_or_insert(UpdateOrder::StartFirst);
+        policies
+            .update_failure_action
+            .get_or_insert(FailureAction::Rollback);
     }
     Ok(())
 }

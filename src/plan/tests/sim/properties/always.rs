@@ -4,22 +4,22 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_plan::Plan;
 use swarmr_spec::{Nanos, ServiceId, TaskId, UpdateOrder};
-use swarmr_state::objects::task::{DesiredState, Slot};
+use swarmr_state::objects::task::{DesiredState, Slot, TaskState};
 use swarmr_state::{Change, Service, State, Task};
 
-use super::live;
+use super::{allowed_to_run, live, predecessor};
 use crate::world::World;
 
 fn starts_first(service: &Service) -> bool {
     service.spec.update_policy().order == UpdateOrder::StartFirst
 }
 
-/// A service never has more slots than replicas, and a slot never has more than one task, or two
+/// A service never has more slots than replicas, and a slot never has more than one task that may run, or two
 /// with start-first.
 pub(super) fn no_more_than_wanted(world: &World) {
     for service in world.state.services() {
         let mut slots: BTreeMap<Slot, usize> = BTreeMap::new();
-        for task in live(&world.state, service.id) {
+        for task in allowed_to_run(&world.state, service.id) {
             *slots.entry(task.slot).or_default() += 1;
         }
         if let Some(replicas) = service.spec.replicas() {
@@ -68,10 +68,25 @@ impl Twins {
     }
 }
 
-/// Nodes are never overcommitted.
+/// Nodes are never overcommitted by tasks that can run at the same time.
 pub(super) fn no_overcommitment(world: &World) {
     for node in world.state.nodes() {
-        let used = world.state.usage(node.id);
+        let mut used = world.state.usage(node.id).clone();
+        for task in world
+            .state
+            .tasks_on(node.id)
+            .filter(|task| task.occupies_node())
+        {
+            // One that is stopped before it has started never runs.
+            let was_withdrawn = !task.is_wanted()
+                && task.gate.after.is_some()
+                && task.status.state < TaskState::Starting;
+            if was_withdrawn
+                || predecessor(&world.state, task).is_some_and(|old| old.node == task.node)
+            {
+                used.remove(&task.reserved, None, task.is_wanted());
+            }
+        }
         let has = &node.description;
         assert!(used.nano_cpus <= has.nano_cpus, "node {}", node.id);
         assert!(used.memory_bytes <= has.memory_bytes, "node {}", node.id);

@@ -17,6 +17,7 @@ use proptest::test_runner::TestRunner;
 use swarmr_plan::{Wait, waits};
 use swarmr_spec::{Nanos, ServiceId};
 use swarmr_state::objects::level::ClusterVersion;
+use swarmr_state::objects::task::DesiredState;
 use swarmr_state::{Service, State, Task};
 
 use crate::apart::keeps_apart;
@@ -32,6 +33,17 @@ pub(crate) fn live(state: &State, service: ServiceId) -> impl Iterator<Item = &T
         .tasks_of(service)
         .map(|task| task.as_ref())
         .filter(|task| task.is_wanted() && !task.has_ended())
+}
+
+/// Returns the task that must end before `task` starts, if that has not happened yet.
+fn predecessor<'a>(state: &'a State, task: &Task) -> Option<&'a Task> {
+    let old = state.task(task.gate.after?)?;
+    (task.desired == DesiredState::Ready && !old.has_ended()).then_some(old)
+}
+
+/// Returns the live tasks without those that are only being prepared beside a running one.
+fn allowed_to_run(state: &State, service: ServiceId) -> impl Iterator<Item = &Task> {
+    live(state, service).filter(|task| !predecessor(state, task).is_some_and(Task::is_wanted))
 }
 
 /// Applies the events in order, and checks the invariants after each.

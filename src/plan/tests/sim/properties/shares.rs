@@ -5,7 +5,7 @@ use swarmr_spec::{Availability, Nanos, ServiceSpec};
 use swarmr_state::command::ServiceChange;
 use swarmr_state::objects::service::RolloutState;
 
-use super::live;
+use super::{allowed_to_run, live};
 use crate::agents::Image;
 use crate::nodes::Machine;
 use crate::rounds::rounds;
@@ -128,7 +128,7 @@ proptest! {
         world.advance(Nanos::from_secs(120), |world| {
             let up = live(&world.state, id).filter(|task| task.is_serving()).count();
             assert!(up + unavailable >= replicas, "{up} are available");
-            assert!(live(&world.state, id).count() <= replicas + surge, "too many tasks");
+            assert!(allowed_to_run(&world.state, id).count() <= replicas + surge, "too many tasks");
         });
         let rollout = world.state.service(id).and_then(|it| it.rollout.as_ref());
         prop_assert!(fails || rollout.is_some_and(|it| it.state == RolloutState::Completed));

@@ -1,0 +1,172 @@
+//! Waits until a stack's release is live.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::BytesMut;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use swarmr_api_types::Task;
+use swarmr_client::deploy::DeployedService;
+use swarmr_client::target;
+use swarmr_compose::Stack;
+use swarmr_spec::Nanos;
+use swarmr_spec::extension::dependency::Condition;
+use swarmr_spec::policy::RestartCondition;
+
+use crate::connect::context::Context;
+use crate::output::failure::{Exit, Failure};
+use crate::output::frames::next_frame;
+use crate::output::{SafeText, safe_format, word};
+use crate::progress::{self, Operation, ProgressFlags};
+
+const LOG_LINES: &str = "20";
+const LOG_DEADLINE: Duration = Duration::from_secs(10);
+
+pub(super) struct Waiter<'a> {
+    context: &'a Context,
+    stack: String,
+    flags: ProgressFlags,
+    quiet: bool,
+    /// The jobs, and the services whose completion others wait for.
+    run_once: BTreeSet<String>,
+    /// The services that wait for each service.
+    dependants: BTreeMap<String, Vec<String>>,
+}
+
+impl<'a> Waiter<'a> {
+    pub(super) fn new(
+        context: &'a Context,
+        stack: &Stack,
+        timeout: Option<Nanos>,
+        quiet: bool,
+    ) -> Self {
+        let mut awaited = BTreeSet::new();
+        let mut dependants: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for spec in &stack.services {
+            for dependency in spec.swarmr.iter().flat_map(|it| &it.depends_on) {
+                dependants
+                    .entry(dependency.service.clone())
+                    .or_default()
+                    .push(spec.name.clone());
+                if dependency.condition == Condition::Completed {
+                    awaited.insert(&dependency.service);
+                }
+            }
+        }
+        let run_once = stack.services.iter().filter(|spec| {
+            let policy = spec.task_template.restart_policy.as_ref();
+            let can_complete = policy.is_some_and(|it| it.condition() != RestartCondition::Any);
+            spec.mode.is_job() || (can_complete && awaited.contains(&spec.name))
+        });
+        Self {
+            context,
+            stack: stack.name.clone(),
+            flags: ProgressFlags::silent(timeout),
+            quiet,
+            run_once: run_once.map(|spec| spec.name.clone()).collect(),
+            dependants,
+        }
+    }
+
+    /// Waits for all services concurrently, and reports each one as it converges. Does not wait for those
+    /// that are behind a failed migration, because they would never start.
+    pub(super) async fn wait(&self, mut services: Vec<DeployedService>) -> Result<(), Failure> {
+        services.retain(|service| !service.is_converged);
+        let mut pending: BTreeSet<&str> = services.iter().map(|it| it.name.as_str()).collect();
+        let mut waits: FuturesUnordered<_> = services
+            .iter()
+            .map(|service| async move { (service, self.wait_for(service).await) })
+            .collect();
+        let mut done = 0;
+        let mut failures = Vec::new();
+        while !pending.is_empty()
+            && let Some((service, outcome)) = waits.next().await
+        {
+            let name = service.name.as_str();
+            pending.remove(name);
+            match outcome {
+                Ok(()) if self.quiet => {}
+                Ok(()) => {
+                    done += 1;
+                    self.context.say(&format!(
+                        "service {name} converged ({done} of {})",
+                        services.len()
+                    ));
+                }
+                Err(failure) if failure.exit == Exit::Interrupted => {
+                    let stack = &self.stack;
+                    return Err(failure.next(format!(
+                        "Use \"swarmr stack ps {stack}\" to check its progress."
+                    )));
+                }
+                Err(mut failure) => {
+                    if self.run_once.contains(name) {
+                        self.forget_dependants(name, &mut pending);
+                        let log =
+                            tokio::time::timeout(LOG_DEADLINE, self.end_of_log(&service.id)).await;
+                        if let Ok(Some(log)) = log {
+                            failure.message.push(&log);
+                        }
+                    }
+                    failures.push(failure.about(name));
+                }
+            }
+        }
+        Failure::join(failures)
+    }
+
+    async fn wait_for(&self, service: &DeployedService) -> Result<(), Failure> {
+        let mut operation = service
+            .before
+            .clone()
+            .map_or_else(Operation::create, Operation::update);
+        if self.run_once.contains(&service.name) {
+            operation = operation.awaiting_completion();
+        }
+        progress::wait(self.context, &service.id, operation, &self.flags).await
+    }
+
+    fn forget_dependants(&self, name: &str, pending: &mut BTreeSet<&str>) {
+        for dependant in self.dependants.get(name).into_iter().flatten() {
+            if pending.remove(dependant.as_str()) {
+                self.forget_dependants(dependant, pending);
+            }
+        }
+    }
+
+    /// Returns the last lines of a service's newest failed task, indented. `None` if there are none, or
+    /// they cannot be read.
+    async fn end_of_log(&self, service: &str) -> Option<SafeText> {
+        let filter = [("service".to_owned(), service.to_owned())];
+        let tasks: Vec<Task> = self.context.list(&["tasks"], &filter).await.ok()?;
+        let failed = tasks
+            .iter()
+            .filter(|task| word(&task.status.state) == "failed");
+        let task = failed
+            .max_by_key(|task| task.meta.created_at)?
+            .id
+            .to_string();
+        let query = [
+            ("stdout", "1"),
+            ("stderr", "1"),
+            ("tail", LOG_LINES),
+            ("all-containers", "true"),
+        ];
+        let path = target(&["tasks", &task, "logs"], &query);
+        let mut stream = self.context.client.stream(&path).await.ok()?;
+        let mut buffer = BytesMut::new();
+        while let Some(bytes) = stream.next().await.ok()? {
+            buffer.extend_from_slice(&bytes);
+        }
+        let mut output = Vec::new();
+        while let Some((_, payload)) = next_frame(&mut buffer).ok()? {
+            output.extend_from_slice(&payload);
+        }
+        let mut text = safe_format!("\n  the end of its log:");
+        for line in String::from_utf8_lossy(&output).lines() {
+            text.push(&safe_format!("\n  | {}", line));
+        }
+        (!output.is_empty()).then_some(text)
+    }
+}

@@ -1,0 +1,190 @@
+//! Good and bad releases of a routed stack with a migration, which has default settings apart from a
+//! short progress deadline.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use serde_json::{Value, json};
+use testhosts::{Output, eventually};
+
+use super::cluster::Cluster;
+use super::engine::{Engine, POSTGRES_IMAGE};
+use super::model::Violation;
+use super::run::Run;
+use super::workload::quote;
+use crate::cluster::look::{SOON, text};
+
+const PROBE_INTERVAL: Duration = Duration::from_millis(100);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ReleaseKind {
+    Good,
+    MissingImage,
+    /// On real engines, which have no registry here, the same as a good one.
+    SlowPull,
+    SlowStart,
+    WrongPort,
+    /// It accepts connections, and exits a few seconds later.
+    Crash,
+    FailingMigration,
+}
+
+impl ReleaseKind {
+    const fn works(self) -> bool {
+        matches!(self, Self::Good | Self::SlowPull | Self::SlowStart)
+    }
+
+    fn services(self, engine: Engine, number: u32) -> Value {
+        let serve = |port: u16| {
+            format!("mkdir -p /www; echo {number} >/www/index.html; httpd -f -p {port} -h /www")
+        };
+        let (image, script) = match self {
+            Self::Good | Self::FailingMigration => ("site", serve(80)),
+            Self::MissingImage => ("missing", serve(80)),
+            Self::SlowPull => ("pulls-for-2", serve(80)),
+            Self::SlowStart => ("listens-after-2", format!("sleep 2; {}", serve(80))),
+            Self::WrongPort => ("closed", serve(81)),
+            Self::Crash => ("fleeting", format!("{} & sleep 5; exit 1", serve(80))),
+        };
+        let (migration, migrate) = match self {
+            Self::FailingMigration => ("fleeting", "sleep 3; exit 1"),
+            _ => ("once", "true"),
+        };
+        let service = |image: &str, script: &str| {
+            let image = match engine {
+                Engine::Docker if image != "missing" => POSTGRES_IMAGE.to_owned(),
+                // A closed port, so that an engine contacts no registry.
+                _ => format!("127.0.0.1:1/{image}:{number}"),
+            };
+            json!({"image": image, "command": ["sh", "-c", script], "stop_grace_period": "0s",
+                "environment": {"RELEASE": number}})
+        };
+        let mut web = service(image, &script);
+        let deadline = if self == Self::WrongPort { "4s" } else { "1m" };
+        web["x-swarmr"] =
+            json!({"routes": ["site.test=80,tls=off"], "update": {"progress_deadline": deadline}});
+        web["depends_on"] = json!({"migrate": {"condition": "service_completed_successfully"}});
+        let mut migration = service(migration, migrate);
+        migration["deploy"] = json!({"update_config": {"monitor": "100ms"}});
+        json!({"services": {"web": web, "migrate": migration}})
+    }
+}
+
+impl Run {
+    /// Deploys the releases, and waits only for the last. In a calm cluster, checks that the route answers
+    /// throughout, and that the exit code and the release that serves afterwards are right.
+    pub(super) fn ship(&mut self, releases: &[ReleaseKind]) -> Result<()> {
+        let is_active = |node: &Value| text(node, "/Spec/Availability") == "active";
+        let is_calm = self.is_calm
+            && self
+                .cluster
+                .nodes()
+                .is_ok_and(|it| it.iter().all(is_active));
+        if !is_calm {
+            for release in releases {
+                let script = self.deploy_script(*release, "--detach");
+                self.command(&script)?;
+            }
+            return Ok(());
+        }
+        let serving = self.last_release + 1;
+        let script = self.deploy_script(ReleaseKind::Good, "");
+        self.cluster
+            .run(&script, 2 * SOON)?
+            .ok()
+            .context(Violation::Refused)?;
+        self.wait_for_release(serving)?;
+
+        let (last, earlier) = releases.split_last().context("no release")?;
+        let mut scripts: Vec<String> = earlier
+            .iter()
+            .map(|it| self.deploy_script(*it, "--detach") + "; sleep 2")
+            .collect();
+        scripts.push(self.deploy_script(*last, ""));
+        let (output, failures) = while_probing(&self.cluster, || {
+            self.cluster.run(&scripts.join("; "), 2 * SOON)
+        });
+        let output: Output = output?;
+        self.note(&format!(
+            "    exit {:?}: {}",
+            output.code,
+            output.stderr.replace('\n', " ")
+        ));
+        if let Some(first) = failures.first().filter(|_| *last != ReleaseKind::Crash) {
+            return Err(anyhow!("{} probes failed: {first:#}", failures.len()))
+                .context(Violation::Outage);
+        }
+        match (output.succeeded(), last.works()) {
+            (true, false) => Err(Violation::FalseSuccess).context(format!("{last:?}")),
+            (false, true) => Err(Violation::Refused).context(output.to_string()),
+            (true, true) => self.wait_for_release(self.last_release),
+            (false, false) => self.wait_for_release(serving),
+        }
+    }
+
+    fn deploy_script(&mut self, release: ReleaseKind, options: &str) -> String {
+        self.last_release += 1;
+        let file = release
+            .services(self.cluster.engine, self.last_release)
+            .to_string();
+        format!(
+            "echo {} | swarmr stack deploy -q {options} --resolve-image never -c - site",
+            quote(&file)
+        )
+    }
+
+    fn wait_for_release(&self, number: u32) -> Result<()> {
+        let serves = eventually(&format!("release {number} serves"), SOON, || {
+            let seen = probe(&self.cluster)?;
+            ensure!(seen == number.to_string(), "release {seen} does");
+            Ok(())
+        });
+        serves.context(Violation::NotConverged)
+    }
+}
+
+/// Runs `work`, and returns its result and the probes that have failed meanwhile.
+fn while_probing<T>(cluster: &Cluster, work: impl FnOnce() -> T) -> (T, Vec<anyhow::Error>) {
+    let is_done = AtomicBool::new(false);
+    thread::scope(|scope| {
+        let prober = scope.spawn(|| {
+            let mut failures = Vec::new();
+            while !is_done.load(Ordering::Relaxed) {
+                failures.extend(probe(cluster).err());
+                thread::sleep(PROBE_INTERVAL);
+            }
+            failures
+        });
+        let result = work();
+        is_done.store(true, Ordering::Relaxed);
+        (result, prober.join().unwrap())
+    })
+}
+
+/// Returns the number of a release that serves. The fake engine runs no proxy, so there a route answers
+/// if it has backends, and all of them listen.
+fn probe(cluster: &Cluster) -> Result<String> {
+    if cluster.engine == Engine::Docker {
+        return cluster
+            .run(
+                "curl -fsS --noproxy '*' -m 10 -H 'Host: site.test' http://127.0.0.1/",
+                SOON,
+            )?
+            .ok();
+    }
+    let api = cluster.hosts[0].swarmr_api()?;
+    let routes = api.get("/swarmr/v1/routes")?;
+    let backends = routes[0]["Targets"][0]["Backends"]
+        .as_array()
+        .context("no route")?;
+    let mut release = None;
+    for backend in backends {
+        let task = api.get(&format!("/tasks/{}", text(backend, "/TaskID")))?;
+        let image = text(&task, "/Spec/ContainerSpec/Image");
+        ensure!(!image.contains("closed"), "a backend has {image}");
+        release = image.rsplit(':').next().map(str::to_owned);
+    }
+    release.context("the route has no backend")
+}
