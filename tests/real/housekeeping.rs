@@ -113,32 +113,33 @@ fn tasks_get_log_rotation_and_oom_scores_and_unused_images_are_pruned() -> Resul
             "{reserved}"
         );
 
-        // The first release is neither current nor the target of a rollback, and the user has loaded the
-        // other images.
+        let followed = host.sh("timeout 3 swarmr logs --raw --follow --grep '[13]$' app")?;
+        ensure!(
+            followed.stdout.trim() == "release 1\nrelease 3",
+            "{followed}"
+        );
+
+        // The service's revisions refer to its three images, and the user has loaded the others.
+        ensure!(swarmr(host, "image prune")?.is_empty());
         let images = || {
             host.docker(&["image", "ls", "-aq"])?
                 .ok()
                 .map(|it| it.lines().count())
         };
         let before = images()?;
-        let listed = swarmr(host, "image prune --dry-run")?;
-        ensure!(
-            listed.lines().count() == 2 && images()? == before,
-            "{listed}"
-        );
-        ensure!(swarmr(host, "image prune")?.lines().count() == 2);
-        ensure!(images()? == before - 1);
-        ensure!(swarmr(host, "image prune")?.is_empty());
+        swarmr(host, "service rm app")?;
+        eventually("the three images are unused", PATIENCE, || {
+            let listed = swarmr(host, "image prune --dry-run")?;
+            ensure!(listed.lines().skip(1).count() == 3, "{listed}");
+            Ok(())
+        })?;
+        ensure!(images()? == before);
+        ensure!(swarmr(host, "image prune")?.lines().skip(1).count() == 3);
+        ensure!(images()? == before - 3);
 
-        // Its container was removed with it.
         let logs = swarmr(host, "logs --raw --since 1h app")?;
         ensure!(logs == "release 1\nrelease 2\nrelease 3", "{logs}");
         ensure!(swarmr(host, "logs --raw --revision 1 --tail 1 app")? == "release 1");
-        let followed = host.sh("timeout 3 swarmr logs --raw --follow --grep '[13]$' app")?;
-        ensure!(
-            followed.stdout.trim() == "release 1\nrelease 3",
-            "{followed}"
-        );
         Ok(())
     };
     cluster.hosts.explain(steps())

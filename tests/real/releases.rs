@@ -85,7 +85,7 @@ impl Shop {
             "mkdir -p /www/cgi-bin; cd /www; \
              echo '#!/bin/sh' >cgi-bin/index.cgi; chmod +x cgi-bin/index.cgi; \
              echo '{PSQL} -c \"select from t{number}\" >/dev/null || exec printf \"Status: 500 Error\\r\\n\\r\\n\"' >>cgi-bin/index.cgi; \
-             echo 'printf \"Content-Type: text/plain\\r\\n\\r\\nversion={number}\\n\"' >>cgi-bin/index.cgi"
+             echo 'printf \"Content-Length: 12\\r\\n\\r\\nversion={number:03}\\n\"' >>cgi-bin/index.cgi"
         );
         let mut image = IMAGE.to_owned();
         let script = match release {
@@ -102,7 +102,7 @@ impl Shop {
                 self.registry.delay_blobs(SLOW);
                 image = format!("{}@{digest}", self.repository);
                 format!(
-                    "mkdir -p /www; cd /www; echo version={number} >index.html; busybox httpd -f"
+                    "busybox mkdir -p /www; cd /www; echo version={number} >index.html; busybox httpd -f"
                 )
             }
             Release::SlowStart => format!("{page}; sleep {}; httpd -f", SLOW.as_secs()),
@@ -118,7 +118,8 @@ impl Shop {
         let mut web =
             json!({"image": image, "command": ["sh", "-c", script], "stop_grace_period": "1s"});
         if self.is_swarm {
-            web["ports"] = json!(["80:80"]);
+            // A host port and round-robin DNS also work on a kernel without IPVS.
+            web["ports"] = json!([{"target": 80, "published": 80, "mode": "host"}]);
         } else {
             web["depends_on"] = json!({"migrate": {"condition": "service_completed_successfully"}});
             web["x-swarmr"] = json!({"routes": ["*=80,tls=off"]});
@@ -126,11 +127,17 @@ impl Shop {
                 web["x-swarmr"]["update"] = json!({"progress_deadline": "15s"});
             }
         }
-        Ok(json!({
+        let mut services = json!({
             "db": {"image": IMAGE, "user": "999", "command": ["serve"]},
             "migrate": {"image": IMAGE, "command": ["sh", "-c", migrate], "deploy": {"restart_policy": {"condition": "none"}}},
             "web": web,
-        }))
+        });
+        if self.is_swarm {
+            for name in ["db", "migrate", "web"] {
+                services[name]["deploy"]["endpoint_mode"] = json!("dnsrr");
+            }
+        }
+        Ok(services)
     }
 
     fn deploy(&mut self, release: Release, options: &str) -> Result<Output> {
@@ -249,9 +256,9 @@ fn slow_request(host: &Host, seconds: u32) -> Result<Output> {
 fn a_request_in_flight_gets_the_drain_timeout() -> Result<()> {
     let hosts = cluster(1)?;
     let host = &hosts[0];
-    let script = "mkdir -p /www/cgi-bin; cd /www; printf '#!/bin/sh\\nsleep $QUERY_STRING; echo; echo done' >cgi-bin/wait; \
-                  chmod +x cgi-bin/wait; busybox httpd -f";
-    let create = "service create -q --name web --route web.test=80 --update-order start-first --update-monitor 100ms \
+    let script = "busybox mkdir -p /www/cgi-bin; cd /www; printf '#!/bin/sh\\nsleep $QUERY_STRING; echo; echo done' >cgi-bin/wait; \
+                  busybox chmod +x cgi-bin/wait; busybox httpd -f";
+    let create = "service create -q --name web --route web.test=80,tls=off --update-order start-first --update-monitor 100ms \
                   --stop-grace-period 0s";
     let words: Vec<&str> = create
         .split_whitespace()

@@ -6,7 +6,7 @@ mod rollouts;
 mod run;
 
 use anyhow::{Context as _, Result, ensure};
-use testhosts::{Host, Hosts, IMAGE_WEB_1, Output, eventually};
+use testhosts::{Host, Hosts, IMAGE_TOOLS, IMAGE_WEB_1, Output, eventually};
 
 use super::PATIENCE;
 
@@ -40,8 +40,16 @@ fn status(hosts: &Hosts, node: &Host, arguments: &str) -> Result<u16> {
 fn extended_a_route_that_only_fails_is_a_problem() -> Result<()> {
     let hosts = super::cluster(1)?;
     let node = &hosts[0];
-    // The server listens on port 80.
-    create_web(node, "--route shop.test=81")?;
+    // Without a page to serve, this server answers with the status of its script.
+    let server = "busybox mkdir /cgi-bin; printf '#!/bin/sh\\necho Status: 500; echo' >/cgi-bin/index.cgi; \
+                  busybox chmod +x /cgi-bin/index.cgi; busybox httpd -f -h /";
+    let create =
+        "service create --quiet --no-resolve-image --name web --route shop.test=80,tls=off";
+    let words: Vec<&str> = create
+        .split(' ')
+        .chain([IMAGE_TOOLS, "sh", "-c", server])
+        .collect();
+    node.swarmr(&words)?.ok()?;
     hosts.explain(eventually("the status names the route", PATIENCE, || {
         status(&hosts, node, "http://shop.test/")?;
         let report = node.swarmr(&["status"])?.stdout;

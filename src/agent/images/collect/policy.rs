@@ -12,6 +12,9 @@ use crate::node::disk::{Amount, Disk};
 /// kubelet has the same defaults.
 const HIGH_WATER_MARK: u64 = 85;
 const LOW_WATER_MARK: u64 = 80;
+/// The marks would leave less than this free on a small disk. A manager needs 256 MiB, and usually
+/// shares the disk with its engine.
+const FREE_BYTES_MIN: u64 = 320 << 20;
 
 /// How much is to be removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,7 +48,9 @@ impl Goal {
             (Self::Space { incoming }, Need::History) => disk.is_some_and(|disk| {
                 let is_short =
                     |it: Amount, more| it.free.saturating_sub(more) < it.threshold * 3 / 2;
-                is_short(disk.bytes, incoming) || is_short(disk.inodes, 0)
+                is_short(disk.bytes, incoming)
+                    || is_short(disk.inodes, 0)
+                    || is_below_minimum(disk, incoming)
             }),
         }
     }
@@ -58,7 +63,11 @@ pub(super) fn is_above_mark(disk: Disk, incoming: u64) -> bool {
 fn is_above(disk: Disk, incoming: u64, percent: u64) -> bool {
     let is_above =
         |it: Amount, more| it.free.saturating_sub(more) < it.total / 100 * (100 - percent);
-    is_above(disk.bytes, incoming) || is_above(disk.inodes, 0)
+    is_above(disk.bytes, incoming) || is_above(disk.inodes, 0) || is_below_minimum(disk, incoming)
+}
+
+fn is_below_minimum(disk: Disk, incoming: u64) -> bool {
+    disk.bytes.free.saturating_sub(incoming) < FREE_BYTES_MIN.min(disk.bytes.total / 3)
 }
 
 /// Estimates the space that a pull needs from the repository's earlier images. The engine holds the
@@ -242,6 +251,17 @@ mod tests {
         assert_eq!(removes(100, 19, 0), [true, false]);
         assert_eq!(removes(100, 7, 0), [true, true]);
         assert_eq!(removes(100, 30, 25), [true, true]);
+    }
+
+    #[test]
+    fn a_small_disk_keeps_the_space_that_a_manager_needs() {
+        let disk = |free_mib: u64| Disk {
+            bytes: Amount::of_bytes(1 << 30, free_mib << 20),
+            inodes: Amount::of_inodes(0, 0),
+        };
+        assert!(!is_above_mark(disk(330), 0));
+        assert!(is_above_mark(disk(330), 60 << 20));
+        assert!(Goal::Space { incoming: 0 }.requires(Need::History, Some(disk(300))));
     }
 
     #[test]
