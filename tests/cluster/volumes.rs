@@ -263,6 +263,31 @@ fn a_restored_cluster_follows_a_move_that_came_after_its_backup() {
 }
 
 #[test]
+fn a_restored_cluster_waits_for_the_report_of_a_volume_that_came_after_its_backup() {
+    let local = two_named_nodes();
+    let (manager, worker) = (&local[0], &local[1]);
+    let backup = ClusterBackup::create(manager);
+    database_on(&local, 1);
+    worker.kill().unwrap();
+
+    backup.restore(manager);
+    run(manager, CREATE);
+    eventually("db waits", SOON, || {
+        let tasks = run(manager, "service ps --no-trunc db");
+        ensure!(tasks.contains("the cluster was just restored"), "{tasks}");
+        Ok(())
+    })
+    .unwrap();
+    worker.start().unwrap();
+    let tasks = converged(manager, "db", 1).unwrap();
+    assert_eq!(text(&tasks[0], "/NodeID"), id(worker).unwrap());
+    assert_eq!(
+        fs::read(directory(worker).join("row")).unwrap(),
+        b"precious"
+    );
+}
+
+#[test]
 fn a_move_overwrites_the_source_of_a_move_but_not_released_data() {
     let local = two_named_nodes();
     let (manager, worker) = (&local[0], &local[1]);

@@ -149,6 +149,7 @@ fn tasks_get_log_rotation_and_oom_scores_and_unused_images_are_pruned() -> Resul
 #[derive(Debug)]
 struct Usage {
     disk_bytes: u64,
+    /// Without the pages of the binary, whose share depends on the machine's other processes.
     daemon_bytes: u64,
     descriptors: usize,
 }
@@ -159,9 +160,14 @@ impl Usage {
         let used = host
             .sh("df -B1 --output=used /var/lib/swarmr | tail -n 1")?
             .ok()?;
+        let status = fs::read_to_string(format!("/proc/{}/status", daemon.pid))?;
+        let anonymous = status
+            .lines()
+            .find_map(|line| line.strip_prefix("RssAnon:"))
+            .context("no RssAnon")?;
         Ok(Self {
             disk_bytes: used.trim().parse()?,
-            daemon_bytes: daemon.pss_bytes(),
+            daemon_bytes: anonymous.trim_end_matches("kB").trim().parse::<u64>()? * 1024,
             descriptors: fs::read_dir(format!("/proc/{}/fd", daemon.pid))?.count(),
         })
     }
@@ -190,6 +196,9 @@ fn extended_small_disks_outlast_many_releases_a_noisy_task_and_a_crash_loop() ->
                 .with_context(|| format!("release {version}"))?;
             let usage = cluster.hosts.each(Usage::of)?;
             peak = usage.iter().map(|it| it.disk_bytes).fold(peak, u64::max);
+            if version % 20 == 0 {
+                println!("release {version}: {usage:?}");
+            }
             // The crash loop is all that is wrong.
             let status = cluster.hosts[0].swarmr_api()?.get("/swarmr/v1/status")?;
             let problems = status["problems"].as_array().context("no problems")?;

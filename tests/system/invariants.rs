@@ -151,6 +151,10 @@ impl Run {
                 continue;
             };
             let reported = eventually(&format!("h{} reports {fault:?}", host + 1), SOON, || {
+                // A step may have deleted files since the disk was filled.
+                if !fault.is_of_engine() {
+                    self.cluster.inject(*fault, *host)?;
+                }
                 let node = self.cluster.get(&format!("/nodes/h{}", host + 1))?;
                 let conditions = node["Swarmr"]["Conditions"].to_string();
                 ensure!(conditions.contains(condition), "it has {conditions}");
@@ -174,7 +178,7 @@ impl Run {
                 self.check_backup(backup.workload, &backup.before, &parse_rows(&output.stdout))?;
             }
         }
-        let is_idle = eventually("all nodes are active, and no volume moves", SOON, || {
+        let is_idle = eventually("all nodes work, and no volume moves", SOON, || {
             self.cluster.wait_for_nodes()?;
             if self
                 .cluster
@@ -185,6 +189,10 @@ impl Run {
                 self.cluster
                     .run("swarmr node activate h1 h2 h3", SOON)?
                     .ok()?;
+            }
+            for node in self.cluster.nodes()? {
+                let conditions = &node["Swarmr"]["Conditions"];
+                ensure!(conditions.is_null(), "a node reports {conditions}");
             }
             let volumes = self.cluster.get("/swarmr/v1/volumes")?;
             let volumes: Vec<Volume> = serde_json::from_value(volumes["Volumes"].clone())?;

@@ -7,6 +7,8 @@ use nix::sys::statvfs::statvfs;
 /// A disk is low if less than a tenth of it is free, and less than this.
 const ENOUGH_BYTES: u64 = 5 << 30;
 const ENOUGH_INODES: u64 = 100_000;
+/// A disk with less than this free is low whatever its size.
+const LEAST_BYTES: u64 = 1 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Disk {
@@ -26,7 +28,12 @@ pub(crate) struct Amount {
 
 impl Amount {
     pub(crate) fn of_bytes(total: u64, free: u64) -> Self {
-        Self::new(total, free, ENOUGH_BYTES)
+        let mut bytes = Self::new(total, free, ENOUGH_BYTES);
+        // Some file systems report no size at all.
+        if total > 0 {
+            bytes.threshold = bytes.threshold.max(LEAST_BYTES);
+        }
+        bytes
     }
 
     pub(crate) fn of_inodes(total: u64, free: u64) -> Self {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use swarmr_spec::extension::ReplaceAfter;
-use swarmr_spec::{NodeId, TaskId};
+use swarmr_spec::{Nanos, NodeId, TaskId};
 use swarmr_state::objects::task::{DesiredState, NodeRejection, Replacement, TaskState, Waiting};
 use swarmr_state::objects::volume::{Affinity as VolumeAffinity, VolumeProblem, VolumeUse};
 use swarmr_state::{ClusterVersion, State, Task};
@@ -14,6 +14,9 @@ use crate::reconcile::node_loss;
 use crate::reconcile::reconciler::ServiceReconciler;
 use crate::reconcile::scheduler::filters::Filters;
 use crate::reconcile::scheduler::{place as general, surge};
+
+/// How long after a restore the nodes may take to reconnect and to report their volumes.
+const REPORTS_WITHIN: Nanos = Nanos::from_secs(10);
 
 /// A volume that restricts a task's placement: the task must run on one of `nodes`, which have the
 /// volume. `nodes` is never empty.
@@ -141,10 +144,29 @@ fn choose(
             return outcome.map(Some);
         }
     }
+    if let Some(waiting) = wait_for_reports(reconciler, &uses) {
+        return Err(waiting);
+    }
     match filters.without_other_copy(state, capacity, &uses)? {
         None => Ok(filters.free_holder(state, capacity, &uses)),
         node => Ok(node),
     }
+}
+
+/// Keeps a task from creating an empty volume just after a restore. The volume may have been created on
+/// another node after the backup.
+fn wait_for_reports(reconciler: &mut ServiceReconciler<'_>, uses: &[VolumeUse]) -> Option<Waiting> {
+    let state = reconciler.state;
+    let until = Some(state.recovered_at()? + REPORTS_WITHIN).filter(|it| *it > reconciler.now)?;
+    let unbound = uses
+        .iter()
+        .find(|it| it.affinity == VolumeAffinity::Binds)?;
+    let other = state
+        .nodes()
+        .find(|node| node.member.is_none() && !node.status.has_left())?;
+    reconciler.wake(until);
+    let wait = state.volume_wait(&unbound.name, other.id, VolumeProblem::Unreported);
+    Some(Waiting::Volume(Box::new(wait)))
 }
 
 /// Returns the nodes to which a task's volumes restrict it, or why it cannot run anywhere now.

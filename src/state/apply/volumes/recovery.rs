@@ -25,6 +25,11 @@ impl State {
         }
     }
 
+    /// Returns when the cluster was last restored or recovered.
+    pub const fn recovered_at(&self) -> Option<Timestamp> {
+        self.recovered_at
+    }
+
     /// Returns whether the cluster was restored or recovered after `time`. A deletion that was requested
     /// then may have finished in lost log entries, and its volume may hold new data.
     pub fn was_recovered_since(&self, time: Timestamp) -> bool {

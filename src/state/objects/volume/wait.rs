@@ -44,6 +44,8 @@ pub enum VolumeProblem {
     Diverged {
         hostname: String,
     },
+    /// The cluster was just restored, and the nodes may not have reported their volumes yet.
+    Unreported,
 }
 
 impl State {
@@ -115,6 +117,9 @@ impl VolumeWait {
             VolumeProblem::Diverged { hostname } => {
                 format!("{place}, but the copy on node {hostname} was used later")
             }
+            VolumeProblem::Unreported => format!(
+                "volume {volume} may be on another node, such as {hostname}, because the cluster was just restored"
+            ),
             VolumeProblem::Rejected(why) => format!("{place}, which cannot run the task ({why})"),
         }
     }
@@ -155,6 +160,9 @@ impl VolumeWait {
                 "run `swarmr volume bind {volume} {later}` to use the later copy, or name {hostname} to \
                  keep the earlier one"
             ),
+            VolumeProblem::Unreported => {
+                "wait until the nodes have reported their volumes".to_owned()
+            }
             VolumeProblem::Rejected(_) => format!("change the service or the node, or {moving}"),
         }
     }
