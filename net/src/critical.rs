@@ -15,6 +15,10 @@ pub async fn exit_on_panic<T>(work: impl Future<Output = T>) -> T {
     result.unwrap_or_else(|_| exit_after_panic())
 }
 
+#[expect(
+    clippy::disallowed_methods,
+    reason = "an orderly stop could wait for the task that has panicked"
+)]
 pub(crate) fn exit_after_panic() -> ! {
     // The log has a queue, which an exit does not flush. The panic itself is already printed.
     eprintln!("swarmr: exiting after an internal error, in order to be restarted");

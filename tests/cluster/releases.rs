@@ -1,4 +1,4 @@
-//! Tests that a stack's release goes live only if it works, and that the exit code tells.
+//! Tests that a stack's release goes live only if it works, and that the exit code reflects that.
 
 use std::fs;
 use std::process::Command;

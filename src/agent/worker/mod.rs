@@ -38,7 +38,7 @@ use self::image::Image;
 use self::limit::Limit;
 use self::memory::Memory;
 use self::pod::PodWorker;
-use self::readiness::Patience;
+use self::readiness::PortWait;
 use self::readiness::ReadinessCheck;
 use self::sockets::TaskSockets;
 use self::storage::TaskStorage;
@@ -258,7 +258,7 @@ impl Worker {
                 };
                 self.listen(
                     config,
-                    Patience {
+                    PortWait {
                         published: within,
                         waits_for_routes: true,
                     },

@@ -39,7 +39,7 @@ pub(crate) struct ReadinessCheck {
 
 /// How long a check waits for closed ports.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Patience {
+pub(crate) struct PortWait {
     /// A published port may be one that the application opens late or never.
     pub(crate) published: Duration,
     /// Requests to a route's closed port fail, so that wait has no limit of its own.
@@ -107,7 +107,7 @@ impl ReadinessCheck {
         runtime: &dyn Runtime,
         config: &TaskConfig,
         pid: i64,
-        patience: Patience,
+        port_wait: PortWait,
     ) -> Readiness {
         let since = *self.since.get_or_insert_with(Instant::now);
         let is_tcp = |(protocol, port)| (protocol == Protocol::Tcp).then_some(port);
@@ -144,8 +144,9 @@ impl ReadinessCheck {
                 .copied()
                 .find(|port| !listened.all.contains(port))
         };
-        let awaited_route = closed(&routed).filter(|_| patience.waits_for_routes);
-        let awaited_published = closed(&published).filter(|_| since.elapsed() < patience.published);
+        let awaited_route = closed(&routed).filter(|_| port_wait.waits_for_routes);
+        let awaited_published =
+            closed(&published).filter(|_| since.elapsed() < port_wait.published);
         self.waiting_reason = match (awaited_route, awaited_published) {
             (Some(port), _) => Some(format!("{AWAITING_PORT} route's port {port}")),
             (None, Some(port)) => Some(format!("{AWAITING_PORT} published port {port}")),
@@ -155,11 +156,11 @@ impl ReadinessCheck {
             let until = Instant::now() + self.poll.pause();
             return Readiness::Closed { reason, until };
         }
-        let timed_out = closed(&published).filter(|_| !patience.published.is_zero());
+        let timed_out = closed(&published).filter(|_| !port_wait.published.is_zero());
         self.warning = timed_out.map(|port| {
             format!(
                 "the application did not listen on its published port {port} within {} s of its start",
-                patience.published.as_secs()
+                port_wait.published.as_secs()
             )
         });
         self.done = true;
@@ -169,10 +170,14 @@ impl ReadinessCheck {
 
 impl Worker {
     /// Checks the ports once, and pauses if the application may take longer than it has so far.
-    pub(super) async fn listen(&mut self, config: &TaskConfig, patience: Patience) {
+    pub(super) async fn listen(&mut self, config: &TaskConfig, port_wait: PortWait) {
         let pid = self.record.container.as_ref().map_or(0, |it| it.pid);
         let runtime = self.shared.runtime.clone();
-        match self.readiness.check(&*runtime, config, pid, patience).await {
+        match self
+            .readiness
+            .check(&*runtime, config, pid, port_wait)
+            .await
+        {
             Readiness::Open => {
                 if let Some(container) = &mut self.record.container {
                     container.takes_ipv6 = self.readiness.takes_ipv6();

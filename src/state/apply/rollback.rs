@@ -130,7 +130,7 @@ impl State {
     /// rollout or without tasks.
     pub fn health_of(&self, service: &Service, now: Timestamp) -> Option<bool> {
         if service.rollout.as_ref().is_some_and(Rollout::is_unfinished) {
-            return None;
+            return self.has_passed_monitor(service, now).then_some(true);
         }
         let wanted = || self.tasks_of(service.id).filter(|task| task.is_wanted());
         let keeps_failing = |task: &Task| {
@@ -147,6 +147,29 @@ impl State {
         } else {
             wanted().any(|task| keeps_failing(task)).then_some(false)
         }
+    }
+
+    /// Returns whether all tasks of an update have served for the monitor time. Docker's client reports
+    /// success then, a little before the update completes, and the next one may follow at once.
+    fn has_passed_monitor(&self, service: &Service, now: Timestamp) -> bool {
+        let monitor = service.spec.update_policy().monitor;
+        let has_passed = |task: &Arc<Task>| {
+            task.spec_version == service.spec_version
+                && task.is_serving()
+                && task
+                    .running_since
+                    .is_some_and(|since| since + monitor <= now)
+        };
+        let mut wanted = self
+            .tasks_of(service.id)
+            .filter(|task| task.is_wanted())
+            .peekable();
+        service
+            .rollout
+            .as_ref()
+            .is_some_and(|it| it.failures == 0 && it.state.is_active())
+            && wanted.peek().is_some()
+            && wanted.all(has_passed)
     }
 
     fn begin_rollback(

@@ -367,6 +367,24 @@ INTENDED = [
         "container: *",
         'container.Config.Labels.io.swarmr.cluster: null -> "<id>"',
         "container.Config.StopTimeout: null -> 10",
+        'container.Config.Labels.io.swarmr.revision: null -> "1"',
+        'container.HostConfig.LogConfig.Config.(max-file: null -> "5"|max-size: null -> "10m")',
+        "container.HostConfig.OomScoreAdj: 0 -> (998|999|1000)",
+        'inside.kernel.0: "0" -> "(998|999|1000)"',
+    ),
+    intended(
+        CONTAINERS,
+        [
+            'swarm update: TaskDefaults = {"LogDriver": {"Name": "local"}}',
+            'swarm update: TaskDefaults.LogDriver.(Name = "local"|Options = {"max-size": "1m"})',
+        ],
+        'spec.TaskDefaults.LogDriver: null -> ({"Name": "local"}|{"Options": {"max-size": "1m"}})',
+    ),
+    intended(
+        CONTAINERS,
+        "container: ingress port",
+        'task.Status.Err: null -> "warning: the application did not listen on its published port 80 within 10 s'
+        ' of its start"',
     ),
     intended(CONTAINERS, "container: Task.ContainerSpec all set", "container.Config.StopTimeout: null -> 2"),
     file_mount(f"{FILE} all set", "/mnt/file"),

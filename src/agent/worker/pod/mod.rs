@@ -30,7 +30,7 @@ use tokio::time::Instant;
 
 use self::blocked::Blocked;
 use self::checks::Monitor;
-use super::readiness::Patience;
+use super::readiness::PortWait;
 use super::{Worker, sleep_until};
 use crate::task::config::{DesiredTask, TaskConfig};
 use crate::task::fence::Permit;
@@ -264,11 +264,11 @@ impl PodWorker {
             true => Duration::ZERO,
             false => self.base.shared.listen_within,
         };
-        let patience = Patience {
+        let port_wait = PortWait {
             published: within,
             waits_for_routes: !self.has_adopted && self.config.spec.workload().is_none(),
         };
-        self.base.listen(&self.config, patience).await;
+        self.base.listen(&self.config, port_wait).await;
         if self.base.readiness.is_done() {
             (self.pod.listens, self.has_adopted) = (true, false);
         }

@@ -75,7 +75,7 @@ fn events(text: &str) -> impl Iterator<Item = Result<(Event<'_>, Span), ScanErro
 }
 
 /// Puts a space before each comment that directly follows a closing quote or bracket. YAML requires
-/// one, but Docker's parsers do not. Only the parser can tell such a comment from text, so each costs
+/// one, but Docker's parsers do not. Only the parser can distinguish such a comment from text, so each costs
 /// a pass over the file.
 fn separate_comments(text: &str) -> Cow<'_, str> {
     let mut text = Cow::Borrowed(text);
