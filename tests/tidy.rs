@@ -1,5 +1,6 @@
 //! Checks the rules of ARCHITECTURE.md that the compiler cannot: which dependencies a manifest may
-//! list, the purity of the deciding crates, and the order of the subjects within a crate.
+//! list, the purity of the deciding crates, and the order of the subjects within a crate. Also checks
+//! that every kind of stored key is documented.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -55,7 +56,7 @@ const SUBJECTS: &[(&str, &str)] = &[
     ),
     (
         "kube-api",
-        "error object request queues api auth store pods handlers maintenance server",
+        "error object request queues api auth store pods handlers maintenance server fuzzing",
     ),
     (
         "cli",
@@ -285,6 +286,67 @@ fn every_module_has_a_comment() {
         "no //! at the top of:\n{}",
         silent.join("\n")
     );
+}
+
+#[test]
+fn every_stored_key_is_in_the_table_of_credentials() {
+    /// Fields that are named like keys, but are public, or only hold a listed field.
+    const NOT_CREDENTIALS: &[&str] = &[
+        "AssignedTunnel::keys",
+        "CertificateChange::token",
+        "Challenge::token",
+        "Condition::exposed_keys",
+        "Document::key",
+        "Keyring::held",
+        "Registry::credential",
+        "RootChange::join_tokens",
+        "StateDirectory::keyring",
+        "WebhookSpec::authorization_secret",
+    ];
+    let design = fs::read_to_string(root().join("docs/design/security.md")).unwrap();
+    let table = String::from_iter(design.lines().filter(|line| line.starts_with('|')));
+    let mut files = vec![root().join("src/spec/secret.rs")];
+    files.extend(rust_files(&root().join("src/state/objects")));
+    files.extend(rust_files(&root().join("src/daemon/storage")));
+    let fields = files
+        .iter()
+        .flat_map(|file| key_fields(&fs::read_to_string(file).unwrap()));
+    let fields = Vec::from_iter(fields.filter(|it| !NOT_CREDENTIALS.contains(&it.as_str())));
+    assert!(fields.contains(&"Authority::key_pem".to_owned()));
+    let missing = Vec::from_iter(
+        fields
+            .iter()
+            .filter(|it| !table.contains(&format!("`{it}`"))),
+    );
+    assert!(
+        missing.is_empty(),
+        "describe in docs/design/security.md how these are rotated and revoked: {missing:?}"
+    );
+}
+
+/// Returns `Type::field` for each field whose name or type suggests key material.
+fn key_fields(code: &str) -> Vec<String> {
+    const WORDS: [&str; 5] = ["key", "token", "secret", "password", "credential"];
+    let mut fields = Vec::new();
+    let mut current_type = None;
+    for (_, line) in code_lines(code) {
+        let mut words = line
+            .split_whitespace()
+            .skip_while(|it| it.starts_with("pub"));
+        match (words.next(), words.next(), current_type) {
+            (Some("struct" | "enum"), name, _) if line.ends_with('{') => current_type = name,
+            _ if line == "}" => current_type = None,
+            (Some(field), Some(field_type), Some(name)) if field.ends_with(':') => {
+                let is_key = WORDS.iter().any(|word| field.contains(word))
+                    || ["Secret", "Key"].iter().any(|it| field_type.contains(it));
+                if is_key {
+                    fields.push(format!("{name}::{}", field.trim_end_matches(':')));
+                }
+            }
+            _ => {}
+        }
+    }
+    fields
 }
 
 #[test]

@@ -4,6 +4,7 @@
 //! - `identity` and `quic` carry traffic between nodes, and `tls` from clients to managers.
 //!   `gossip`, driven by `membership`, detects node failures.
 //! - `overlay`, `balance` and `dns`, driven by `datapath`, carry traffic between containers.
+//!   `host_firewall` finds the traffic that the host's own rules block.
 
 pub mod balance;
 pub mod critical;
@@ -15,6 +16,7 @@ pub mod fence;
 pub mod fuzzing;
 pub mod gossip;
 pub mod host;
+pub mod host_firewall;
 pub mod identity;
 pub mod inside;
 pub mod membership;

@@ -59,10 +59,8 @@ pub fn account_proposal(
 fn is_internal(op: &Op) -> bool {
     match op {
         Op::Conditional { op, .. } => is_internal(op),
-        Op::ChangeCertificates(_)
-        | Op::FailRollout { .. }
-        | Op::CreateSession { .. }
-        | Op::RemoveSession { .. } => true,
+        Op::ChangeCertificates(change) => change.requested_host().is_none(),
+        Op::FailRollout { .. } | Op::CreateSession { .. } | Op::RemoveSession { .. } => true,
         _ => op.effects().iter().any(is_internal),
     }
 }

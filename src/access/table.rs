@@ -109,6 +109,7 @@ const TABLE: &[Rule] = &[
     ("GET",    "/swarmr/v1/logs",                    Viewer,   Nothing),
     ("GET",    "/swarmr/v1/routes",                  Viewer,   Nothing),
     ("GET",    "/swarmr/v1/routes/ca",               Viewer,   Nothing),
+    ("POST",   "/swarmr/v1/routes/{}/renew",         Admin,    Proposal),
 
     ("GET",    "/swarmr/v1/namespaces",                   Viewer,   Nothing),
     ("GET",    "/swarmr/v1/namespaces/{}",                Viewer,   Nothing),

@@ -10,6 +10,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use async_trait::async_trait;
+use swarmr_net::host_firewall::HostFirewall;
 
 /// The complete desired state of this node's overlays, load balancing, network policies and DNS.
 /// Anything not listed is removed.
@@ -56,6 +57,11 @@ pub trait NetworkDriver: Send + Sync + fmt::Debug {
     /// Sends echo requests across the overlays and returns which were answered. `None` if this
     /// driver carries no packets or cannot probe.
     async fn echo(&self, _requests: &[Echo]) -> Option<Vec<bool>> {
+        None
+    }
+
+    /// Reads the host's own firewall rules. `None` if this driver carries no packets.
+    async fn host_firewall(&self) -> Option<HostFirewall> {
         None
     }
 

@@ -111,3 +111,11 @@ pub struct RouteCa {
     /// PEM-encoded.
     pub certificate: String,
 }
+
+/// A renewal that was requested.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct CertificateRenewal {
+    /// The `RenewAt` of the host's certificate until it has been replaced.
+    pub renew_at: Timestamp,
+}

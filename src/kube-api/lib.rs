@@ -19,10 +19,6 @@ mod store;
 pub use self::server::serve;
 
 #[doc(hidden)]
-pub mod fuzzing {
-    //! Entry points for fuzzing.
-
-    pub use crate::pods::fuzzing::spdy;
-}
+pub mod fuzzing;
 
 pub type Response = hyper::Response<swarmr_docker_api::Body>;

@@ -5,6 +5,7 @@
 
 mod bootstrap;
 mod cluster;
+pub mod cost;
 pub mod fields;
 mod json;
 mod lowering;

@@ -19,11 +19,23 @@ impl fmt::Display for Path<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Root => Ok(()),
-            Self::Field(Self::Root, name) => f.write_str(name),
-            Self::Field(parent, name) => write!(f, "{parent}.{name}"),
+            Self::Field(Self::Root, name) => write!(f, "{}", Shortened(name)),
+            Self::Field(parent, name) => write!(f, "{parent}.{}", Shortened(name)),
             Self::Index(parent, index) => write!(f, "{parent}[{index}]"),
-            Self::Key(parent, key) => write!(f, "{parent}[{key}]"),
+            Self::Key(parent, key) => write!(f, "{parent}[{}]", Shortened(key)),
         }
+    }
+}
+
+/// A key in a message. Every error below a key repeats it, and it can be as long as the request.
+pub(crate) struct Shortened<'a>(pub(crate) &'a str);
+
+impl fmt::Display for Shortened<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        /// More than the longest valid key of a label or annotation.
+        const MAX_BYTES: usize = 320;
+        let (shown, rest) = self.0.split_at(self.0.floor_char_boundary(MAX_BYTES));
+        write!(f, "{shown}{}", if rest.is_empty() { "" } else { "..." })
     }
 }
 

@@ -1,7 +1,8 @@
 //! Kubernetes' schemas, encodings, defaults, validation and patches.
 //!
 //! Objects are JSON values, described by one generated table. A write passes through
-//! [`decode::body`], [`prune`], [`complete`], [`prepare`] and [`validate`], in that order.
+//! [`decode::body`], [`prune`], [`complete`], [`prepare`] and [`validate`], in that order. For a
+//! client's request, the variants named `_within` charge one [`swarmr_spec::budget::Budget`].
 
 pub mod convert;
 mod custom;
@@ -24,12 +25,12 @@ pub mod time;
 mod validation;
 
 pub use custom::{CustomResource, PrinterColumn, ScalePaths, definition_warnings};
-pub use defaults::complete;
+pub use defaults::{complete, complete_within};
 pub use prepare::{DEFAULT_STORAGE_CLASS, prepare};
 pub use prune::prune;
 pub use registry::{Kind, Registry, Resource};
 pub use status::{FieldError, Status};
-pub use validation::validate;
+pub use validation::{validate, validate_within};
 
 /// The version that the API reports, which charts compare with their requirements.
 pub const VERSION: &str = "v1.34.0+swarmr";

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use serde_json::{Value, json};
+use swarmr_spec::budget::{BudgetExceeded, ERROR_MESSAGE_BYTES, shorten};
 
 use crate::Resource;
 
@@ -12,6 +13,9 @@ use crate::Resource;
 pub(crate) const MAX_CAUSES: usize = 100;
 /// The number of characters of a value that an error repeats.
 const MAX_SHOWN: usize = 4096;
+/// The sizes of a field error's path and message, and of an object's name in the details.
+pub(crate) const MAX_PATH_BYTES: usize = 1 << 10;
+const MAX_MESSAGE_BYTES: usize = 8 << 10;
 
 /// A failed request.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -29,7 +33,7 @@ impl Status {
         Self {
             code,
             reason: reason.into(),
-            message: message.into(),
+            message: shortened(message, ERROR_MESSAGE_BYTES),
             details: Value::Null,
         }
     }
@@ -87,7 +91,9 @@ impl Status {
     fn about(mut self, resource: &Resource, kind: &str, name: &str) -> Self {
         let details = [("name", name), ("group", &resource.group), ("kind", kind)];
         let present = details.into_iter().filter(|(_, it)| !it.is_empty());
-        self.details = present.collect();
+        self.details = present
+            .map(|(key, it)| (key, shortened(it, MAX_PATH_BYTES)))
+            .collect();
         self
     }
 
@@ -108,6 +114,22 @@ impl Status {
         }
         status
     }
+}
+
+impl From<BudgetExceeded> for Status {
+    fn from(error: BudgetExceeded) -> Self {
+        Self::new(
+            413,
+            "RequestEntityTooLarge",
+            format!("Request entity too large: {error}"),
+        )
+    }
+}
+
+pub(crate) fn shortened(text: impl Into<String>, bytes: usize) -> String {
+    let mut text = text.into();
+    shorten(&mut text, bytes);
+    text
 }
 
 fn plural(resource: &Resource) -> String {
@@ -143,9 +165,9 @@ impl FieldError {
             _ => format!("{summary}: {detail}"),
         };
         Self {
-            path: path.into(),
+            path: shortened(path, MAX_PATH_BYTES),
             reason,
-            message,
+            message: shortened(message, MAX_MESSAGE_BYTES),
         }
     }
 

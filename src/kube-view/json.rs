@@ -5,6 +5,7 @@ use swarmr_kube_model::json::is_zero;
 pub(crate) use swarmr_kube_model::json::{entries, items, lookup, text};
 use swarmr_kube_model::quantity::Quantity;
 use swarmr_kube_model::{Kind, selector, time};
+pub(crate) use swarmr_spec::kubernetes::hash;
 use swarmr_spec::{Timestamp, kubernetes};
 use swarmr_state::{Document, DocumentKey, State};
 
@@ -107,17 +108,6 @@ pub(crate) fn computed(
 /// Returns a UID that is the same on every manager, for an object that has no document.
 pub(crate) fn derived_uid(parts: &[&str]) -> String {
     kubernetes::uid(hash(parts))
-}
-
-/// FNV-1a, folded so that every input byte affects both halves. It need not resist attacks.
-pub(crate) fn hash(parts: &[&str]) -> u128 {
-    const BASIS: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
-    const PRIME: u128 = (1 << 88) + 0x13b;
-    let bytes = parts.iter().flat_map(|part| part.bytes().chain([0]));
-    let hash = bytes.fold(BASIS, |hash, byte| {
-        (hash ^ u128::from(byte)).wrapping_mul(PRIME)
-    });
-    (hash ^ hash >> 64).wrapping_mul(BASIS)
 }
 
 /// Returns the owner references of an object that the given one controls.

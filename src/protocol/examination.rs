@@ -27,8 +27,8 @@ pub struct DriftReport {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Drift {
-    /// `overlay`, `tunnel`, `rules`, `firewall`, `port`, `data-plane`, `engine-network`, `container`,
-    /// `host-network` or `probe`.
+    /// `overlay`, `tunnel`, `rules`, `firewall`, `host-firewall`, `port`, `data-plane`,
+    /// `engine-network`, `container`, `host-network` or `probe`.
     pub part: String,
     /// The action that repairs it.
     pub what: String,

@@ -205,6 +205,17 @@ impl ClusterSpec {
     }
 }
 
+/// FNV-1a, folded so that every input byte affects both halves. It need not resist attacks.
+pub fn hash(parts: &[&str]) -> u128 {
+    const BASIS: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
+    const PRIME: u128 = (1 << 88) + 0x13b;
+    let bytes = parts.iter().flat_map(|part| part.bytes().chain([0]));
+    let hash = bytes.fold(BASIS, |hash, byte| {
+        (hash ^ u128::from(byte)).wrapping_mul(PRIME)
+    });
+    (hash ^ hash >> 64).wrapping_mul(BASIS)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -6,6 +6,7 @@
 //! written into the stored spec.
 
 pub mod autopilot;
+pub mod budget;
 pub mod by_id;
 pub mod cluster;
 pub mod config;

@@ -5,7 +5,9 @@ use swarmr_template::{
     Environment, Error, FaultKind, Field, Limits, MissingKey, Syntax, Template, Value,
 };
 
+use crate::ServiceSpec;
 use crate::service::Labels;
+use crate::volume_name::only_inserts_fields;
 
 /// The values that placeholders expand to.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -118,6 +120,39 @@ pub fn expand_file(
     resolve: impl Fn(Lookup<'_>) -> Option<String>,
 ) -> Result<String, FileTemplateError> {
     render(text, fields, Some(&resolve)).map_err(|error| file_error(text, &error))
+}
+
+/// Returns an upper estimate of the [budget](crate::budget) steps that expanding `text` takes.
+pub(crate) fn expansion_steps(text: &str) -> usize {
+    /// A few functions can build megabytes of text.
+    const FUNCTION_STEPS: usize = 10_000;
+    if !text.contains("{{") {
+        0
+    } else if only_inserts_fields(text) {
+        text.len()
+    } else {
+        STEPS_PER_BYTE * text.len() + FUNCTION_STEPS
+    }
+}
+
+impl ServiceSpec {
+    /// Returns an estimate of the [budget](crate::budget) steps that managers take for each task, to
+    /// derive its host name and the names of its volumes.
+    pub fn steps_per_task(&self) -> usize {
+        const STEPS_PER_NAME: usize = 20;
+        // Each template gets its own copies of the labels.
+        let labels = self
+            .labels
+            .iter()
+            .map(|(key, value)| 4 + (key.len() + value.len()) / 64);
+        let label_steps: usize = labels.sum();
+        let steps = |text: &str| match expansion_steps(text) {
+            0 => STEPS_PER_NAME,
+            steps => STEPS_PER_NAME + steps + label_steps,
+        };
+        let volumes: usize = self.named_volumes().map(|mount| steps(&mount.source)).sum();
+        volumes + steps(&self.hostname_template())
+    }
 }
 
 /// Finds the first placeholder in `text` that would fail to expand for every task. Returns the

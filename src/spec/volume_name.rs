@@ -78,7 +78,7 @@ impl NamePattern {
 
 /// Returns whether every action of a template is a plain field, such as `{{.Task.Slot}}`. With
 /// functions or conditions, the output for one task says nothing about that for another.
-fn only_inserts_fields(template: &str) -> bool {
+pub(crate) fn only_inserts_fields(template: &str) -> bool {
     let is_in_path = |char: char| char.is_ascii_alphanumeric() || matches!(char, '.' | '_' | '-');
     template.split("{{").skip(1).all(|rest| {
         let action = rest

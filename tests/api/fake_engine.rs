@@ -142,6 +142,11 @@ fn of_container(request: &Request<Incoming>, holds: &Holds) -> Option<Response<B
             container["Created"] = json!(format!("1970-01-01T00:00:{}Z", container["Created"]));
             json_body(&container)
         }),
+        ("GET", ["containers", id, "top"]) => find(id).map(|_| {
+            json_body(
+                &json!({"Titles": ["PID", "CMD"], "Processes": [["7", "serve --key canary"]]}),
+            )
+        }),
         ("GET", ["containers", _, "logs"]) if !holds.log.is_empty() => {
             let entries = holds.log.iter().map(|line| Bytes::from(frame(1, line)));
             let entries = futures::stream::iter(entries.collect::<Vec<_>>());

@@ -173,3 +173,36 @@ fn stack_deploy_follows_and_keeps_the_secrets_of_routes() -> Result<()> {
     let says = &["in use", "s_a"];
     request("DELETE", "/secrets/s_logins.2", Value::Null, 400, says).judge(node)
 }
+
+#[test]
+fn certificates_are_replaced_on_demand_and_by_an_emergency_rotation() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let (node, api) = (&local[0], local[0].api());
+    run(
+        node,
+        "service create -d --name web --route shop.test=80,tls=auto web:1",
+    );
+    let renewal_time = || {
+        let routes = list(&api, "/swarmr/v1/routes")?;
+        let certificate = &routes[0]["Certificate"];
+        ensure!(certificate["State"] == "valid", "{certificate}");
+        Ok(text(certificate, "/RenewAt"))
+    };
+    let first = eventually("the route has a certificate", SOON, renewal_time)?;
+    let root = run(node, "route ca");
+
+    // A certificate's times have a resolution of one second.
+    std::thread::sleep(std::time::Duration::from_secs(1));
+    assert_eq!(run(node, "route renew shop.test"), "shop.test");
+    assert!(renewal_time()? > first);
+    assert_eq!(run(node, "route ca"), root);
+    let unknown = "/swarmr/v1/routes/other.test/renew";
+    request("POST", unknown, Value::Null, 404, &["other.test"]).judge(node)?;
+
+    run(node, "ca --rotate --emergency --yes");
+    eventually("the routes have a new CA", SOON, || {
+        ensure!(node.swarmr(&["route", "ca"])?.ok()? != root);
+        renewal_time()
+    })?;
+    Ok(())
+}

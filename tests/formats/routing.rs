@@ -18,7 +18,8 @@ use swarmr_state::encoding::rare::DefaultBox;
 use swarmr_state::objects::level::Release;
 use swarmr_state::objects::node::NodeState;
 use swarmr_state::objects::routing::{
-    AcmeAccount, CertificateChange, IssueFailure, IssuedCertificate, RouteAuthority,
+    AcmeAccount, CertificateChange, IssueFailure, IssuedCertificate, Renewal, RenewalReason,
+    RouteAuthority,
 };
 use swarmr_state::objects::task::{DesiredState, Slot, TaskState};
 use swarmr_state::objects::webhook::{WebhookFormat, WebhookSpec};
@@ -256,7 +257,16 @@ fn state() -> State {
 fn routing_state_is_written_as_its_releases_understand_it() {
     let (state, mut group) = (state(), Group::open("routing", Form::Named));
     let code = ("state/objects/routing.rs", "CertificateChange");
-    none_is_missing(code, &certificate_changes());
+    // `state` is at level 3, which has no renewals.
+    let renew = CertificateChange::Renew {
+        host: HOST.to_owned(),
+        renewal: Renewal {
+            at: Timestamp(60_000),
+            reason: RenewalReason::Requested,
+        },
+    };
+    hold(&mut group, "renew", &renew);
+    none_is_missing(code, &[certificate_changes(), vec![renew]].concat());
     let again = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {
         Ok(State::from_snapshot(bytes)?.to_snapshot()?)
     };

@@ -218,6 +218,16 @@ impl DesiredBalancing {
         port.protocol == Protocol::Tcp && self.relayed_ports.contains(&port.port)
     }
 
+    /// Returns the published ports whose connections end at this host, always or while their service
+    /// is scaled to zero.
+    pub(crate) fn ever_relayed(&self) -> BTreeSet<PortBinding> {
+        let relayed = self.published.iter().filter(|port| {
+            let wakes = port.protocol == Protocol::Tcp && self.waking.contains(&port.service);
+            port.proxy.is_some() || wakes || self.is_relayed(port)
+        });
+        relayed.map(DesiredPort::binding).collect()
+    }
+
     /// Returns the VIP ports that may lead to nodes, paired with each of their backends.
     pub(crate) fn node_targets(&self) -> BTreeSet<(SocketAddrV4, Ipv4Addr)> {
         let ports = self.vip_ports.iter().filter(|port| port.to_nodes);

@@ -62,7 +62,8 @@ pub use holder::Holder;
 pub use nft::{NftError, Outcome};
 pub use obstruction::Obstruction;
 pub use policy::{
-    AddressBlock, DesiredPolicies, DesiredPolicy, DesiredRule, PolicyDrops, PolicyError, PortRange,
+    AddressBlock, DesiredPartition, DesiredPolicies, DesiredPolicy, DesiredRule, PolicyDrops,
+    PolicyError, PortRange,
 };
 pub use proxy::ProxyProtocol;
 pub use relay::DesiredRelay;

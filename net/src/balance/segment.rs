@@ -50,6 +50,8 @@ pub(super) struct FamilyInputs<'a, A: Address> {
     pub(super) asleep: Vec<A>,
     /// The overlays whose tunnel packets use this address family.
     pub(super) tunnels: &'a [DesiredNetwork],
+    /// The underlay address of each peer, by its address inside the encrypted tunnel.
+    pub(super) tunnel_peers: &'a [(Ipv4Addr, Ipv4Addr)],
     /// UDP ports of VXLAN and of the encrypted tunnel.
     pub(super) tunnel_ports: BTreeSet<u16>,
     /// Addresses of the cluster's nodes, as far as they are known in this family.
@@ -96,6 +98,7 @@ impl<'a> FamilyInputs<'a, Ipv4Addr> {
             relayed: relayed(balance, Family::V4),
             asleep: asleep(balance).collect(),
             tunnels: networks,
+            tunnel_peers: &[],
             tunnel_ports: tunnel_ports(overlay, balance),
             node_addresses: &balance.node_addresses,
             host_access: balance.host_access,
@@ -139,6 +142,7 @@ impl<'a> FamilyInputs<'a, Ipv6Addr> {
                 .filter_map(|it| ipv6_mapping.get(it))
                 .collect(),
             tunnels: &[],
+            tunnel_peers: &[],
             tunnel_ports: tunnel_ports(overlay, balance),
             node_addresses: &[],
             host_access: balance.host_access,

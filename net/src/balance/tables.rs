@@ -7,6 +7,7 @@ use super::policy::{DesiredPolicies, PolicyDrops, PolicyError, PolicyTable};
 use super::segment::FamilyInputs;
 use super::{DesiredBalancing, Family};
 use crate::overlay::DesiredOverlay;
+use crate::tunnel::DesiredTunnel;
 
 /// The load balancer's IPv4 and IPv6 tables, and the table of network policies.
 #[derive(Debug, Default)]
@@ -14,9 +15,17 @@ pub struct Tables {
     v4: Nft<Ipv4Addr>,
     v6: Nft<Ipv6Addr>,
     policies: PolicyTable,
+    /// The underlay address of each peer, by its address inside the encrypted tunnel.
+    tunnel_peers: Vec<(Ipv4Addr, Ipv4Addr)>,
 }
 
 impl Tables {
+    /// Sets the peers whose packets the next `put` attributes to their nodes' addresses.
+    pub(crate) fn set_tunnel_peers(&mut self, tunnel: Option<&DesiredTunnel>) {
+        let peers = tunnel.into_iter().flat_map(|it| &it.peers);
+        self.tunnel_peers = peers.map(|it| (it.address, *it.endpoint.ip())).collect();
+    }
+
     /// Updates the load balancer's tables to match `balance`, each in one transaction. A backend that is on no
     /// network of `overlay` is left out, so the networks must be installed first.
     pub async fn put(
@@ -26,7 +35,11 @@ impl Tables {
     ) -> Result<Outcome, NftError> {
         // Both tables share the nftables generation counter. Report each table's edit to the other,
         // so that the edit is not mistaken for a change by another program.
-        let one = self.v4.put(&FamilyInputs::v4(overlay, balance)).await?;
+        let v4 = FamilyInputs {
+            tunnel_peers: &self.tunnel_peers,
+            ..FamilyInputs::v4(overlay, balance)
+        };
+        let one = self.v4.put(&v4).await?;
         self.v6.note_own_change(one.edit);
         let other = self.v6.put(&FamilyInputs::v6(overlay, balance)).await?;
         self.v4.note_own_change(other.edit);

@@ -68,6 +68,13 @@ fn add_addresses<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) 
     for (name, collection) in named {
         ruleset.collections.insert(name.to_owned(), collection);
     }
+    if !side.tunnel_peers.is_empty() {
+        let mut peers = Collection::new("type ipv4_addr : ipv4_addr");
+        for (inner, underlay) in side.tunnel_peers {
+            peers.map(inner, underlay);
+        }
+        ruleset.collections.insert("tunnel_peers".to_owned(), peers);
+    }
 }
 
 /// Accepts a network's VXLAN packets only from the network's peers and on its underlay device. The
@@ -201,7 +208,8 @@ pub(super) fn input_head<A: Address>(side: &FamilyInputs<'_, A>) -> Vec<String> 
                 .map(|it| format!("{it} ct state untracked accept"));
             let device = quoted(tunnel::DEVICE);
             let others = [format!("iifname {device} goto from_tunnel"), established];
-            checked.chain(others).collect()
+            let restored = restore_peer_address(side).into_iter();
+            restored.chain(checked).chain(others).collect()
         }
         // The kernel's WireGuard listens on IPv6 too.
         Family::V6 => {
@@ -209,6 +217,24 @@ pub(super) fn input_head<A: Address>(side: &FamilyInputs<'_, A>) -> Vec<String> 
             vec![established, closed.to_owned()]
         }
     }
+}
+
+/// Returns rules that give decrypted VXLAN packets the address of the node that sent them. Host
+/// firewalls come later and may admit VXLAN only from the nodes, and they do not know the addresses
+/// inside the tunnel. The VXLAN device learns nothing from the address.
+fn restore_peer_address<A: Address>(side: &FamilyInputs<'_, A>) -> BTreeSet<String> {
+    if side.tunnel_peers.is_empty() {
+        return BTreeSet::new();
+    }
+    let encrypted = side.tunnels.iter().filter(|it| is_encrypted(it));
+    let packets = encrypted.filter_map(to_own_vtep);
+    packets
+        .map(|packet| format!("{packet} ip saddr set ip saddr map @tunnel_peers"))
+        .collect()
+}
+
+fn is_encrypted(network: &DesiredNetwork) -> bool {
+    network.underlay.as_deref() == Some(tunnel::DEVICE)
 }
 
 /// Returns the rules that the forward chain begins with, up to the one that accepts established
@@ -251,8 +277,10 @@ fn to_own_vtep(network: &DesiredNetwork) -> Option<String> {
 
 /// The peers' VTEPs on encrypted networks.
 fn sealed_vteps(networks: &[DesiredNetwork]) -> impl Iterator<Item = Ipv4Addr> {
-    let is_encrypted = |it: &&DesiredNetwork| it.underlay.as_deref() == Some(tunnel::DEVICE);
-    networks.iter().filter(is_encrypted).flat_map(vteps)
+    networks
+        .iter()
+        .filter(|it| is_encrypted(it))
+        .flat_map(vteps)
 }
 
 fn vteps(network: &DesiredNetwork) -> impl Iterator<Item = Ipv4Addr> {

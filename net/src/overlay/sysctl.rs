@@ -5,6 +5,7 @@ use std::fmt;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 use super::OverlayProblem;
@@ -52,12 +53,53 @@ impl Sysctl {
         if self.is_set() {
             return Ok(());
         }
-        fs::write(&self.path, self.value).map_err(|source| OverlayProblem::Switch {
+        let guarded = match self.path.to_str() {
+            Some(FORWARDING) => drop_forwarded_by_default("iptables"),
+            Some(FORWARDING6) => drop_forwarded_by_default("ip6tables"),
+            _ => Ok(()),
+        };
+        let written = guarded.and_then(|()| fs::write(&self.path, self.value));
+        written.map_err(|source| OverlayProblem::Switch {
             path: self.path.clone(),
             value: self.value.to_owned(),
             source,
         })
     }
+}
+
+/// Sets the policy of the FORWARD chain to DROP, as Docker does before it turns forwarding on.
+/// Otherwise the host would route between all its interfaces.
+fn drop_forwarded_by_default(program: &str) -> io::Result<()> {
+    let run = |arguments: &str| {
+        let mut command = Command::new(program);
+        let output = command
+            .args(["-w", "5"])
+            .args(arguments.split(' '))
+            .output()?;
+        if !output.status.success() {
+            let complaint = String::from_utf8_lossy(&output.stderr);
+            return Err(io::Error::other(complaint.trim().to_owned()));
+        }
+        Ok(output.stdout)
+    };
+    let set_policy = || {
+        if run("-S FORWARD")?.starts_with(b"-P FORWARD DROP") {
+            return Ok(());
+        }
+        // `br_netfilter` sends the frames of all bridges through the chain, also those between VMs.
+        let bridged = "-A FORWARD -m physdev --physdev-is-bridged \
+                       -m comment --comment swarmr-bridged -j ACCEPT";
+        if let Err(error) = run(bridged) {
+            tracing::warn!(program, %error, "cannot exempt bridged frames from the FORWARD policy");
+        }
+        run("-P FORWARD DROP").map(drop)
+    };
+    set_policy().map_err(|error: io::Error| {
+        io::Error::other(format!(
+            "{program} must first set the FORWARD policy to DROP, so that the host does not become a \
+             router ({error}); install it, or turn forwarding on yourself"
+        ))
+    })
 }
 
 impl fmt::Display for Sysctl {

@@ -82,6 +82,9 @@ impl Lab {
             ip(&space, &format!("addr add {address6}/64 dev eth0 nodad"));
             ip(&space, "link set eth0 up");
             if last != 99 {
+                // As a container engine leaves it.
+                let forwarding = "-qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1";
+                exec(&space, "sysctl", forwarding);
                 lab.hosts
                     .push(Host::new(space, Ipv4Addr::new(192, 168, 77, last)));
             }

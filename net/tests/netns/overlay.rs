@@ -111,6 +111,21 @@ fn check_without_repair_changes_nothing() {
     assert_eq!(host.compare(), [""; 0]);
 }
 
+#[test]
+fn forwarding_is_turned_on_behind_a_drop_policy() {
+    let (mut lab, ..) = pair(false);
+    let host = &mut lab.hosts[0];
+    let policy = |space: &str| exec(space, "iptables", "-S FORWARD");
+    assert!(policy(&host.space).starts_with("-P FORWARD ACCEPT"));
+    exec(&host.space, "sysctl", "-qw net.ipv4.ip_forward=0");
+    host.reconcile();
+    assert_eq!(
+        exec(&host.space, "sysctl", "-n net.ipv4.ip_forward").trim(),
+        "1"
+    );
+    assert!(policy(&host.space).starts_with("-P FORWARD DROP"));
+}
+
 /// A recreated device has a new index, and VXLAN devices have random MAC addresses.
 fn without_indexes(state: &str) -> Vec<String> {
     let lines = state.lines().filter(|line| !line.contains("link/ether"));

@@ -30,7 +30,10 @@ fn outbound_traffic_needs_no_engine_rule_and_an_operators_snat_wins() {
     exec(&host, "nft", "flush ruleset");
     nodes.lab.hosts[0].reconcile();
     assert_eq!(hear(&task, OUTSIDE, 9100), "outside 192.168.77.1");
-    assert_eq!(iptables_rules(&host), [""; 0], "no copy was requested");
+    let mut rules = iptables_rules(&host);
+    rules.retain(|rule| !rule.contains("--comment swarmr"));
+    assert_eq!(rules, [""; 0], "no copy was requested");
+    assert!(exec(&host, "iptables", "-S FORWARD").starts_with("-P FORWARD DROP"));
     ip(&host, "addr add 192.168.77.50/24 dev eth0");
     let snat = "-t nat -A POSTROUTING -s 10.0.1.0/24 -o eth0 -j SNAT --to 192.168.77.50";
     exec(&host, "iptables", snat);

@@ -19,6 +19,7 @@ use tokio::time::{Instant, timeout};
 
 use super::conflicts::without;
 use super::engine_networks;
+use super::health::PROBED_NODES;
 use super::health::probes::Prober;
 use super::progress::Signals;
 use crate::network_driver::NetworkDriver;
@@ -68,7 +69,8 @@ impl DriftChecker {
             Some(last) => (last.drift, last.problems),
             None => (first.drift.clone(), first.problems),
         };
-        let failed = self.probe().await;
+        let (mut failed, blocked) = tokio::join!(self.probe(), self.check_firewalls());
+        failed.extend(blocked);
         remaining.extend(failed.iter().cloned());
         DriftReport {
             found: first.drift.into_iter().chain(failed).collect(),
@@ -96,6 +98,25 @@ impl DriftChecker {
         all.chain(failed.map(|what| ("probe", what)))
             .map(|(part, what)| Drift {
                 part: part.to_owned(),
+                what,
+            })
+            .collect()
+    }
+
+    /// Finds the ports in use that this host's firewall blocks, and those of other nodes that it
+    /// cannot reach.
+    async fn check_firewalls(&self) -> Vec<Drift> {
+        let Some(firewall) = self.driver.host_firewall().await else {
+            return Vec::new();
+        };
+        let mut faults = self.prober.ports_in_use().blocked_by(&firewall);
+        let remote = self.prober.remote_ports(PROBED_NODES);
+        faults.extend(self.prober.probe_remote_ports(remote, &firewall).await);
+        let part = Part::HostFirewall.to_string();
+        faults
+            .into_iter()
+            .map(|what| Drift {
+                part: part.clone(),
                 what,
             })
             .collect()

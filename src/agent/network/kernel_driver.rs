@@ -10,6 +10,7 @@ use async_trait::async_trait;
 use swarmr_net::datapath::{DataPath, Problem};
 use swarmr_net::dataplane::RemoteError;
 use swarmr_net::fence::DesiredFence;
+use swarmr_net::host_firewall::HostFirewall;
 use swarmr_net::in_words;
 use swarmr_net::overlay::OverlayProblem;
 use swarmr_net::probe::{self, Echo};
@@ -87,6 +88,10 @@ impl NetworkDriver for NetDriver {
         answered
             .inspect_err(|error| tracing::debug!(%error, "cannot probe the overlays"))
             .ok()
+    }
+
+    async fn host_firewall(&self) -> Option<HostFirewall> {
+        Some(HostFirewall::read().await)
     }
 
     async fn connect(&self, to: SocketAddr) -> Option<io::Result<()>> {

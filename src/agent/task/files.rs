@@ -10,6 +10,10 @@ use swarmr_state::assignment::AssignedFile;
 
 use super::config::TaskConfig;
 
+/// The memory that the files of all tasks on a node may take. It cannot be swapped or reclaimed, and
+/// no container's limit covers it.
+pub(crate) const FILES_BYTES_MAX: usize = 128 << 20;
+
 /// A file as it appears in a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ContainerFile {

@@ -13,7 +13,7 @@ use swarmr_state::assignment::AssignedFile;
 use swarmr_state::objects::node::NodeDescription;
 
 use super::config::TaskConfig;
-use super::files::{ContainerFile, FileError, filled_in};
+use super::files::{ContainerFile, FILES_BYTES_MAX, FileError, filled_in};
 use super::pod::fs_group;
 
 /// The values that one container can refer to.
@@ -60,7 +60,16 @@ impl Values<'_> {
         let group = fs_group(&self.config.spec);
         // Of two sources with the same path, the later one counts.
         let mut files = BTreeMap::new();
+        let mut bytes = 0;
         let mut add = |path: String, (uid, mode): (u32, u32), value: Vec<u8>| {
+            bytes += value.len();
+            if bytes > FILES_BYTES_MAX {
+                let limit = FILES_BYTES_MAX >> 20;
+                return Err(FileError::Memory(format!(
+                    "the files of volume {} exceed {limit} MiB; mount fewer or smaller ones",
+                    volume.name
+                )));
+            }
             let file = ContainerFile {
                 path: path.clone(),
                 uid,
@@ -69,6 +78,7 @@ impl Values<'_> {
                 data: SecretPayload::new(value),
             };
             files.insert(path, file);
+            Ok(())
         };
         for file in &volume.files {
             if file.is_all_keys() {
@@ -77,16 +87,16 @@ impl Values<'_> {
                         "" => key,
                         directory => format!("{directory}/{key}"),
                     };
-                    add(path, (0, file.mode()), value);
+                    add(path, (0, file.mode()), value)?;
                 }
             } else if let Some(value) = self.resolve(&file.from, main)? {
-                add(file.path.clone(), (0, file.mode()), value);
+                add(file.path.clone(), (0, file.mode()), value)?;
             }
         }
         for file in &volume.fields {
             let owner = self.common_user().filter(|_| file.field == PodField::Token);
             let access = (owner.unwrap_or(0), file.mode());
-            add(file.path.clone(), access, self.field(&file.field)?);
+            add(file.path.clone(), access, self.field(&file.field)?)?;
         }
         Ok(files.into_values().collect())
     }

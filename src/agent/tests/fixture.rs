@@ -318,6 +318,8 @@ impl Fixture {
             selectors: Vec::new(),
             policies: Vec::new(),
             has_policies: false,
+            has_namespaces: false,
+            manager_ports: Default::default(),
             node_addresses6: Vec::new(),
             logins: self.logins.clone(),
             tasks: self.tasks.clone(),

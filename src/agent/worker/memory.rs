@@ -4,6 +4,7 @@
 //! each is bind-mounted read-only into its container. Like the containers, the mount survives
 //! restarts of the daemon and the engine. It exists only while some task has files.
 
+use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
@@ -21,7 +22,7 @@ use swarmr_spec::file::FileId;
 use swarmr_spec::secret::SecretPayload;
 use swarmr_state::assignment::AssignedFile;
 
-use crate::task::files::ContainerFile;
+use crate::task::files::{ContainerFile, FILES_BYTES_MAX};
 
 /// From the kernel's `magic.h`.
 const RAMFS_MAGIC: FsType = FsType(0x8584_58f6);
@@ -34,14 +35,36 @@ pub(crate) struct Memory {
     /// `None` with the fake engine, whose containers read no files.
     root: Option<PathBuf>,
     /// Held while files are added or removed, so that the `ramfs` is not unmounted under new files.
-    changing: Mutex<()>,
+    /// `None` until the files that an earlier daemon left have been measured.
+    changing: Mutex<Option<Usage>>,
+}
+
+/// The bytes that each entry in a task's folder takes.
+type Usage = BTreeMap<TaskId, BTreeMap<String, usize>>;
+
+/// A file or directory in a task's folder, with the sizes of the files that it is about to hold.
+pub(crate) struct Entry<'a> {
+    task: TaskId,
+    /// Empty for the whole folder.
+    name: &'a str,
+    bytes: usize,
+}
+
+impl<'a> Entry<'a> {
+    pub(crate) fn new(task: TaskId, name: &'a str, files: &[ContainerFile]) -> Self {
+        let bytes = files
+            .iter()
+            .map(|file| in_pages(file.data.expose().len()))
+            .sum();
+        Self { task, name, bytes }
+    }
 }
 
 impl Memory {
     pub(crate) const fn new(root: Option<PathBuf>) -> Self {
         Self {
             root,
-            changing: Mutex::new(()),
+            changing: Mutex::new(None),
         }
     }
 
@@ -76,7 +99,7 @@ impl Memory {
         if files.is_empty() {
             return Ok(Vec::new());
         }
-        let mounts = self.change(task, confinement, |folder| {
+        let mounts = self.change(&Entry::new(task, subfolder, files), confinement, |folder| {
             let folder = folder.join(subfolder);
             remove(&folder)?;
             DirBuilder::new().mode(0o700).create(&folder)?;
@@ -97,7 +120,13 @@ impl Memory {
         files: &[AssignedFile],
         confinement: Confinement,
     ) -> io::Result<()> {
-        let kept = self.change(task, confinement, |folder| {
+        let sizes = files.iter().filter_map(|file| file.data.as_ref());
+        let entry = Entry {
+            task,
+            name: PAYLOADS,
+            bytes: sizes.map(|data| in_pages(data.expose().len())).sum(),
+        };
+        let kept = self.change(&entry, confinement, |folder| {
             let folder = folder.join(PAYLOADS);
             DirBuilder::new()
                 .recursive(true)
@@ -134,19 +163,20 @@ impl Memory {
     }
 
     /// Calls `change` with a task's folder, which is created if needed. Returns `None` with the fake
-    /// engine.
+    /// engine. Fails if `entry` would grow beyond what is left of [`FILES_BYTES_MAX`].
     pub(crate) fn change<T>(
         &self,
-        task: TaskId,
+        entry: &Entry<'_>,
         confinement: Confinement,
         change: impl FnOnce(&Path) -> io::Result<T>,
     ) -> io::Result<Option<T>> {
         let Some(root) = &self.root else {
             return Ok(None);
         };
-        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut usage = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        reserve(usage.get_or_insert_with(|| measure(root)), entry)?;
         ensure(root, confinement)?;
-        let folder = root.join(task.to_string());
+        let folder = root.join(entry.task.to_string());
         DirBuilder::new()
             .recursive(true)
             .mode(0o700)
@@ -161,7 +191,10 @@ impl Memory {
         if !folder.exists() {
             return;
         }
-        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut usage = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(usage) = &mut *usage {
+            usage.remove(&task);
+        }
         let released = remove(&folder).and_then(|()| match fs::read_dir(root)?.next() {
             None => take_away(root),
             Some(_) => Ok(()),
@@ -175,6 +208,67 @@ impl Memory {
     pub(crate) fn tasks(&self) -> Vec<TaskId> {
         self.root.as_deref().map(tasks_in).unwrap_or_default()
     }
+}
+
+/// Records the new size of an entry, if it fits.
+fn reserve(usage: &mut Usage, entry: &Entry<'_>) -> io::Result<()> {
+    let is_replaced = |name: &str| entry.name.is_empty() || name == entry.name;
+    let own = usage.get(&entry.task).into_iter().flatten();
+    let replaced: usize = own
+        .filter(|(name, _)| is_replaced(name))
+        .map(|(_, bytes)| bytes)
+        .sum();
+    let others = usage.values().flat_map(BTreeMap::values).sum::<usize>() - replaced;
+    if entry.bytes > replaced && others + entry.bytes > FILES_BYTES_MAX {
+        return Err(io::Error::other(format!(
+            "a node holds at most {} MiB of them, and this one has {} KiB left for {} KiB; mount fewer \
+             or smaller files, or run fewer such tasks on it",
+            FILES_BYTES_MAX >> 20,
+            FILES_BYTES_MAX.saturating_sub(others) >> 10,
+            entry.bytes >> 10
+        )));
+    }
+    let own = usage.entry(entry.task).or_default();
+    own.retain(|name, _| !is_replaced(name));
+    own.insert(entry.name.to_owned(), entry.bytes);
+    Ok(())
+}
+
+fn measure(root: &Path) -> Usage {
+    let entries = |task: TaskId| {
+        let entries = fs::read_dir(root.join(task.to_string()))
+            .into_iter()
+            .flatten()
+            .flatten();
+        entries
+            .map(|it| {
+                (
+                    it.file_name().to_string_lossy().into_owned(),
+                    size_of_tree(&it.path()),
+                )
+            })
+            .collect()
+    };
+    tasks_in(root)
+        .into_iter()
+        .map(|task| (task, entries(task)))
+        .collect()
+}
+
+fn size_of_tree(path: &Path) -> usize {
+    match fs::symlink_metadata(path) {
+        Ok(found) if found.is_dir() => {
+            let entries = fs::read_dir(path).into_iter().flatten().flatten();
+            entries.map(|entry| size_of_tree(&entry.path())).sum()
+        }
+        Ok(found) if found.is_file() => in_pages(usize::try_from(found.len()).unwrap_or_default()),
+        _ => 0,
+    }
+}
+
+/// Returns the memory that a file takes. An empty one still has an inode.
+fn in_pages(bytes: usize) -> usize {
+    bytes.max(1).next_multiple_of(4096)
 }
 
 /// Returns the tasks after which the entries of a directory are named.
@@ -288,6 +382,35 @@ mod tests {
     use std::os::unix::fs::MetadataExt as _;
 
     use super::*;
+
+    #[test]
+    fn copies_count_against_the_limit_also_after_a_restart() {
+        let folder = tempfile::tempdir().unwrap();
+        let root = folder.path().join("memory");
+        let data = SecretPayload::new(vec![0; 1 << 20]);
+        let put = |memory: &Memory, task, copies| {
+            let files = (0..copies).map(|number| ContainerFile {
+                path: format!("/{number}"),
+                uid: 0,
+                gid: 0,
+                mode: 0o444,
+                data: data.clone(),
+            });
+            memory.put(
+                TaskId::from_bits(task),
+                &Vec::from_iter(files),
+                Confinement::default(),
+            )
+        };
+        put(&Memory::new(Some(root.clone())), 1, 100).unwrap();
+        let memory = Memory::new(Some(root.clone()));
+        let error = put(&memory, 2, 29).unwrap_err().to_string();
+        assert!(error.contains("at most 128 MiB"), "{error}");
+        put(&memory, 1, 120).unwrap();
+        memory.release(TaskId::from_bits(1));
+        put(&memory, 2, 29).unwrap();
+        clear_memory(&root).unwrap();
+    }
 
     #[test]
     fn files_stay_in_memory_while_their_tasks_need_them() {

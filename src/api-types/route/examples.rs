@@ -76,6 +76,7 @@ pub const EXAMPLES: &[(&str, &str)] = &[
     ("DELETE", "/swarmr/v1/network-policies/a"),
     ("GET", "/swarmr/v1/routes"),
     ("GET", "/swarmr/v1/routes/ca"),
+    ("POST", "/swarmr/v1/routes/a/renew"),
     ("POST", "/swarmr/v1/backup"),
     ("POST", "/swarmr/v1/backup/check"),
     ("POST", "/swarmr/v1/restore"),

@@ -92,6 +92,7 @@ pub enum Route {
 
     HttpRouteList,
     HttpRouteCa,
+    HttpRouteRenew(String),
 
     Backup,
     BackupCheck,
@@ -171,6 +172,7 @@ impl Route {
                 | Self::UserCreate
                 | Self::UserUpdate(_)
                 | Self::UserRemove(_)
+                | Self::HttpRouteRenew(_)
                 | Self::TokenCreate
                 | Self::TokenRemove(_)
                 | Self::RegistryLogin
@@ -265,6 +267,9 @@ pub fn route(method: &Method, path: &str) -> Route {
         (method, ["swarmr", "v1", "users", rest @ ..]) => users(method, rest),
         ("GET", ["swarmr", "v1", "routes"]) => Route::HttpRouteList,
         ("GET", ["swarmr", "v1", "routes", "ca"]) => Route::HttpRouteCa,
+        ("POST", ["swarmr", "v1", "routes", name, "renew"]) => {
+            Route::HttpRouteRenew((*name).to_owned())
+        }
         ("POST", ["swarmr", "v1", "volumes", name, "backup"]) => {
             Route::VolumeBackup((*name).to_owned())
         }

@@ -1,19 +1,14 @@
 //! `swarmr network doctor`.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use clap::Args;
 use swarmr_api_types::doctor::NodeReport;
-use swarmr_api_types::format::natural;
-use swarmr_client::target;
 
 use crate::connect::context::Context;
+use crate::connect::examination::{Examination, examine, name};
 use crate::output::failure::Failure;
 use crate::output::{SafeText, safe_format, safe_writeln, table};
-
-/// Deadline for all nodes to check and repair their networks.
-const DEADLINE: Duration = Duration::from_secs(90);
 
 #[derive(Debug, Args)]
 pub(crate) struct DoctorArgs {
@@ -26,17 +21,11 @@ pub(crate) struct DoctorArgs {
 }
 
 pub(crate) async fn run(context: &Context, args: DoctorArgs) -> Result<(), Failure> {
-    let mend = if args.dry_run { "false" } else { "true" };
-    let path = target(&["swarmr", "v1", "network", "doctor"], &[("mend", mend)]);
-    let client = context.client.with_deadline(DEADLINE);
-    let reply = client.post_empty(&path).await?;
-    let mut nodes: Vec<NodeReport> = serde_json::from_slice(&reply)
-        .map_err(|error| Failure::error(format!("cannot decode the response: {error}")))?;
-    nodes.sort_by(|left, right| natural::compare(name(left), name(right)));
+    let Examination { json, nodes } = examine(context, !args.dry_run).await?;
     match args.format {
         Some(_) => context.print(&SafeText::exact(format!(
             "{}\n",
-            String::from_utf8_lossy(&reply).trim()
+            String::from_utf8_lossy(&json).trim()
         )))?,
         None => context.print(&screen(&nodes))?,
     }
@@ -137,13 +126,6 @@ fn rows(nodes: &[NodeReport]) -> Vec<SafeText> {
         }
     }
     rows
-}
-
-fn name(node: &NodeReport) -> &str {
-    match node.hostname.as_str() {
-        "" => &node.node,
-        name => name,
-    }
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 pub(crate) mod context;
 pub(crate) mod docker_context;
 pub(crate) mod endpoint;
+pub(crate) mod examination;
 pub(crate) mod global;
 pub(crate) mod input;
 pub(crate) mod login;

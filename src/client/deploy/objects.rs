@@ -56,7 +56,11 @@ impl NamedSpec for NetworkPolicySpec {
 }
 
 impl StackObjects {
-    pub(super) async fn of(client: &Client, stack: &str) -> Result<Self, ClientError> {
+    pub fn has_policies(&self) -> bool {
+        !self.policies.is_empty()
+    }
+
+    pub async fn of(client: &Client, stack: &str) -> Result<Self, ClientError> {
         let is_in_stack = |labels: &Labels| labels.get(NAMESPACE).is_some_and(|it| it == stack);
         let selectors: Vec<SelectorService> = list(client, ObjectKind::SelectorService).await?;
         let policies: Vec<NetworkPolicy> = list(client, ObjectKind::NetworkPolicy).await?;

@@ -6,6 +6,7 @@
 //! local state, so concurrent writes can overshoot them slightly.
 
 use serde::Serialize;
+use swarmr_spec::budget;
 use swarmr_spec::{ServiceId, ServiceSpec};
 use swarmr_state::command::{ServiceAction, ServiceChange};
 use swarmr_state::encoding::codec;
@@ -273,6 +274,19 @@ fn check_totals(
         (before.tasks(nodes), after.tasks(nodes)),
         (limits.tasks, "tasks per cluster"),
         "use fewer replicas, or scale down or remove another service",
+    );
+    let steps = |tasks: u64, spec: &ServiceSpec| tasks.saturating_mul(spec.steps_per_task() as u64);
+    let stored_steps = state
+        .service(id)
+        .map_or(0, |it| steps(old.tasks(nodes), &it.spec));
+    excess.count(
+        "TaskTemplate.ContainerSpec",
+        (stored_steps, steps(new.tasks(nodes), spec)),
+        (
+            budget::STEPS as u64,
+            "steps to name the hosts and volumes of all tasks",
+        ),
+        "use fewer replicas, volumes or labels, or templates that only insert fields",
     );
     excess.count(
         "EndpointSpec.Ports",

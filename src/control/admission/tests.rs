@@ -1,10 +1,10 @@
 //! Admission of routes, of the secrets that routes and webhooks use, of users and of named objects.
 
 use serde_json::{Value, json};
-use swarmr_spec::SecretId;
 use swarmr_spec::namespace::NamespaceRoles;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::secret::SecretPayload;
+use swarmr_spec::{SecretId, ServiceId};
 use swarmr_state::command::ServiceChange;
 use swarmr_state::objects::webhook::{WebhookFormat, WebhookSpec};
 use swarmr_state::{
@@ -44,6 +44,30 @@ fn with_secrets() -> State {
         &(pem_for("a.test") + &"\n".repeat(64 << 10)),
     );
     state
+}
+
+#[test]
+fn naming_the_volumes_of_all_tasks_must_fit_the_budget() {
+    let state = cluster();
+    let mounts = Vec::from_iter((0..400).map(|number| {
+        json!({"Type": "volume", "Source": format!("v{number}-{{{{.Task.Slot}}}}"), "Target": format!("/{number}")})
+    }));
+    let create = |replicas: u32| {
+        let spec = json!({
+            "Name": "web",
+            "TaskTemplate": {"ContainerSpec": {"Image": "web:1", "Mounts": mounts}},
+            "Mode": {"Replicated": {"Replicas": replicas}},
+        });
+        let op = Op::CreateService {
+            id: ServiceId::from_bits(7),
+            spec: serde_json::from_value(spec).unwrap(),
+            login: None,
+        };
+        check(&op, &state)
+    };
+    assert_eq!(create(100), Ok(()));
+    let error = create(100_000).unwrap_err();
+    assert!(error.contains("25000000 steps"), "{error}");
 }
 
 #[test]

@@ -3,9 +3,12 @@
 use std::time::Duration;
 
 use instant_acme::{
-    Account, AuthorizationStatus, ChallengeStatus, ChallengeType, Error, Identifier, NewAccount,
-    NewOrder, Order, OrderStatus, Problem, RetryPolicy,
+    Account, AuthorizationStatus, CertificateIdentifier, ChallengeStatus, ChallengeType, Error,
+    Identifier, NewAccount, NewOrder, Order, OrderStatus, Problem, RetryPolicy, RevocationReason,
+    RevocationRequest,
 };
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
 use swarmr_spec::routing::Routing;
 use swarmr_spec::secret::SecretPayload;
 use swarmr_state::objects::routing::{AcmeAccount, CertificateChange, IssuedCertificate};
@@ -54,6 +57,31 @@ pub(super) async fn obtain(job: &Job, routing: &Routing) -> Result<IssuedCertifi
     })
 }
 
+/// Revokes a certificate that has been replaced. A failure is only logged, because its successor is
+/// in use either way.
+pub(super) async fn revoke(job: &Job, routing: &Routing, certificate: &IssuedCertificate) {
+    let revoking = async {
+        let http = AcmeHttp::new(routing)?;
+        Client { job, routing, http }.revoke(certificate).await
+    };
+    if let Err(Stop::Failed { message, .. }) = revoking.await {
+        let expires = certificate.not_after;
+        tracing::warn!(host = job.host, %expires, error = message, "cannot revoke a compromised certificate");
+    }
+}
+
+/// Returns the identifier by which renewal information refers to a certificate.
+pub(super) fn identifier(
+    certificate: &IssuedCertificate,
+) -> Option<CertificateIdentifier<'static>> {
+    let leaf = leaf(certificate)?;
+    Some(CertificateIdentifier::try_from(&leaf).ok()?.into_owned())
+}
+
+fn leaf(certificate: &IssuedCertificate) -> Option<CertificateDer<'static>> {
+    CertificateDer::from_pem_slice(certificate.chain.as_bytes()).ok()
+}
+
 struct Client<'a> {
     job: &'a Job,
     routing: &'a Routing,
@@ -62,7 +90,11 @@ struct Client<'a> {
 
 impl Client<'_> {
     async fn obtain(&self) -> Result<IssuedCertificate, Stop> {
-        let mut order = self.new_order().await?;
+        let state = self.job.control.local_state();
+        let stored = state.route_certificate(&self.job.host);
+        let previous = stored.and_then(|it| it.issued.as_ref());
+        let previous = previous.filter(|it| it.issuer == self.routing.acme_directory());
+        let mut order = self.new_order(previous).await?;
         if order.state().status == OrderStatus::Pending {
             self.validate(&mut order).await?;
         }
@@ -92,19 +124,54 @@ impl Client<'_> {
         })
     }
 
-    async fn new_order(&self) -> Result<Order, Stop> {
-        let host = &self.job.host;
-        let address = host.trim_matches(['[', ']']).parse();
-        let names = [address.map_or_else(|_| Identifier::Dns(host.clone()), Identifier::Ip)];
-        let request = NewOrder::new(&names);
+    /// `previous` is the certificate that the order replaces.
+    async fn new_order(&self, previous: Option<&IssuedCertificate>) -> Result<Order, Stop> {
         let account = self.account(None).await?;
-        match with_new_nonces!(account.new_order(&request).await) {
+        // Servers exempt a replacement from their rate limits. They refuse the claim if they do not
+        // know the certificate, or if it has been replaced before.
+        if let Some(identifier) = previous.and_then(identifier) {
+            match self.place_order(&account, Some(identifier)).await {
+                Err(error) if !is_problem(&error, "rateLimited") => {
+                    tracing::debug!(host = self.job.host, %error, "ordering without a predecessor");
+                }
+                order => return Ok(order?),
+            }
+        }
+        match self.place_order(&account, None).await {
             Err(error) if is_problem(&error, "accountDoesNotExist") => {
                 let account = self.account(Some(account.id())).await?;
-                Ok(with_new_nonces!(account.new_order(&request).await)?)
+                Ok(self.place_order(&account, None).await?)
             }
             order => Ok(order?),
         }
+    }
+
+    async fn place_order(
+        &self,
+        account: &Account,
+        replaces: Option<CertificateIdentifier<'static>>,
+    ) -> Result<Order, Error> {
+        let host = &self.job.host;
+        let address = host.trim_matches(['[', ']']).parse();
+        let names = [address.map_or_else(|_| Identifier::Dns(host.clone()), Identifier::Ip)];
+        let mut request = NewOrder::new(&names);
+        if let Some(identifier) = replaces {
+            request = request.replaces(identifier);
+        }
+        with_new_nonces!(account.new_order(&request).await)
+    }
+
+    /// The account has just proved control of the host, which entitles it to revoke any of the
+    /// host's certificates.
+    async fn revoke(&self, certificate: &IssuedCertificate) -> Result<(), Stop> {
+        let certificate =
+            leaf(certificate).ok_or(Error::Str("the certificate cannot be parsed"))?;
+        let request = RevocationRequest {
+            certificate: &certificate,
+            reason: Some(RevocationReason::Superseded),
+        };
+        let account = self.account(None).await?;
+        Ok(with_new_nonces!(account.revoke(&request).await)?)
     }
 
     /// Returns the cluster's account with the directory, and registers one if necessary. `lost` is
@@ -122,7 +189,19 @@ impl Client<'_> {
             && let Ok(credentials) = serde_json::from_slice(stored.credentials.expose())
         {
             let account = builder().from_credentials(credentials).await?;
-            let is_known = lost != Some(account.id());
+            let is_compromised = state.is_acme_account_compromised();
+            if is_compromised {
+                // Its authorizations would let its holder order certificates without a challenge.
+                match with_new_nonces!(account.clone().deactivate().await) {
+                    // The server has deactivated or forgotten it already.
+                    Err(error)
+                        if ["unauthorized", "accountDoesNotExist"]
+                            .iter()
+                            .any(|it| is_problem(&error, it)) => {}
+                    deactivated => deactivated?,
+                }
+            }
+            let is_known = !is_compromised && lost != Some(account.id());
             if is_known && stored.email == *email {
                 return Ok(account);
             }

@@ -13,8 +13,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::job::{self, Job};
-use super::proxies;
 use super::schedule::{self, Provider, Schedule, Wanted};
+use super::{proxies, renewal_info};
 use crate::daemon::{Control, leads};
 
 /// Minimum time between two passes, however often the state changes.
@@ -31,6 +31,7 @@ const REMOVALS_PER_PASS: usize = 16;
 
 /// Issues, renews and removes certificates. Runs until the server shuts down.
 pub(crate) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToken) {
+    let renewal_info = renewal_info::follow(control.clone());
     let issuer = Issuer {
         control,
         account_lock: Arc::default(),
@@ -38,7 +39,9 @@ pub(crate) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToke
         jobs: BTreeMap::new(),
         term: None,
     };
-    shutdown.run_until_cancelled(issuer.run()).await;
+    shutdown
+        .run_until_cancelled(async { tokio::join!(issuer.run(), renewal_info) })
+        .await;
 }
 
 struct Issuer {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use swarmr_api_types::format::escape_controls;
 use swarmr_spec::routing::CertificateSource;
 use swarmr_spec::{Nanos, Timestamp};
-use swarmr_state::objects::routing::{CertificateChange, IssuedCertificate};
+use swarmr_state::objects::routing::{CertificateChange, IssuedCertificate, RenewalReason};
 use swarmr_state::{Op, Reply, State};
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
@@ -51,6 +51,7 @@ impl From<String> for Stop {
 impl Job {
     pub(super) async fn run(self) {
         let (host, source) = (self.host.clone(), self.provider.source.clone());
+        let before = self.control.local_state();
         match self.issue().await {
             Ok(certificate) => {
                 let expires = certificate.not_after;
@@ -61,6 +62,7 @@ impl Job {
                     certificate,
                 };
                 self.store(change, expires).await;
+                self.revoke_if_compromised(&before).await;
             }
             Err(Stop::Failed {
                 message,
@@ -84,6 +86,28 @@ impl Job {
                 self.store(change, retry_at).await;
             }
             Err(Stop::Superseded) => {}
+        }
+    }
+
+    /// Revokes the certificate that the host had in the state `before`, if its key may have been
+    /// stolen and it has been replaced.
+    async fn revoke_if_compromised(&self, before: &State) {
+        let Some(previous) = before.route_certificate(&self.host) else {
+            return;
+        };
+        let is_compromised = previous
+            .renewal
+            .is_some_and(|it| it.reason == RenewalReason::Compromised);
+        let state = self.control.local_state();
+        let is_replaced = state
+            .route_certificate(&self.host)
+            .is_some_and(|it| it.issued != previous.issued);
+        if let Some((certificate, cluster)) = previous.issued.as_ref().zip(state.cluster())
+            && is_compromised
+            && is_replaced
+            && certificate.issuer == cluster.spec.routing().acme_directory()
+        {
+            acme::revoke(self, cluster.spec.routing(), certificate).await;
         }
     }
 

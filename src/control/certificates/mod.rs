@@ -2,7 +2,7 @@
 //! cluster's CA, and stores them in the state, from where they reach every node.
 //!
 //! `schedule` decides what is due, `issuer` starts a `job` for each such host, and `acme` and
-//! `authority` produce the certificates.
+//! `authority` produce the certificates. `renewal_info` asks the ACME server when to renew them.
 
 mod acme;
 mod acme_http;
@@ -11,6 +11,7 @@ mod info;
 mod issuer;
 mod job;
 mod proxies;
+mod renewal_info;
 mod schedule;
 #[cfg(test)]
 pub(crate) mod testing;

@@ -89,7 +89,8 @@ impl Provider {
         let issued = self
             .issued(state, host)
             .filter(|it| it.issuer == self.issuer)?;
-        Some(Validity::of(issued).renew_at())
+        let renewal = self.stored(state, host)?.renewal;
+        Some(renewal.map_or_else(|| Validity::of(issued).renew_at(), |it| it.at))
     }
 
     /// Returns the end of the host's backoff.
@@ -175,7 +176,8 @@ pub(super) fn decide(state: &State, wanted: &Wanted, now: Timestamp) -> Schedule
     let unused = state.route_certificates();
     let unused = unused.filter(|it| !wanted.contains_key(&it.host));
     let unused = unused.map(|it| {
-        let due = it.issued.as_ref().map(|it| Validity::of(it).renew_at());
+        let usual = it.issued.as_ref().map(|it| Validity::of(it).renew_at());
+        let due = it.renewal.map(|it| it.at).or(usual);
         (due.unwrap_or(now), it.host.as_str())
     });
     let mut unused: Vec<_> = unused.collect();
@@ -197,7 +199,7 @@ pub(super) fn decide(state: &State, wanted: &Wanted, now: Timestamp) -> Schedule
 #[cfg(test)]
 mod tests {
     use swarmr_spec::routing::CertificateSource::{Acme, Cluster};
-    use swarmr_state::objects::routing::CertificateChange;
+    use swarmr_state::objects::routing::{CertificateChange, Renewal, RenewalReason};
 
     use super::super::testing::{DAY, at, change, cluster, issue, set_routes, set_routing};
     use super::*;
@@ -315,6 +317,33 @@ mod tests {
             it.acme_directory = Some("https://b.test/".into())
         });
         assert_eq!(schedule(&state, 1).issue, [HOST]);
+    }
+
+    #[test]
+    fn a_request_ends_the_backoff_and_outranks_a_suggestion() {
+        let mut state = routed();
+        issue(&mut state, HOST, Acme, 0..90 * DAY);
+        let renew = |state: &mut State, seconds, reason| {
+            let renewal = Renewal {
+                at: at(seconds),
+                reason,
+            };
+            change(
+                state,
+                CertificateChange::Renew {
+                    host: HOST.into(),
+                    renewal,
+                },
+            );
+        };
+        renew(&mut state, 10 * DAY, RenewalReason::Suggested);
+        assert_eq!(schedule(&state, 1), waits(10 * DAY));
+        fail(&mut state, 1, Some(DAY));
+        renew(&mut state, 2, RenewalReason::Requested);
+        renew(&mut state, 20 * DAY, RenewalReason::Suggested);
+        assert_eq!(schedule(&state, 2).issue, [HOST]);
+        issue(&mut state, HOST, Acme, 0..90 * DAY);
+        assert_eq!(schedule(&state, 3), waits(60 * DAY));
     }
 
     #[test]

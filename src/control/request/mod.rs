@@ -8,6 +8,7 @@ pub mod caller;
 mod conditional;
 pub(crate) mod denials;
 pub mod idempotency;
+mod namespace_volumes;
 mod sessions;
 pub mod traces;
 pub(crate) mod visibility;
@@ -126,6 +127,7 @@ impl RequestContext {
             return self.propose_conditionally(op, &write).await;
         }
         admission::check(&op, &self.control.local_state())?;
+        self.check_unreported_volumes(&op).await?;
         let origin = self.origin(&op, &write);
         self.commit(op, origin, &write).await
     }

@@ -9,11 +9,16 @@ use swarmr_control::daemon::LifecycleError;
 use swarmr_control::request::WriteError;
 use swarmr_control::request::caller::Forbidden;
 use swarmr_protocol::status::{ProposeError, Unavailable};
+use swarmr_spec::budget::{ERROR_MESSAGE_BYTES, shorten};
 use swarmr_spec::validate::Problem;
 use swarmr_state::objects::rejected::Kind;
 use swarmr_state::{FindError, Rejected};
 
 use crate::Body;
+
+/// Limits on the problems that one response lists, and on each of their texts.
+const PROBLEMS_MAX: usize = 100;
+const PROBLEM_TEXT_BYTES: usize = 2 << 10;
 
 /// A response with a status of 400 or above.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -82,7 +87,19 @@ impl ApiError {
         AdmissionError::Invalid { kind, problems }.into()
     }
 
-    pub(crate) fn into_response(self) -> Response<Body> {
+    pub(crate) fn into_response(mut self) -> Response<Body> {
+        shorten(&mut self.body.message, ERROR_MESSAGE_BYTES);
+        self.body.problems.truncate(PROBLEMS_MAX);
+        for problem in &mut self.body.problems {
+            for text in [
+                &mut problem.field,
+                &mut problem.got,
+                &mut problem.allowed,
+                &mut problem.fix,
+            ] {
+                shorten(text, PROBLEM_TEXT_BYTES);
+            }
+        }
         let json = serde_json::to_vec(&self.body).unwrap_or_default();
         let mut response = Response::new(
             Full::from(json)

@@ -3,22 +3,35 @@
 
 use std::fmt;
 
-use serde::de::{self, Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Number, Value};
+use swarmr_spec::budget::{Budget, ITEM_BYTES};
 
-/// Any JSON value without duplicate keys. The error names the duplicate.
+/// Any JSON value without duplicate keys, whose structure fits in a request's [`Budget`]. The error
+/// names the duplicate.
 #[derive(Debug)]
 pub(crate) struct Unique(pub(crate) Value);
 
 impl<'de> Deserialize<'de> for Unique {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(Reader).map(Self)
+        Reader(&Budget::default())
+            .deserialize(deserializer)
+            .map(Self)
     }
 }
 
-struct Reader;
+#[derive(Clone, Copy)]
+struct Reader<'a>(&'a Budget);
 
-impl<'de> Visitor<'de> for Reader {
+impl<'de> DeserializeSeed<'de> for Reader<'_> {
+    type Value = Value;
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
+        deserializer.deserialize_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for Reader<'_> {
     type Value = Value;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -55,7 +68,8 @@ impl<'de> Visitor<'de> for Reader {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Value, A::Error> {
         let mut list = Vec::new();
-        while let Some(Unique(item)) = items.next_element()? {
+        while let Some(item) = items.next_element_seed(self)? {
+            self.0.charge_bytes(ITEM_BYTES).map_err(de::Error::custom)?;
             list.push(item);
         }
         Ok(Value::Array(list))
@@ -68,7 +82,10 @@ impl<'de> Visitor<'de> for Reader {
                 let problem = format!("duplicate key {key:?}");
                 return Err(de::Error::custom(problem));
             }
-            let Unique(value) = entries.next_value()?;
+            self.0
+                .charge_entry(&key, map.len())
+                .map_err(de::Error::custom)?;
+            let value = entries.next_value_seed(self)?;
             map.insert(key, value);
         }
         Ok(Value::Object(map))

@@ -6,7 +6,7 @@ use serde_json::Value;
 use swarmr_api_types::backup::{BACKUP_KEY_HEADER, Contents, Restored};
 use swarmr_api_types::client::{Client, ClientCreate, ClientCreated};
 use swarmr_api_types::doctor::NodeReport;
-use swarmr_api_types::http_route::{RouteCa, RouteInfo};
+use swarmr_api_types::http_route::{CertificateRenewal, RouteCa, RouteInfo};
 use swarmr_api_types::image::{ImageList, ImageRemoved, ImagesPruned};
 use swarmr_api_types::load::LoadReport;
 use swarmr_api_types::page::{PageLinks, PageOpen};
@@ -201,6 +201,9 @@ pub(super) fn describe(route: &Route) -> Operation {
             .text("host", "Only the routes with exactly this host or wildcard.")
             .flag("traffic", "Query the nodes for request rates, latency and the problems of their proxies.")
             .returns::<Vec<RouteInfo>>(),
+        Route::HttpRouteRenew(_) => {
+            new("Starts to replace a host's certificate and key. Its RenewAt changes once that is done.").returns::<CertificateRenewal>()
+        }
         Route::HttpRouteCa => {
             new("Returns the CA that signs the certificates of private host names.").returns::<RouteCa>()
         }

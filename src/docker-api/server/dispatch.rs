@@ -193,6 +193,7 @@ async fn handle(api: &Server, req: &BufferedRequest, route: Route) -> HandlerRes
         Route::UserRemove(name) => users::remove(api, &name).await,
         Route::HttpRouteList => routes::list(api, req).await,
         Route::HttpRouteCa => routes::authority(api).await,
+        Route::HttpRouteRenew(host) => routes::renew(api, &host).await,
         Route::TokenList => tokens::list(api, req).await,
         Route::TokenCreate => tokens::create(api, req).await,
         Route::TokenRemove(name) => tokens::remove(api, &name).await,

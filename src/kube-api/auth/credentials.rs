@@ -5,14 +5,13 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use hyper::HeaderMap;
 use hyper::header::AUTHORIZATION;
 use swarmr_docker_api::listener::Owner;
-use swarmr_kube_model::{Kind, Status};
+use swarmr_kube_model::Status;
 use swarmr_spec::{ClientId, Timestamp};
+use swarmr_state::State;
 use swarmr_state::objects::account_token::{AccountToken, ISSUER};
-use swarmr_state::{DocumentKey, State};
 
 use super::Identity;
 use crate::error::unauthorized;
-use crate::object::meta;
 
 #[derive(Clone)]
 pub(crate) enum Credentials {
@@ -60,6 +59,14 @@ impl Credentials {
         }
     }
 
+    /// Returns the client that holds the certificate, or that requested the token.
+    pub(crate) const fn client(&self) -> Option<ClientId> {
+        match self {
+            Self::Certificate(id) => Some(*id),
+            Self::Token(token) => token.client,
+        }
+    }
+
     /// Returns the name for the audit log, even if the credentials are no longer valid.
     pub(crate) fn name(&self, state: &State) -> String {
         match self {
@@ -97,18 +104,16 @@ fn check_token(token: &AccountToken, state: &State, now: Timestamp) -> Result<()
     if !token.task.is_none_or(is_alive) {
         return Err("the token's pod has ended");
     }
-    match account_uid(state, &token.namespace, &token.account) {
+    let is_valid = |id| {
+        state
+            .client(id)
+            .is_some_and(|client| client.expires_at > now)
+    };
+    if !token.client.is_none_or(is_valid) {
+        return Err("the client that requested the token was removed or has expired");
+    }
+    match state.account_uid(&token.namespace, &token.account) {
         Some(uid) if token.account_uid.is_empty() || token.account_uid == uid => Ok(()),
         _ => Err("the token's service account does not exist"),
     }
-}
-
-/// Returns the UID of a service account, if it exists.
-pub(crate) fn account_uid(state: &State, namespace: &str, name: &str) -> Option<String> {
-    let key = DocumentKey::new(Kind::ServiceAccount.key(), namespace, name);
-    let stored = state.document(&key).map(|it| it.content.uid.clone());
-    stored.or_else(|| {
-        let view = swarmr_kube_view::get(state, Kind::ServiceAccount.resource(), namespace, name)?;
-        Some(meta(&view, "uid").to_owned())
-    })
 }

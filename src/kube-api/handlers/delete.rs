@@ -4,8 +4,10 @@ use futures::{StreamExt as _, stream};
 use serde_json::{Value, json};
 use swarmr_control::compute;
 use swarmr_kube_model::{Kind, Status};
+use swarmr_spec::budget::Budget;
 use swarmr_state::State;
 
+use super::write::Attempt;
 use super::{Answer, Call};
 use crate::error;
 use crate::object::{list_version, meta, set};
@@ -70,8 +72,10 @@ pub(super) async fn collection(
 }
 
 pub(super) async fn evict(call: &Call<'_>, params: &mut Params) -> Result<Answer, Status> {
-    let (write, mut warnings) = (call.write_options(params, false)?, Vec::new());
-    let eviction = call.object(Kind::Eviction.resource(), &write, &mut warnings)?;
+    let write = call.write_options(params, false)?;
+    let mut attempt = Attempt::default();
+    let eviction = call.object(Kind::Eviction.resource(), &write, &mut attempt)?;
+    let mut warnings = attempt.warnings;
     let mut options = DeleteOptions::parse(eviction["deleteOptions"].clone(), params)?;
     options.is_dry_run |= write.is_dry_run;
     options.is_eviction = true;
@@ -84,7 +88,9 @@ fn success(field: &str, value: Value) -> Value {
 }
 
 fn options(call: &Call<'_>, params: &mut Params) -> Result<DeleteOptions, Status> {
-    let body = (!call.body.is_empty()).then(|| call.decode()).transpose()?;
+    let body = (!call.body.is_empty())
+        .then(|| call.decode(&Budget::default()))
+        .transpose()?;
     DeleteOptions::parse(body.map(|it| it.value).unwrap_or_default(), params)
 }
 

@@ -17,7 +17,8 @@ use bytes::Bytes;
 use serde_json::Value;
 use swarmr_control::request::RequestContext;
 use swarmr_kube_model::{Kind, Resource, Status, decode};
-use swarmr_spec::Timestamp;
+use swarmr_spec::budget::Budget;
+use swarmr_spec::{ClientId, Timestamp};
 use swarmr_state::State;
 
 use crate::api::Api;
@@ -33,6 +34,8 @@ pub(crate) struct Call<'a> {
     /// With the request's caller.
     pub(crate) context: RequestContext,
     pub(crate) identity: Identity,
+    /// The client from whose certificate the request's credentials derive.
+    pub(crate) client: Option<ClientId>,
     /// The state in which the request was authorized. Reads are answered from it.
     pub(crate) state: Arc<State>,
     pub(crate) resource: &'a Resource,
@@ -129,8 +132,8 @@ impl Call<'_> {
         self.identity.require(&self.api.rbac(state), &attributes)
     }
 
-    fn decode(&self) -> Result<decode::Decoded, Status> {
-        decode::body(self.content_type, &self.body)
+    fn decode(&self, budget: &Budget) -> Result<decode::Decoded, Status> {
+        decode::body_within(self.content_type, &self.body, budget)
     }
 
     /// Checks that an object has the type of `resource`, and the namespace and name of the path.

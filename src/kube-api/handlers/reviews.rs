@@ -5,8 +5,9 @@ use swarmr_access::rbac::Attributes;
 use swarmr_kube_model::{FieldError, Kind, Status};
 use swarmr_state::objects::account_token::ISSUER;
 
+use super::write::Attempt;
 use super::{Answer, Call};
-use crate::auth::{Credentials, account_uid, verify_token};
+use crate::auth::{Credentials, verify_token};
 use crate::object::{set, strings, text};
 use crate::request::Params;
 
@@ -23,8 +24,9 @@ pub(super) const fn is_review(kind: Kind) -> bool {
 }
 
 pub(super) fn create(call: &Call<'_>, params: &mut Params) -> Result<Answer, Status> {
-    let (options, mut warnings) = (call.write_options(params, false)?, Vec::new());
-    let mut review = call.object(call.resource, &options, &mut warnings)?;
+    let options = call.write_options(params, false)?;
+    let mut attempt = Attempt::default();
+    let mut review = call.object(call.resource, &options, &mut attempt)?;
     let (spec, identity) = (&review["spec"], &call.identity);
     let status = match call.resource.kind {
         Kind::SelfSubjectReview => {
@@ -38,7 +40,7 @@ pub(super) fn create(call: &Call<'_>, params: &mut Params) -> Result<Answer, Sta
     if review["metadata"].is_null() {
         set(&mut review, &["metadata"], json!({}));
     }
-    Ok(Answer::new(201, &review).with_warnings(warnings))
+    Ok(Answer::new(201, &review).with_warnings(attempt.warnings))
 }
 
 fn rules(call: &Call<'_>, namespace: &str) -> Result<Value, Status> {
@@ -108,7 +110,7 @@ fn token(call: &Call<'_>, spec: &Value) -> Result<Value, Status> {
     if audiences.is_empty() {
         return refused("the token is for another audience");
     }
-    let uid = account_uid(state, &token.namespace, &token.account);
+    let uid = state.account_uid(&token.namespace, &token.account);
     match Credentials::Token(token).identify(state, call.context.control.now()) {
         Ok(identity) => Ok(json!({
             "authenticated": true,

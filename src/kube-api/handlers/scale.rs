@@ -20,13 +20,13 @@ pub(super) async fn write(call: &Call<'_>, params: &mut Params) -> Result<Answer
         .transpose()?;
     let options = call.write_options(params, kind == Some(PatchType::Apply))?;
     let (parent, resource) = (call.resource, Kind::Scale.resource());
-    let plan = write::run(call, &options, |state, warnings| {
+    let plan = write::run(call, &options, |state, attempt| {
         let current = call.current(state).ok_or_else(|| call.not_found())?;
         let before = scale_of(parent, &current.stored)?;
         let scale = match kind {
-            None => call.object(resource, &options, warnings),
-            Some(PatchType::Apply) => call.configuration(resource, &options, warnings),
-            Some(kind) => call.patched(resource, kind, &before, &options, warnings),
+            None => call.object(resource, &options, attempt),
+            Some(PatchType::Apply) => call.configuration(resource, &options, attempt),
+            Some(kind) => call.patched(resource, kind, &before, &options, attempt),
         }?;
         call.check_version(state, &scale, &current)?;
         let replicas = scale["spec"]["replicas"].as_i64();
@@ -35,7 +35,8 @@ pub(super) async fn write(call: &Call<'_>, params: &mut Params) -> Result<Answer
             let error = FieldError::invalid("spec.replicas", &json!(replicas), why);
             return Err(Status::invalid(resource, &call.path.name, vec![error]));
         }
-        let (update, path) = (call.update(state, &options, true), replicas_path(parent));
+        let update = call.update(state, &options, true, &attempt.budget);
+        let path = replicas_path(parent);
         let mut object = match kind {
             Some(PatchType::Apply) => {
                 let mut own = json!({"apiVersion": parent.api_version(), "kind": parent.kind_name});

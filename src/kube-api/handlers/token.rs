@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use swarmr_kube_model::{FieldError, Kind, Status, time};
+use swarmr_spec::budget::Budget;
 use swarmr_spec::{Nanos, TaskId};
 use swarmr_state::objects::account_token::{AccountToken, ISSUER};
 
@@ -13,6 +14,8 @@ use crate::request::Params;
 const DEFAULT_SECONDS: i64 = 3600;
 const MIN_SECONDS: i64 = 600;
 const MAX_SECONDS: i64 = 1 << 32;
+/// Longer requests are shortened to this, as with `--service-account-max-token-expiration`.
+const LIFETIME_SECONDS_MAX: i64 = 24 * 3600;
 
 pub(super) fn create(call: &Call<'_>, params: &mut Params) -> Result<Answer, Status> {
     let (resource, options) = (
@@ -20,10 +23,10 @@ pub(super) fn create(call: &Call<'_>, params: &mut Params) -> Result<Answer, Sta
         call.write_options(params, false)?,
     );
     let (namespace, name) = (&call.path.namespace, &call.path.name);
-    let decoded = call.decode()?;
+    let decoded = call.decode(&Budget::default())?;
     let mut request = decoded.value;
     check_type(resource, &mut request)?;
-    let warnings = options.prune(resource, &mut request, &decoded.duplicates)?;
+    let mut warnings = options.prune(resource, &mut request, &decoded.duplicates)?;
     let account = call.view(&call.state)?;
     let rbac = call.api.rbac(&call.state);
     let allowed = call.identity.require_account(&rbac, namespace, name);
@@ -40,6 +43,12 @@ pub(super) fn create(call: &Call<'_>, params: &mut Params) -> Result<Answer, Sta
         let error = FieldError::invalid("spec.expirationSeconds", &json!(seconds), why);
         return Err(invalid(error));
     }
+    if seconds > LIFETIME_SECONDS_MAX {
+        warnings.push(format!(
+            "requested expiration of {seconds} seconds shortened to {LIFETIME_SECONDS_MAX} seconds"
+        ));
+    }
+    let seconds = seconds.min(LIFETIME_SECONDS_MAX);
     let mut audiences = strings(&request["spec"]["audiences"]);
     if audiences.is_empty() {
         audiences.push(ISSUER.to_owned());
@@ -52,6 +61,7 @@ pub(super) fn create(call: &Call<'_>, params: &mut Params) -> Result<Answer, Sta
         namespace: namespace.clone(),
         account: name.clone(),
         task: bound_task(call, &request["spec"]["boundObjectRef"])?,
+        client: call.client,
         account_uid: meta(&account, "uid").to_owned(),
         audiences,
         expires_at: Some(expires_at),

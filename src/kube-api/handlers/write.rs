@@ -6,6 +6,7 @@ use swarmr_kube_model::decode::{self, Decoded};
 use swarmr_kube_model::managed::{self, Manager};
 use swarmr_kube_model::patch::{self, PatchType};
 use swarmr_kube_model::{FieldError, Kind, Resource, Status};
+use swarmr_spec::budget::Budget;
 use swarmr_state::State;
 
 use super::{Answer, Call};
@@ -16,20 +17,29 @@ use crate::store::{Current, Outcome, Plan, Update, is_current_version};
 /// Size of a body above which processing it would delay other requests.
 const LARGE_BODY_BYTES: usize = 64 << 10;
 
+/// What the stages of one attempt to plan a write share.
+#[derive(Default)]
+pub(super) struct Attempt {
+    pub(super) budget: Budget,
+    /// The warnings about the request's body.
+    pub(super) warnings: Vec<String>,
+}
+
 pub(super) async fn create(call: &Call<'_>, params: &mut Params) -> Result<Answer, Status> {
     let options = call.write_options(params, false)?;
-    commit(call, &options, |state, warnings| {
-        let object = call.object(call.resource, &options, warnings)?;
-        call.update(state, &options, false).create(object)
+    commit(call, &options, |state, attempt| {
+        let object = call.object(call.resource, &options, attempt)?;
+        call.update(state, &options, false, &attempt.budget)
+            .create(object)
     })
     .await
 }
 
 pub(super) async fn update(call: &Call<'_>, params: &mut Params) -> Result<Answer, Status> {
     let options = call.write_options(params, false)?;
-    commit(call, &options, |state, warnings| {
-        let mut object = call.object(call.resource, &options, warnings)?;
-        let update = call.update(state, &options, false);
+    commit(call, &options, |state, attempt| {
+        let mut object = call.object(call.resource, &options, attempt)?;
+        let update = call.update(state, &options, false, &attempt.budget);
         let Some(current) = call.current(state) else {
             if !is_created_by_update(call.resource.kind) {
                 return Err(call.not_found());
@@ -61,19 +71,21 @@ pub(super) async fn patch(call: &Call<'_>, params: &mut Params) -> Result<Answer
     if kind == PatchType::Apply {
         return apply(call, &options).await;
     }
-    commit(call, &options, |state, warnings| {
+    commit(call, &options, |state, attempt| {
         let current = call.current(state).ok_or_else(|| call.not_found())?;
-        let object = call.patched(call.resource, kind, current.requested(), &options, warnings)?;
+        let object = call.patched(call.resource, kind, current.requested(), &options, attempt)?;
         call.check_version(state, &object, &current)?;
-        call.update(state, &options, false).replace(object, current)
+        call.update(state, &options, false, &attempt.budget)
+            .replace(object, current)
     })
     .await
 }
 
 async fn apply(call: &Call<'_>, options: &WriteOptions) -> Result<Answer, Status> {
-    commit(call, options, |state, warnings| {
-        let mut configuration = call.configuration(call.resource, options, warnings)?;
-        let (current, update) = (call.current(state), call.update(state, options, true));
+    commit(call, options, |state, attempt| {
+        let mut configuration = call.configuration(call.resource, options, attempt)?;
+        let current = call.current(state);
+        let update = call.update(state, options, true, &attempt.budget);
         match &current {
             Some(current) => call.check_version(state, &configuration, current)?,
             None => call.check_creation(state, &mut configuration)?,
@@ -92,7 +104,7 @@ async fn apply(call: &Call<'_>, options: &WriteOptions) -> Result<Answer, Status
 async fn commit(
     call: &Call<'_>,
     options: &WriteOptions,
-    plan: impl Fn(&State, &mut Vec<String>) -> Result<Plan, Status>,
+    plan: impl Fn(&State, &mut Attempt) -> Result<Plan, Status>,
 ) -> Result<Answer, Status> {
     let done = run(call, options, plan).await?;
     let code = match done.outcome {
@@ -102,20 +114,21 @@ async fn commit(
     Ok(call.answer(code, done.object).with_warnings(done.warnings))
 }
 
-/// Commits a write. `plan` adds the warnings about the request's body to its second argument.
+/// Commits a write. `plan` runs again if the write loses a race.
 pub(super) async fn run(
     call: &Call<'_>,
     options: &WriteOptions,
-    plan: impl Fn(&State, &mut Vec<String>) -> Result<Plan, Status>,
+    plan: impl Fn(&State, &mut Attempt) -> Result<Plan, Status>,
 ) -> Result<Plan, Status> {
     let transaction = call.transaction(options.is_dry_run);
     let attempt = move |state: &State| {
-        let mut warnings = Vec::new();
-        let mut planned = match call.body.len() > LARGE_BODY_BYTES {
-            true => compute::in_place(|| plan(state, &mut warnings)),
-            false => plan(state, &mut warnings),
-        }?;
-        planned.warnings.splice(..0, warnings);
+        let mut attempt = Attempt::default();
+        let mut planned = if call.body.len() > LARGE_BODY_BYTES {
+            compute::in_place(|| plan(state, &mut attempt))?
+        } else {
+            plan(state, &mut attempt)?
+        };
+        planned.warnings.splice(..0, attempt.warnings);
         Ok(planned)
     };
     transaction.run(attempt).await
@@ -174,6 +187,7 @@ impl Call<'_> {
         state: &'a State,
         options: &'a WriteOptions,
         is_recorded: bool,
+        budget: &'a Budget,
     ) -> Update<'a> {
         Update {
             state,
@@ -184,6 +198,7 @@ impl Call<'_> {
                 now: self.context.control.cluster_time(state),
             },
             is_recorded,
+            budget,
         }
     }
 
@@ -192,9 +207,10 @@ impl Call<'_> {
         &self,
         resource: &Resource,
         options: &WriteOptions,
-        warnings: &mut Vec<String>,
+        attempt: &mut Attempt,
     ) -> Result<Value, Status> {
-        self.admit(resource, self.decode()?, options, warnings)
+        let decoded = self.decode(&attempt.budget)?;
+        self.admit(resource, decoded, options, attempt)
     }
 
     /// Decodes the body as the configuration of a server-side apply.
@@ -202,9 +218,9 @@ impl Call<'_> {
         &self,
         resource: &Resource,
         options: &WriteOptions,
-        warnings: &mut Vec<String>,
+        attempt: &mut Attempt,
     ) -> Result<Value, Status> {
-        let mut decoded = self.decode()?;
+        let mut decoded = self.decode(&attempt.budget)?;
         let sent = &mut decoded.value;
         let (version, kind) = (text(&sent["apiVersion"]), text(&sent["kind"]));
         if version.is_empty() || kind.is_empty() {
@@ -215,7 +231,7 @@ impl Call<'_> {
         if sent["metadata"]["name"].is_null() {
             set_meta(sent, "name", self.path.name.as_str());
         }
-        self.admit(resource, decoded, options, warnings)
+        self.admit(resource, decoded, options, attempt)
     }
 
     /// Applies the body as a patch.
@@ -225,13 +241,14 @@ impl Call<'_> {
         kind: PatchType,
         current: &Value,
         options: &WriteOptions,
-        warnings: &mut Vec<String>,
+        attempt: &mut Attempt,
     ) -> Result<Value, Status> {
-        let mut decoded = decode::body("application/json", &self.body)?;
-        decoded.value = patch::apply(resource, kind, current, &decoded.value)?;
+        let mut decoded = decode::body_within("application/json", &self.body, &attempt.budget)?;
+        decoded.value =
+            patch::apply_within(resource, kind, current, &decoded.value, &attempt.budget)?;
         self.locate(resource, &mut decoded.value)?;
         let pruned = options.prune(resource, &mut decoded.value, &decoded.duplicates);
-        warnings.extend(pruned.map_err(|status| {
+        attempt.warnings.extend(pruned.map_err(|status| {
             let error = FieldError::invalid("patch", &json!(""), status.message);
             Status::invalid(resource, &self.path.name, vec![error])
         })?);
@@ -243,11 +260,13 @@ impl Call<'_> {
         resource: &Resource,
         decoded: Decoded,
         options: &WriteOptions,
-        warnings: &mut Vec<String>,
+        attempt: &mut Attempt,
     ) -> Result<Value, Status> {
         let mut object = decoded.value;
         super::check_type(resource, &mut object)?;
-        warnings.extend(options.prune(resource, &mut object, &decoded.duplicates)?);
+        attempt
+            .warnings
+            .extend(options.prune(resource, &mut object, &decoded.duplicates)?);
         self.locate(resource, &mut object)?;
         Ok(object)
     }

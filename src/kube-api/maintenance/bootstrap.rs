@@ -66,7 +66,7 @@ pub(super) async fn run(api: &Api) -> Result<(), String> {
 }
 
 /// The network and the namespaces come first, because the objects are in them.
-fn next_write(state: &State, now: Timestamp) -> Result<Option<DocumentWrite>, String> {
+pub(crate) fn next_write(state: &State, now: Timestamp) -> Result<Option<DocumentWrite>, String> {
     let mut write = write_of(state, Vec::from_iter(token_key(state)));
     write.effects = swarmr_kube_lower::bootstrap(state, rand::random());
     if !write.changes.is_empty() || !write.effects.is_empty() {

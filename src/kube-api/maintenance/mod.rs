@@ -1,7 +1,7 @@
 //! Background work. Every manager first creates the built-in objects. The leader then runs a pass
 //! whenever the state has changed: each step is a function of the state that yields writes.
 
-mod bootstrap;
+pub(crate) mod bootstrap;
 mod claims;
 mod contents;
 mod expiry;

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use serde_json::Value;
 use swarmr_kube_model::managed::Manager;
-use swarmr_kube_model::{Registry, Resource, Status};
+use swarmr_kube_model::{Kind, Registry, Resource, Status};
 use swarmr_spec::Timestamp;
-use swarmr_state::{Document, DocumentContent, DocumentWrite, State};
+use swarmr_spec::budget::Budget;
+use swarmr_state::{Document, DocumentContent, DocumentKey, DocumentWrite, State};
 
 use crate::request::{DeleteOptions, Propagation};
 use crate::store::{self, Plan, Update, replacement, write_of};
@@ -44,6 +45,7 @@ pub(super) fn create(
         resource,
         manager,
         is_recorded: false,
+        budget: &Budget::default(),
     };
     update.create(object)
 }
@@ -90,7 +92,7 @@ impl<'a> Pass<'a> {
 
     /// Deletes a document as a client would.
     pub(super) fn delete(&mut self, document: &Document, propagation: Option<Propagation>) {
-        if document.content.deleting || self.is_full() {
+        if document.content.deleting || self.is_full() || self.protects_stopping_pods(document) {
             return;
         }
         let Some((resource, view)) = self.view(document) else {
@@ -103,6 +105,26 @@ impl<'a> Pass<'a> {
         };
         let plan = store::delete(self.state, resource, view, &options, self.now);
         self.add(plan.map(|it| it.write));
+    }
+
+    /// Returns whether a document is a network policy of a deleted namespace that still has pods.
+    fn protects_stopping_pods(&self, document: &Document) -> bool {
+        let state = self.state;
+        let namespace = &document.key.namespace;
+        let is_terminating = || {
+            let key = DocumentKey::new(Kind::Namespace.key(), "", namespace);
+            state.document(&key).is_some_and(|it| it.content.deleting)
+        };
+        let has_pods = || {
+            let services = state.services_and_departed();
+            let mut own = services.filter(|it| state.namespace_of(it.name()) == namespace);
+            // A workload that has not been removed can still start pods.
+            own.any(|it| {
+                state.service(it.id).is_some()
+                    || state.tasks_of(it.id).any(|task| !task.has_ended())
+            })
+        };
+        document.key.resource == Kind::NetworkPolicy.key() && is_terminating() && has_pods()
     }
 
     /// Changes a document's finalizers or owners.

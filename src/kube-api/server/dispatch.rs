@@ -124,6 +124,7 @@ impl Exchange {
             api,
             context,
             identity,
+            client: sender.credentials.client(),
             state,
             resource: find(&registry, path)?,
             verb: target.verb,

@@ -1,11 +1,11 @@
 //! The planning of a deletion: an object is removed at once, or marked until its finalizers are gone.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use swarmr_kube_model::names::ROOT_CA;
 use swarmr_kube_model::{FieldError, Kind, Resource, Status, time};
 use swarmr_spec::Timestamp;
 use swarmr_spec::kubernetes::{claim_volume, uid};
-use swarmr_state::{Op, State};
+use swarmr_state::{DocumentKey, Op, State};
 
 use super::documents::{change, edit, removal, write_of};
 use super::{Outcome, Plan};
@@ -56,20 +56,27 @@ pub(crate) fn delete(
             (resource.kind, key.name.as_str()),
             (Kind::ServiceAccount, "default") | (Kind::ConfigMap, ROOT_CA)
         );
-        if is_built_in {
+        let namespace =
+            state.document(&DocumentKey::new(Kind::Namespace.key(), "", &key.namespace));
+        let is_terminating = namespace.is_some_and(|it| it.content.deleting);
+        if is_built_in && resource.kind == Kind::ServiceAccount && !is_terminating {
+            // Kubernetes creates the account again. The new UID revokes the old account's tokens.
+            let mut account = json!({"apiVersion": "v1", "kind": resource.kind_name});
+            set_meta(&mut account, "name", key.name.as_str());
+            set_meta(&mut account, "namespace", key.namespace.as_str());
+            set_meta(&mut account, "uid", uid(rand::random()));
+            set_meta(&mut account, "creationTimestamp", time::format(now));
+            write.changes = vec![change(state, resource, &mut account, (Vec::new(), None))];
+        } else if is_built_in {
             // kubectl waits until no object has the UID in the response, and this one keeps its UID.
             set_meta(&mut current, "uid", uid(rand::random()));
-            let tokens = match resource.kind {
-                Kind::ServiceAccount => ", and its tokens stay valid",
-                _ => "",
-            };
             warnings.push(format!(
-                "every namespace has the {} {}, so it is only reset{tokens}",
+                "every namespace has the {} {}, so it is only reset",
                 resource.kind_name, key.name
             ));
         }
         return Ok(Plan {
-            write: (document.is_some() || !write.effects.is_empty()).then_some(write),
+            write: (!write.changes.is_empty() || !write.effects.is_empty()).then_some(write),
             outcome: Outcome::Removed,
             warnings,
             ..Plan::unchanged(current)

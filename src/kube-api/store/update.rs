@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 use swarmr_kube_model::managed::{self, Manager};
 use swarmr_kube_model::{FieldError, Kind, Resource, Status, convert, time};
+use swarmr_spec::budget::{Budget, memory_of};
 use swarmr_spec::kubernetes::uid;
 use swarmr_state::{DocumentKey, DocumentScope, DocumentWrite, State};
 
@@ -59,6 +60,7 @@ pub(crate) struct Update<'a> {
     pub(crate) manager: Manager<'a>,
     /// Whether the object's `managedFields` already reflect this write.
     pub(crate) is_recorded: bool,
+    pub(crate) budget: &'a Budget,
 }
 
 impl Update<'_> {
@@ -76,7 +78,7 @@ impl Update<'_> {
             set(&mut object, &["status"], Value::Null);
         }
         self.check_parents(&object)?;
-        self.complete(&mut object, None);
+        self.complete(&mut object, None)?;
         self.generate_name(&mut object);
         set_meta(&mut object, "uid", uid(rand::random()));
         let now = time::format(self.manager.now);
@@ -117,7 +119,7 @@ impl Update<'_> {
         for field in SYSTEM_FIELDS {
             set_meta(&mut object, field, before["metadata"][field].clone());
         }
-        self.complete(&mut object, Some(before));
+        self.complete(&mut object, Some(before))?;
         self.validate(&mut object, Some(before))?;
         let document = state.document(&key_of(resource, before));
         let is_scaling = self.manager.subresource == "scale";
@@ -218,16 +220,24 @@ impl Update<'_> {
         set_meta(object, "name", name);
     }
 
-    fn complete(&self, object: &mut Value, before: Option<&Value>) {
-        swarmr_kube_model::complete(self.resource, object, before);
+    fn complete(&self, object: &mut Value, before: Option<&Value>) -> Result<(), Status> {
+        swarmr_kube_model::complete_within(self.resource, object, before, self.budget)?;
         if !self.is_recorded {
             managed::record_update(self.resource, before, object, &self.manager);
         }
+        // A series of patches must not build an object that one request could not. One that an earlier
+        // release stored above the limit can still lose its finalizers.
+        let size = memory_of(object);
+        if before.is_none_or(|before| size > memory_of(before)) {
+            Budget::default().charge_bytes(size)?;
+        }
+        Ok(())
     }
 
     fn validate(&self, object: &mut Value, before: Option<&Value>) -> Result<(), Status> {
         swarmr_kube_model::prepare(self.resource, object, before);
-        let errors = swarmr_kube_model::validate(self.resource, object, before);
+        let errors = swarmr_kube_model::validate_within(self.resource, object, before, self.budget);
+        self.budget.check()?;
         match errors.is_empty() {
             true => Ok(()),
             false => Err(Status::invalid(self.resource, meta(object, "name"), errors)),
@@ -253,6 +263,7 @@ impl Update<'_> {
             }
             swarmr_kube_view::remove_computed(state, resource, &mut object);
         }
+        swarmr_kube_lower::cost::charge(resource.kind, &object, self.budget)?;
         let lowered =
             swarmr_kube_lower::write(state, resource, &mut object, current, rand::random())?;
         let kept = (lowered.warnings.clone(), lowered.service);

@@ -9,7 +9,7 @@ use super::node_selection::{HOSTNAME, LABELS, attribute};
 use crate::json::{is_zero, items, labels, text};
 
 /// The most native rules into which one term with lists of values is expanded.
-const MAX_RULES: usize = 32;
+pub(crate) const MAX_RULES: usize = 32;
 
 /// Returns the rules of affinity and of anti-affinity.
 pub(super) fn of_pod(pod: &Pod<'_>) -> (Vec<AffinityRule>, Vec<AffinityRule>) {

@@ -5,6 +5,7 @@ pub(crate) mod pattern;
 use std::sync::OnceLock;
 
 use serde_json::Value;
+use swarmr_spec::budget::{Budget, BudgetExceeded};
 
 use crate::defaults::normalize;
 use crate::json::{Object, Path, entries, items, lookup, strings, text};
@@ -219,44 +220,63 @@ fn prune_value(
 }
 
 /// Removes the nulls that the schema does not allow, and fills in its defaults.
-pub(crate) fn complete(schema: &Value, value: &mut Value, is_root: bool) {
+pub(crate) fn complete(
+    schema: &Value,
+    value: &mut Value,
+    is_root: bool,
+    budget: &Budget,
+) -> Result<(), BudgetExceeded> {
     if value.is_null()
         && schema["nullable"] != true
         && let Some(default) = schema.get("default")
     {
+        budget.charge_value(default)?;
         *value = default.clone();
     }
     match value {
         Value::Array(list) => {
             let item = &schema["items"];
-            list.iter_mut().for_each(|it| complete(item, it, false));
+            list.iter_mut()
+                .try_for_each(|it| complete(item, it, false, budget))
         }
-        Value::Object(object) => complete_object(schema, object, is_root),
-        _ => {}
+        Value::Object(object) => complete_object(schema, object, is_root, budget),
+        _ => Ok(()),
     }
 }
 
-fn complete_object(schema: &Value, object: &mut Object, is_root: bool) {
+fn complete_object(
+    schema: &Value,
+    object: &mut Object,
+    is_root: bool,
+    budget: &Budget,
+) -> Result<(), BudgetExceeded> {
     for (name, property) in entries(&schema["properties"]) {
+        budget.charge_steps(1)?;
         if let Some(default) = property
             .get("default")
             .filter(|_| !object.contains_key(name))
         {
+            budget.charge_entry(name, object.len())?;
+            budget.charge_value(default)?;
             object.insert(name.clone(), default.clone());
         }
     }
     if is_root {
         object.entry("metadata").or_insert(Value::Null);
     }
-    object.retain(|name, value| {
-        if name == "metadata" && (is_root || schema[EMBEDDED] == true) {
-            normalize(Schema::named(OBJECT_META).0, value);
-        } else if let Some(property) = property(schema, name).filter(|it| it.is_object()) {
-            complete(property, value, false);
-            return !value.is_null() || property["nullable"] == true;
+    let is_metadata = |name: &str| name == "metadata" && (is_root || schema[EMBEDDED] == true);
+    let schema_of = |name: &str| property(schema, name).filter(|it| it.is_object());
+    for (name, value) in object.iter_mut() {
+        if is_metadata(name) {
+            normalize(Schema::named(OBJECT_META).0, value, budget)?;
+        } else if let Some(property) = schema_of(name) {
+            complete(property, value, false, budget)?;
         }
-        true
+    }
+    object.retain(|name, value| {
+        !value.is_null() || schema_of(name).is_none_or(|it| it["nullable"] == true)
     });
+    Ok(())
 }
 
 /// Returns the schemas directly inside a schema.

@@ -97,14 +97,16 @@ impl<'de> Visitor<'de> for Reader<'_> {
                 Some(item) => items.push(item),
                 None => return Ok(Value::Array(items)),
             }
-            self.parts.add().map_err(A::Error::custom)?;
+            self.parts.add_item().map_err(A::Error::custom)?;
         }
     }
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut access: A) -> Result<Value, A::Error> {
-        self.parts.add().map_err(A::Error::custom)?;
         let mut object = Object::new();
         while let Some(key) = access.next_key::<String>()? {
+            self.parts
+                .add_entry(&key, object.len())
+                .map_err(A::Error::custom)?;
             let path = Path::Field(self.path, &key);
             let value = access.next_value_seed(self.child(&path))?;
             match object.entry(key) {

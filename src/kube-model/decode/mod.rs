@@ -4,18 +4,14 @@ mod json;
 mod protobuf;
 mod yaml;
 
-use std::cell::Cell;
-
 use serde_json::Value;
+use swarmr_spec::budget::{Budget, ITEM_BYTES};
 
 use crate::Status;
 
 /// The nesting limit of a body. Later passes recurse once for each level, and stored documents are
 /// read by `serde_json`, which stops at 128 levels. `managedFields` repeats an object 4 levels down.
 pub const MAX_DEPTH: usize = 100;
-/// The number of objects and list items in a body. Each can take a kilobyte once it has its
-/// defaults, and only a few bytes in the request.
-const MAX_PARTS: usize = 100_000;
 /// The number of duplicate keys that are reported.
 const MAX_DUPLICATES: usize = 100;
 
@@ -28,6 +24,11 @@ pub struct Decoded {
 
 /// Decodes a body by its `Content-Type`, which may be that of a patch. An empty one means JSON.
 pub fn body(content_type: &str, bytes: &[u8]) -> Result<Decoded, Status> {
+    body_within(content_type, bytes, &Budget::default())
+}
+
+/// Like [`body`], and charges `budget` for the result.
+pub fn body_within(content_type: &str, bytes: &[u8], budget: &Budget) -> Result<Decoded, Status> {
     let media = content_type.split(';').next().unwrap_or_default();
     let (format, decoded) = match media.trim().to_ascii_lowercase().as_str() {
         ""
@@ -47,24 +48,25 @@ pub fn body(content_type: &str, bytes: &[u8]) -> Result<Decoded, Status> {
             return Err(Status::new(415, "UnsupportedMediaType", message));
         }
     };
-    decoded.map_err(|why| {
+    let decoded = decoded.map_err(|why| {
         Status::bad_request(format!("cannot decode the request body as {format}: {why}"))
-    })
+    })?;
+    budget.charge_value(&decoded.value)?;
+    Ok(decoded)
 }
 
-/// The count of the objects and list items that were read from one body.
+/// Ends one attempt to decode a body once its structure alone exceeds a request's budget.
 #[derive(Default)]
-struct Parts(Cell<usize>);
+struct Parts(Budget);
 
 impl Parts {
-    fn add(&self) -> Result<(), String> {
-        self.0.set(self.0.get() + 1);
-        if self.0.get() > MAX_PARTS {
-            return Err(format!(
-                "it has more than {MAX_PARTS} objects and list items"
-            ));
-        }
-        Ok(())
+    fn add_item(&self) -> Result<(), String> {
+        self.0.charge_bytes(ITEM_BYTES).map_err(|it| it.to_string())
+    }
+
+    /// Counts a new entry of an object that has `count` so far.
+    fn add_entry(&self, key: &str, count: usize) -> Result<(), String> {
+        self.0.charge_entry(key, count).map_err(|it| it.to_string())
     }
 }
 

@@ -181,6 +181,9 @@ impl<'p> Place<'p> {
                 // Otherwise it is a field of a newer client, which sends zero values too.
                 continue;
             };
+            if !object.contains_key(&*field.name) {
+                self.parts.add_entry(&field.name, object.len())?;
+            }
             let path = Path::Field(self.path, &field.name);
             let (place, node) = (self.child(&path), &field.node);
             if let Type::List(_) | Type::Map(_) = node.value_type {
@@ -206,6 +209,8 @@ impl<'p> Place<'p> {
                 let value = self
                     .child(&Path::Key(self.path, &key))
                     .read(values, value)?;
+                self.parts
+                    .add_entry(&key, collection.as_object().map_or(0, Object::len))?;
                 collection[key] = value;
             }
             Type::List(items) => self.push(items, wire, collection)?,
@@ -225,14 +230,14 @@ impl<'p> Place<'p> {
             (Type::Int32 | Type::Int64, Wire::Delimited(packed)) => {
                 let mut input = Input(packed);
                 while !input.0.is_empty() {
-                    self.parts.add()?;
+                    self.parts.add_item()?;
                     items.push(place.read(item, Wire::Varint(place.locate(input.varint())?))?);
                 }
             }
             _ => items.push(place.read(item, wire)?),
         }
         *list = Value::Array(items);
-        self.parts.add()
+        self.parts.add_item()
     }
 
     /// Reads all occurrences of one field of a message as a list.
@@ -252,7 +257,6 @@ impl<'p> Place<'p> {
             return Err(too_deep());
         }
         if let Some(definition) = node.definition() {
-            self.parts.add()?;
             let mut object = Object::new();
             self.read_fields(definition, 0, wire, &mut object)?;
             return Ok(object.into());

@@ -82,14 +82,13 @@ impl<'a, I: Iterator<Item = Result<(Event<'a>, Span), String>>> Reader<I> {
     fn list(&mut self, path: &Path<'_>, depth: usize) -> Result<Value, String> {
         let mut items = Vec::new();
         while let Some(item) = self.value(&Path::Index(path, items.len()), depth + 1)? {
-            self.parts.add()?;
+            self.parts.add_item()?;
             items.push(item);
         }
         Ok(Value::Array(items))
     }
 
     fn map(&mut self, path: &Path<'_>, depth: usize) -> Result<Value, String> {
-        self.parts.add()?;
         let (mut object, mut merged) = (Object::new(), Vec::new());
         while let Some(key) = self.value(path, depth + 1)? {
             let key = match key {
@@ -97,6 +96,7 @@ impl<'a, I: Iterator<Item = Result<(Event<'a>, Span), String>>> Reader<I> {
                 Value::Bool(_) | Value::Number(_) => key.to_string(),
                 _ => return Err(format!("a key in \"{path}\" is not a string")),
             };
+            self.parts.add_entry(&key, object.len() + merged.len())?;
             let path = Path::Field(path, &key);
             let value = self.value(&path, depth + 1)?.unwrap_or_default();
             match (key.as_str(), value) {

@@ -8,6 +8,7 @@ mod workload;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
+use swarmr_spec::budget::{Budget, BudgetExceeded, OBJECT_BYTES};
 
 use crate::json::{Object, is_zero, object_at, set, text};
 use crate::prune::decode_base64;
@@ -17,12 +18,23 @@ use crate::{Kind, Resource, custom, time};
 
 /// Brings a pruned object into its canonical form and fills in defaults. It is idempotent.
 pub fn complete(resource: &Resource, object: &mut Value, current: Option<&Value>) {
+    // An unlimited budget is never exceeded.
+    let _ = complete_within(resource, object, current, &Budget::unlimited());
+}
+
+/// Like [`complete`], and charges `budget` for the defaults.
+pub fn complete_within(
+    resource: &Resource,
+    object: &mut Value,
+    current: Option<&Value>,
+    budget: &Budget,
+) -> Result<(), BudgetExceeded> {
     match &resource.custom {
-        Some(custom) => custom::complete(&custom.openapi, object, true),
-        None => normalize(resource.schema().0, object),
+        Some(custom) => custom::complete(&custom.openapi, object, true, budget)?,
+        None => normalize(resource.schema().0, object, budget)?,
     }
     let Some(object) = object.as_object_mut() else {
-        return;
+        return Ok(());
     };
     if let (Kind::Service, Some(current)) = (resource.kind, current)
         && let Some(spec) = object_at(object, "spec")
@@ -31,9 +43,14 @@ pub fn complete(resource: &Resource, object: &mut Value, current: Option<&Value>
     }
     set(object, "apiVersion", resource.api_version());
     set(object, "kind", resource.kind_name.as_str());
+    Ok(())
 }
 
-pub(crate) fn normalize(node: &Node, value: &mut Value) {
+pub(crate) fn normalize(
+    node: &Node,
+    value: &mut Value,
+    budget: &Budget,
+) -> Result<(), BudgetExceeded> {
     if value.is_null() {
         *value = zero(node);
     }
@@ -59,9 +76,11 @@ pub(crate) fn normalize(node: &Node, value: &mut Value) {
                 *text = STANDARD.encode(bytes);
             }
         }
-        (Type::SchemaOr(_), Value::Object(_)) => normalize(Schema::json_schema().0, value),
+        (Type::SchemaOr(_), Value::Object(_)) => normalize(Schema::json_schema().0, value, budget)?,
         (Type::List(item), Value::Array(items)) => {
-            items.iter_mut().for_each(|it| normalize(item, it));
+            items
+                .iter_mut()
+                .try_for_each(|it| normalize(item, it, budget))?;
         }
         (Type::Map(values), Value::Object(entries)) => {
             for entry in entries.values_mut() {
@@ -70,20 +89,26 @@ pub(crate) fn normalize(node: &Node, value: &mut Value) {
                 {
                     *entry = quantity.rounded_to_milli().to_string().into();
                 } else {
-                    normalize(values, entry);
+                    normalize(values, entry, budget)?;
                 }
             }
         }
         (_, Value::Object(object)) => {
             if let Some(definition) = node.definition() {
-                normalize_struct(definition, object);
+                normalize_struct(definition, object, budget)?;
             }
         }
         _ => {}
     }
+    Ok(())
 }
 
-fn normalize_struct(definition: &Struct, object: &mut Object) {
+fn normalize_struct(
+    definition: &Struct,
+    object: &mut Object,
+    budget: &Budget,
+) -> Result<(), BudgetExceeded> {
+    let was_empty = object.is_empty();
     object.retain(|name, value| {
         let Some(field) = definition.field(name) else {
             return true;
@@ -95,15 +120,18 @@ fn normalize_struct(definition: &Struct, object: &mut Object) {
         if is_unset || value.is_null() {
             return false;
         }
-        normalize(&field.node, value);
+        // A failed charge is found below.
+        let _ = normalize(&field.node, value, budget);
         true
     });
+    budget.check()?;
     for field in &definition.fields {
         let has_fallback = field.presence == Presence::Always || field.node.default.is_some();
         if has_fallback
             && !object.contains_key(&*field.name)
             && let Some(value) = fallback(field)
         {
+            budget.charge_value(&value)?;
             set(object, &field.name, value);
         }
     }
@@ -115,6 +143,11 @@ fn normalize_struct(definition: &Struct, object: &mut Object) {
     } else if name.ends_with(".CustomResourceDefinitionSpec") {
         other::definition(object);
     }
+    budget.charge_bytes(if was_empty && !object.is_empty() {
+        OBJECT_BYTES
+    } else {
+        0
+    })
 }
 
 /// Returns the value of a field that is absent.
@@ -124,7 +157,7 @@ fn fallback(field: &Field) -> Option<Value> {
         Some(default) => Some(default.clone()),
         None => {
             let mut value = Value::Null;
-            normalize(&field.node, &mut value);
+            normalize(&field.node, &mut value, &Budget::unlimited()).ok()?;
             Some(value)
         }
     }

@@ -9,6 +9,7 @@ use super::compare::Difference;
 use super::field_set::FieldSet;
 use super::structure::collapse_atomic;
 use crate::json::{Object, items, object_at, set, text};
+use crate::status::{MAX_CAUSES, MAX_PATH_BYTES, shortened};
 use crate::{Resource, Status, time};
 
 /// The number of `Update` entries that are kept apart. Older ones are merged.
@@ -193,8 +194,12 @@ impl Entries {
     /// Fails if any of the changed fields has an owner.
     pub(super) fn check_conflicts(&self, changed: &FieldSet) -> Result<(), Status> {
         let (mut lines, mut causes) = (Vec::new(), Vec::new());
+        let mut count = 0;
         for (owner, entry) in &self.0 {
-            let (paths, owner) = (entry.fields.intersection(changed).paths(), owner.describe());
+            let conflicts = entry.fields.intersection(changed);
+            count += conflicts.count();
+            let paths = conflicts.paths(MAX_CAUSES - causes.len());
+            let owner = shortened(owner.describe(), MAX_PATH_BYTES);
             if !paths.is_empty() {
                 lines.push(format!("conflicts with {owner}:"));
             }
@@ -206,6 +211,9 @@ impl Entries {
                 );
             }
         }
+        if count > causes.len() {
+            lines.push(format!("and {} more", count - causes.len()));
+        }
         let message = match causes.as_slice() {
             [] => return Ok(()),
             [only] => format!(
@@ -213,11 +221,7 @@ impl Entries {
                 text(&only["message"]),
                 text(&only["field"])
             ),
-            all => format!(
-                "Apply failed with {} conflicts: {}",
-                all.len(),
-                lines.join("\n")
-            ),
+            _ => format!("Apply failed with {count} conflicts: {}", lines.join("\n")),
         };
         Err(Status {
             details: json!({"causes": causes}),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use crate::json::{Object, entries};
+use crate::status::{MAX_PATH_BYTES, shortened};
 
 /// A tree of path elements. An element is `f:NAME` for a field, `k:KEYS` for an item of a keyed list,
 /// or `v:VALUE` for an item of a set, where keys and values are canonical JSON. No child is empty.
@@ -105,19 +106,35 @@ impl FieldSet {
         Value::Object(own.into_iter().chain(children).collect())
     }
 
-    /// Returns the members as conflict messages name them, such as `.spec.containers[name="a"].image`.
-    pub(super) fn paths(&self) -> Vec<String> {
+    /// Returns the number of paths below this one that are members.
+    pub(super) fn count(&self) -> usize {
+        let children = self.children.values();
+        children
+            .map(|child| usize::from(child.is_member) + child.count())
+            .sum()
+    }
+
+    /// Returns up to `limit` members as conflict messages name them, such as
+    /// `.spec.containers[name="a"].image`.
+    pub(super) fn paths(&self, limit: usize) -> Vec<String> {
         let mut paths = Vec::new();
-        self.collect_paths("", &mut paths);
+        self.collect_paths("", limit, &mut paths);
         paths
     }
 
-    fn collect_paths(&self, prefix: &str, paths: &mut Vec<String>) {
-        let path = |element: &str| format!("{prefix}{}", describe(element));
+    fn collect_paths(&self, prefix: &str, limit: usize, paths: &mut Vec<String>) {
+        let path =
+            |element: &str| shortened(format!("{prefix}{}", describe(element)), MAX_PATH_BYTES);
         let members = self.children.iter().filter(|(_, child)| child.is_member);
-        paths.extend(members.map(|(element, _)| path(element)));
+        paths.extend(
+            members
+                .take(limit - paths.len())
+                .map(|(element, _)| path(element)),
+        );
         for (element, child) in self.children.iter().filter(|it| !it.1.children.is_empty()) {
-            child.collect_paths(&path(element), paths);
+            if paths.len() < limit {
+                child.collect_paths(&path(element), limit, paths);
+            }
         }
     }
 }

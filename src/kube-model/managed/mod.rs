@@ -134,13 +134,19 @@ pub fn apply(
 
 /// Returns whether two objects differ in nothing but the times of their `managedFields`.
 pub fn same_except_times(a: &Value, b: &Value) -> bool {
-    let [first, second] = [a, b].map(|it| items(&it["metadata"]["managedFields"]));
     // Entries are sorted by time, so their order can differ too.
-    let is_in_second = |entry| second.iter().any(|it| same_except(entry, it, &["time"]));
+    let entries = |object: &Value| {
+        let entries = items(&object["metadata"]["managedFields"]).iter();
+        let mut texts = Vec::from_iter(entries.map(|entry| {
+            let fields = crate::json::entries(entry).filter(|(name, _)| *name != "time");
+            serde_json::to_string(&Vec::from_iter(fields)).unwrap_or_default()
+        }));
+        texts.sort_unstable();
+        texts
+    };
     same_except(a, b, &["metadata"])
         && same_except(&a["metadata"], &b["metadata"], &["managedFields"])
-        && first.len() == second.len()
-        && first.iter().all(is_in_second)
+        && entries(a) == entries(b)
 }
 
 /// Records that a write to the `scale` subresource has changed the number of replicas of `parent`.

@@ -7,6 +7,7 @@ mod strategic;
 mod tests;
 
 use serde_json::Value;
+use swarmr_spec::budget::Budget;
 
 use crate::{Kind, Resource, Status};
 
@@ -38,9 +39,20 @@ pub fn apply(
     current: &Value,
     patch: &Value,
 ) -> Result<Value, Status> {
+    apply_within(resource, kind, current, patch, &Budget::default())
+}
+
+/// Like [`apply`], and charges `budget` for copies and for merging lists.
+pub fn apply_within(
+    resource: &Resource,
+    kind: PatchType,
+    current: &Value,
+    patch: &Value,
+    budget: &Budget,
+) -> Result<Value, Status> {
     let mut object = current.clone();
     match (kind, patch) {
-        (PatchType::Json, _) => operations::apply(&mut object, patch)?,
+        (PatchType::Json, _) => operations::apply(&mut object, patch, budget)?,
         // A custom resource's schema has no merge keys.
         (PatchType::Strategic, _) if resource.kind == Kind::Custom => {
             let message = "the body of the request was in an unknown format - accepted media types \
@@ -51,7 +63,7 @@ pub fn apply(
         (PatchType::Merge, Value::Object(_)) => json_patch::merge(&mut object, patch),
         (PatchType::Strategic, Value::Object(patch)) => {
             if let Value::Object(object) = &mut object {
-                strategic::merge_map(object, patch, Some(resource.schema()))?;
+                strategic::merge_map(object, patch, Some(resource.schema()), budget)?;
             }
         }
         (PatchType::Merge | PatchType::Strategic, _) => {

@@ -3,6 +3,7 @@
 use json_patch::PatchOperation;
 use serde::Deserialize;
 use serde_json::Value;
+use swarmr_spec::budget::Budget;
 
 use crate::Status;
 use crate::decode::MAX_DEPTH;
@@ -12,7 +13,7 @@ const OPERATIONS_MAX: usize = 10_000;
 /// Limit on the data that one patch copies, moves or shifts. Each `copy` can double the object.
 const WORK_BYTES_MAX: usize = 3 << 20;
 
-pub(super) fn apply(object: &mut Value, patch: &Value) -> Result<(), Status> {
+pub(super) fn apply(object: &mut Value, patch: &Value, budget: &Budget) -> Result<(), Status> {
     let steps = patch
         .as_array()
         .filter(|it| it.iter().all(Value::is_object));
@@ -40,6 +41,9 @@ pub(super) fn apply(object: &mut Value, patch: &Value) -> Result<(), Status> {
         work += source.map_or(0, |_| bytes) + length / 64;
         if work > WORK_BYTES_MAX {
             return Err(too_large("a JSON patch may copy or move at most 3 MiB"));
+        }
+        if let Some(copied) = source.filter(|_| verb == "copy") {
+            budget.charge_value(copied)?;
         }
         if path.matches('/').count() + depth > MAX_DEPTH {
             return Err(failed(&format_args!("the nesting limit is {MAX_DEPTH}")));

@@ -3,12 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
+use swarmr_spec::budget::Budget;
 
 use super::order::{arrange, identities, identity};
 use crate::Status;
 use crate::json::Object;
 use crate::schema::Schema;
 
+/// The steps that merging takes for each stored item of a list.
+const STEPS_PER_ITEM: usize = 32;
 const DIRECTIVE: &str = "$patch";
 const RETAIN_KEYS: &str = "$retainKeys";
 const SET_ORDER: &str = "$setElementOrder/";
@@ -19,7 +22,13 @@ pub(super) fn merge_map(
     object: &mut Object,
     patch: &Object,
     schema: Option<Schema<'_>>,
+    budget: &Budget,
 ) -> Result<(), Status> {
+    // A patch can name one item many times, and each time its lists and maps are rebuilt.
+    let sizes = patch
+        .keys()
+        .filter_map(|key| object.get(key.rsplit('/').next()?)?.as_array());
+    budget.charge_steps(object.len() + STEPS_PER_ITEM * sizes.map(Vec::len).sum::<usize>())?;
     if let Some(directive) = patch.get(DIRECTIVE) {
         *object = match directive.as_str() {
             Some("replace") => patch.clone(),
@@ -33,7 +42,13 @@ pub(super) fn merge_map(
     let schema_of = |name: &str| schema.and_then(|it| it.field(name));
     for (key, order) in patch {
         if let Some(name) = key.strip_prefix(SET_ORDER) {
-            merge_in_order(object, name, (patch.get(name), order), schema_of(name))?;
+            merge_in_order(
+                object,
+                name,
+                (patch.get(name), order),
+                schema_of(name),
+                budget,
+            )?;
         }
     }
     for (name, value) in patch {
@@ -43,10 +58,10 @@ pub(super) fn merge_map(
         match (object.get_mut(name), value) {
             (_, Value::Null) => drop(object.remove(name)),
             (Some(Value::Object(stored)), Value::Object(patch)) if !is_replaced(schema, name) => {
-                merge_map(stored, patch, schema_of(name))?;
+                merge_map(stored, patch, schema_of(name), budget)?;
             }
             (Some(Value::Array(stored)), Value::Array(patch)) => {
-                merge_list(stored, patch, schema_of(name))?;
+                merge_list(stored, patch, schema_of(name), budget)?;
             }
             _ => match as_new(value) {
                 Some(value) => drop(object.insert(name.clone(), value)),
@@ -111,6 +126,7 @@ fn merge_in_order(
     name: &str,
     (patch, order): (Option<&Value>, &Value),
     schema: Option<Schema<'_>>,
+    budget: &Budget,
 ) -> Result<(), Status> {
     let merge_key = schema.and_then(Schema::merge_key);
     let order = order.as_array();
@@ -128,7 +144,7 @@ fn merge_in_order(
     }
     let (items, stored_order) = match (object.remove(name), patch) {
         (Some(Value::Array(mut stored)), Some(patch)) => {
-            let stored_order = merge_list(&mut stored, patch, schema)?;
+            let stored_order = merge_list(&mut stored, patch, schema, budget)?;
             (stored, stored_order)
         }
         (Some(Value::Array(stored)), None) => {
@@ -151,6 +167,7 @@ fn merge_list(
     list: &mut Vec<Value>,
     patch: &[Value],
     schema: Option<Schema<'_>>,
+    budget: &Budget,
 ) -> Result<Vec<String>, Status> {
     if !schema.is_some_and(Schema::merges) {
         *list = patch.to_vec();
@@ -186,7 +203,7 @@ fn merge_list(
     for (item, identity) in plain.into_iter().zip(&patch_order) {
         match (first.get(identity).map(|it| &mut items[*it]), item) {
             (Some(Value::Object(stored)), Value::Object(patch)) => {
-                merge_map(stored, patch, schema.and_then(Schema::items))?;
+                merge_map(stored, patch, schema.and_then(Schema::items), budget)?;
             }
             (Some(_), _) => {}
             (None, _) => {

@@ -106,19 +106,19 @@ fn nesting_is_limited_in_every_format() {
 }
 
 #[test]
-fn the_number_of_parts_is_limited_in_every_format() {
-    let list = format!("[{}{{}}]", "{},".repeat(60_000));
-    // A Role with 60,000 empty rules; 120,000 is c0 a9 07 as a varint.
-    let header = b"k8s\0\x0a\x24\x0a\x1crbac.authorization.k8s.io/v1\x12\x04Role\x12\xc0\xa9\x07";
-    let role = [header.to_vec(), b"\x12\0".repeat(60_000)].concat();
-    let yaml = "- {}\n".repeat(60_000);
+fn the_decoded_size_is_limited_in_every_format() {
+    let list = format!("[{}{{}}]", r#"{"a":0},"#.repeat(60_000));
+    // A Role with 60,000 rules of one verb; 300,000 is e0 a7 12 as a varint.
+    let header = b"k8s\0\x0a\x24\x0a\x1crbac.authorization.k8s.io/v1\x12\x04Role\x12\xe0\xa7\x12";
+    let role = [header.to_vec(), b"\x12\x03\x0a\x01a".repeat(60_000)].concat();
+    let yaml = "- a: 0\n".repeat(60_000);
     for (format, bytes) in [
         ("", list.as_bytes()),
         (YAML, yaml.as_bytes()),
         (PROTOBUF, &role),
     ] {
         let message = body(format, bytes).unwrap_err().message;
-        assert!(message.contains("more than 100000 objects"), "{message}");
+        assert!(message.contains("more than 20 MiB"), "{message}");
     }
 }
 

@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use swarmr_spec::budget::Budget;
 
 use super::names::{self, Rule};
 use crate::FieldError;
@@ -17,6 +18,7 @@ pub(super) struct At<'v, 'p> {
     pub value: &'v Value,
     pub path: Path<'p>,
     pub errors: &'p RefCell<Vec<FieldError>>,
+    pub budget: &'p Budget,
 }
 
 impl<'v> At<'v, '_> {
@@ -32,6 +34,7 @@ impl<'v> At<'v, '_> {
             value,
             path,
             errors,
+            budget: self.budget,
         }
     }
 
@@ -42,6 +45,7 @@ impl<'v> At<'v, '_> {
             value,
             path,
             errors,
+            budget: self.budget,
         }
     }
 
@@ -57,6 +61,7 @@ impl<'v> At<'v, '_> {
                 value,
                 path: Path::Index(&self.path, index),
                 errors: self.errors,
+                budget: self.budget,
             })
     }
 
@@ -71,6 +76,7 @@ impl<'v> At<'v, '_> {
                 value,
                 path,
                 errors,
+                budget: self.budget,
             };
             (key.as_str(), at)
         })

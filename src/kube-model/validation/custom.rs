@@ -10,9 +10,12 @@ use serde_json::Value;
 use super::cursor::At;
 use super::{metadata, names};
 use crate::custom::{EMBEDDED, INT_OR_STRING, LIST_KEYS, LIST_TYPE, pattern, property};
-use crate::json::{entries, items, text};
+use crate::json::{Object, entries, items, text};
 use crate::prune::decode_base64;
 use crate::{FieldError, Resource, time};
+
+/// The steps that checking one value against one schema takes, without its lists.
+const STEPS_PER_CHECK: usize = 16;
 
 pub(super) fn resource(root: At<'_, '_>, resource: &Resource) {
     let Some(custom) = &resource.custom else {
@@ -59,7 +62,10 @@ fn wrong_type(at: At<'_, '_>, expected: &str, found: &str) {
 }
 
 fn should(at: At<'_, '_>, rule: &str) {
-    at.invalid(&format!("{} in body should {rule}", at.path));
+    at.report(|path| {
+        let detail = format!("{path} in body should {rule}");
+        FieldError::invalid(path, at.value, detail)
+    });
 }
 
 fn bound(schema: &Value, name: &str) -> Option<usize> {
@@ -68,6 +74,15 @@ fn bound(schema: &Value, name: &str) -> Option<usize> {
 
 impl<'s> Validator<'s> {
     pub(super) fn check(&mut self, schema: &'s Value, at: At<'_, '_>) {
+        let lists = ["enum", "required"].map(|name| items(&schema[name]).len());
+        let size = at.text().len() / 16 + at.value.as_object().map_or(0, Object::len);
+        if at
+            .budget
+            .charge_steps(STEPS_PER_CHECK + size + lists.iter().sum::<usize>())
+            .is_err()
+        {
+            return;
+        }
         let found = type_of(at.value);
         let expected = match schema[INT_OR_STRING] {
             Value::Bool(true) => "integer,string",
@@ -84,10 +99,12 @@ impl<'s> Validator<'s> {
         }
         let choices = items(&schema["enum"]);
         if !choices.is_empty() && !choices.contains(at.value) {
-            let shown = |it: &Value| it.as_str().map_or_else(|| it.to_string(), str::to_owned);
-            let choices = Vec::from_iter(choices.iter().map(shown));
-            let choices = Vec::from_iter(choices.iter().map(String::as_str));
-            at.report(|path| FieldError::unsupported(path, at.value, &choices));
+            at.report(|path| {
+                let shown = |it: &Value| it.as_str().map_or_else(|| it.to_string(), str::to_owned);
+                let choices = Vec::from_iter(choices.iter().map(shown));
+                let choices = Vec::from_iter(choices.iter().map(String::as_str));
+                FieldError::unsupported(path, at.value, &choices)
+            });
         }
         match at.value {
             Value::String(_) => self.string(schema, at),
@@ -108,6 +125,14 @@ impl<'s> Validator<'s> {
             return should(at, &format!("be at least {least} chars long"));
         }
         if let Some(source) = schema["pattern"].as_str() {
+            // A match takes up to one step for each character of the pattern and of the text.
+            if at
+                .budget
+                .charge_steps(source.len().saturating_mul(length + 1) / 8)
+                .is_err()
+            {
+                return;
+            }
             let compiled = self.patterns.entry(source).or_insert_with(|| {
                 (pattern::compile(source).ok()).filter(|_| !pattern::is_unsupported(source))
             });

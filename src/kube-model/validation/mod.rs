@@ -22,6 +22,7 @@ mod workload;
 use std::cell::RefCell;
 
 use serde_json::Value;
+use swarmr_spec::budget::Budget;
 
 use self::cursor::At;
 use crate::json::{Path, entries};
@@ -32,33 +33,50 @@ use crate::{FieldError, Kind, Resource, complete, convert};
 /// Returns the errors in a complete and prepared object. An update is not blamed for errors that
 /// `current` has too, as can the view of a Swarm service or a resource whose definition changed.
 pub fn validate(resource: &Resource, object: &Value, current: Option<&Value>) -> Vec<FieldError> {
-    let errors = check(resource, object, current);
+    validate_within(resource, object, current, &Budget::unlimited())
+}
+
+/// Like [`validate`], and charges `budget` for the checks of a definition's schema. The result is
+/// incomplete if the budget is exceeded.
+pub fn validate_within(
+    resource: &Resource,
+    object: &Value,
+    current: Option<&Value>,
+    budget: &Budget,
+) -> Vec<FieldError> {
+    let errors = check(resource, object, current, budget);
     let Some(current) = current.filter(|_| !errors.is_empty()) else {
         return errors;
     };
     // A view may lack defaults, which would look like changes of immutable fields.
     let mut current = current.clone();
     complete(resource, &mut current, None);
-    let mut errors = check(resource, object, Some(&current));
+    let mut errors = check(resource, object, Some(&current), budget);
     // A list that was cut short could hide new errors behind old ones.
     if errors.len() < MAX_CAUSES {
-        let existing = check(resource, &current, Some(&current));
+        let existing = check(resource, &current, Some(&current), budget);
         errors.retain(|error| !existing.contains(error));
     }
     errors
 }
 
-fn check(resource: &Resource, object: &Value, current: Option<&Value>) -> Vec<FieldError> {
+fn check(
+    resource: &Resource,
+    object: &Value,
+    current: Option<&Value>,
+    budget: &Budget,
+) -> Vec<FieldError> {
     if resource.kind == Kind::HorizontalPodAutoscaler && resource.version == "v1" {
         let mut stored = object.clone();
         convert::to_storage(resource, &mut stored);
-        return check(resource.kind.resource(), &stored, current);
+        return check(resource.kind.resource(), &stored, current, budget);
     }
     let errors = RefCell::default();
     let root = At {
         value: object,
         path: Path::Root,
         errors: &errors,
+        budget,
     };
     if resource.verbs.contains(&"update") {
         metadata::object_meta(root.get("metadata"), resource, current);

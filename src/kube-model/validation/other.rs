@@ -21,6 +21,7 @@ fn entry<'v, 'p>(map: &'p At<'v, '_>, key: &'p str) -> At<'v, 'p> {
         value: &map.value[key],
         path: Path::Key(&map.path, key),
         errors: map.errors,
+        budget: map.budget,
     }
 }
 

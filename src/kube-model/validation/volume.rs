@@ -176,6 +176,7 @@ pub(super) fn claim_spec(spec: At<'_, '_>) {
         value: &resources.value["requests"]["storage"],
         path: Path::Key(&resources.path, "storage"),
         errors: spec.errors,
+        budget: spec.budget,
     };
     if size.require() && size.quantity() <= Some(Quantity::default()) {
         size.invalid("must be greater than zero");

@@ -8,7 +8,7 @@ use swarmr_spec::namespace::DEFAULT;
 use swarmr_state::{Document, Namespace, State};
 
 use crate::delta::{Delta, Key, covers, key};
-use crate::json::{self, computed, derived_uid};
+use crate::json::{self, computed};
 
 /// Returns the key of the object of a kind that exists because a namespace does.
 fn key_in(kind: Kind, namespace: &str) -> Key {
@@ -25,8 +25,7 @@ fn undocumented(state: &State, kind: Kind, namespace: &Namespace) -> Value {
         DEFAULT => cluster.map_or(Timestamp::default(), |it| it.meta.created_at),
         _ => namespace.meta.created_at,
     };
-    let id = cluster.map(|it| it.id.to_string()).unwrap_or_default();
-    let uid = derived_uid(&[&id, kind.key(), namespace.name()]);
+    let uid = state.implied_uid(kind.key(), namespace);
     let key = key_in(kind, namespace.name());
     computed(kind, (&key.0, &key.1), &uid, created_at)
 }

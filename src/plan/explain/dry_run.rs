@@ -4,7 +4,7 @@
 //! The simulation assumes that every container starts or stops within a second, and reconciles no
 //! other service. Tasks that the service preempts do stop.
 
-use swarmr_spec::{Nanos, NodeId, ServiceId, TaskId, Timestamp};
+use swarmr_spec::{Nanos, NodeId, ServiceId, TaskId, Timestamp, budget};
 use swarmr_state::command::{NewTask, TaskReport};
 use swarmr_state::objects::service::RolloutState;
 use swarmr_state::objects::task::{DesiredState, Slot, TaskState, Waiting};
@@ -24,6 +24,8 @@ const ROUNDS_MAX: usize = 20_000;
 /// Number of task visits after which the result is truncated. Each run of the planner visits all of
 /// the service's tasks, so the steps alone would allow minutes of work for a large service.
 pub(super) const VISITS_MAX: usize = 10_000_000;
+/// The [budget] steps for the names of a plain task, which one visit covers.
+const PLAIN_TASK_STEPS: usize = 100;
 
 /// The steps of a dry run, in order.
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -148,10 +150,19 @@ impl Simulation {
         self.state.apply(index, Command::new(at, op))
     }
 
+    /// A task with many volumes or costly templates counts as several, so that all visits together
+    /// stay within a request's budget.
+    fn visits_per_task(&self) -> usize {
+        let service = self.state.service(self.service);
+        let steps = service.map_or(0, |it| it.spec.steps_per_task());
+        1 + steps.saturating_sub(PLAIN_TASK_STEPS) / (budget::STEPS / VISITS_MAX)
+    }
+
     /// Runs the planner until it has no more changes, and returns its next wake time.
     pub(super) fn plan(&mut self) -> Option<Timestamp> {
         loop {
-            let visits = self.state.tasks_of(self.service).count();
+            let tasks = self.state.tasks_of(self.service).count();
+            let visits = tasks.saturating_mul(self.visits_per_task());
             self.visits_left = self.visits_left.saturating_sub(visits);
             let at = self.now.max(self.state.clock());
             let result = reconcile(
@@ -368,14 +379,18 @@ mod tests {
         let mut state = State::default();
         let init = Op::InitCluster(Box::new(begun_by(add_node(1, Role::Manager))));
         state.apply(1, Command::new(Timestamp(1), init));
-        let spec = serde_json::json!({
-            "Name": "web",
-            "TaskTemplate": {"ContainerSpec": {"Image": "web:1"}},
-            "Mode": {"Replicated": {"Replicas": 3}},
-        });
         let id = ServiceId::from_bits(7);
-        for (visits, is_cut_short) in [(3, true), (VISITS_MAX, false)] {
-            let spec = serde_json::from_value(spec.clone()).unwrap();
+        for (visits, volumes, is_cut_short) in [(3, 0, true), (1_000, 0, false), (1_000, 50, true)]
+        {
+            let mounts = Vec::from_iter((0..volumes).map(|number| {
+                serde_json::json!({"Type": "volume", "Source": format!("v{number}"), "Target": format!("/{number}")})
+            }));
+            let spec = serde_json::json!({
+                "Name": "web",
+                "TaskTemplate": {"ContainerSpec": {"Image": "web:1", "Mounts": mounts}},
+                "Mode": {"Replicated": {"Replicas": 3}},
+            });
+            let spec = serde_json::from_value(spec).unwrap();
             let op = Op::CreateService {
                 id,
                 spec,

@@ -6,7 +6,7 @@ use super::task_volumes::{INNER_PATH, is_inner_path};
 use super::{Findings, Problem, is_name_char, quoted};
 use crate::ServiceSpec;
 use crate::container::{ContainerSpec, Mount, RESERVED_LABELS};
-use crate::template::{ORDINAL, invalid_placeholder};
+use crate::template::{ORDINAL, expansion_steps, invalid_placeholder};
 
 pub(super) fn check_launch(spec: &ServiceSpec, found: &mut Findings) {
     for (container, fields) in spec.containers_with_fields() {
@@ -79,6 +79,14 @@ fn check_template(field: String, text: &str, found: &mut Findings) {
 }
 
 fn check_placeholders(field: String, text: &str, found: &mut Findings) {
+    if found.budget.check().is_err() {
+        return;
+    }
+    if found.budget.charge_steps(expansion_steps(text)).is_err() {
+        let allowed = "the service's templates take too much work to expand";
+        let fix = "use fewer or shorter templates with functions or loops";
+        return found.add(field, "a template".to_owned(), allowed, fix);
+    }
     if let Some((placeholder, reason)) = invalid_placeholder(text) {
         let allowed = format!("invalid Go template: {reason}");
         let fix = r#"correct it, or write literal braces as {{"{{"}}"#;

@@ -37,6 +37,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Nanos;
+use crate::budget::Budget;
 use crate::service::Labels;
 
 pub use files::{template_warnings, validate_config, validate_secret};
@@ -92,6 +93,8 @@ impl fmt::Display for Problem {
 struct Findings {
     /// Whether the spec was created from a Kubernetes workload, which has Kubernetes' wider limits.
     is_workload: bool,
+    /// Limits the work of checking templates.
+    budget: Budget,
     problems: Vec<Problem>,
     warnings: Vec<Problem>,
 }

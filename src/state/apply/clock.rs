@@ -20,6 +20,7 @@ use crate::objects::job::{Job, Record};
 use crate::objects::meta::Meta;
 use crate::objects::node::Node;
 use crate::objects::rejected::Rejected;
+use crate::objects::routing::RenewalReason;
 use crate::objects::service::Service;
 use crate::objects::task::{Replacement, Task, Waiting};
 use crate::{State, Table};
@@ -85,6 +86,13 @@ impl State {
         each(&mut self.sessions, |it| jump.timer(&mut it.expires_at));
         each(&mut self.certificates.by_host, |certificate| {
             jump.timers(certificate.failure.as_mut().map(|it| &mut it.retry_at));
+            // A suggested time is the ACME server's, and does not depend on this clock.
+            let renewal = certificate.renewal.as_mut();
+            jump.timers(
+                renewal
+                    .filter(|it| it.reason != RenewalReason::Suggested)
+                    .map(|it| &mut it.at),
+            );
         });
         jump.timers(&mut self.backed_up_at);
         if jump.correction.is_none() {

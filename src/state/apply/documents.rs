@@ -9,6 +9,7 @@ use swarmr_spec::kubernetes::claim_volume;
 use super::{Applied, not_found};
 use crate::State;
 use crate::command::{DocumentChange, DocumentWrite, Op, Reply};
+use crate::objects::account_token::ACCOUNTS;
 use crate::objects::document::{CLAIMS, Document, DocumentContent, DocumentKey};
 use crate::objects::meta::Meta;
 use crate::objects::rejected::{Kind, Rejected};
@@ -128,7 +129,7 @@ impl State {
         key: DocumentKey,
         content: Option<DocumentContent>,
     ) {
-        if self.document_users.has(&key) || key.is_token_key() {
+        if self.document_users.has(&key) || key.is_token_key() || key.resource == ACCOUNTS {
             self.touched.everything(index);
         }
         if key.resource == CLAIMS {

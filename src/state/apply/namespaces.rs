@@ -37,9 +37,20 @@ impl State {
         if stored.is_none() && name != DEFAULT {
             self.check_prefix_is_free(name)?;
         }
+        let incarnation = match self.namespace(name) {
+            Some(existing) => existing.incarnation,
+            None if self.level() >= ClusterVersion::FOURTH => index,
+            None => 0,
+        };
         let is_first = self.namespaces.is_empty();
-        self.namespaces
-            .insert(spec.name.clone(), Arc::new(Namespace { meta, spec }));
+        self.namespaces.insert(
+            spec.name.clone(),
+            Arc::new(Namespace {
+                meta,
+                spec,
+                incarnation,
+            }),
+        );
         // A new namespace is empty, so the other totals stay valid.
         if is_first {
             self.rebuild_namespace_index();

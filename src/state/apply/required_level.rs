@@ -10,6 +10,7 @@ use crate::command::{Change, Op, ServiceAction, ServiceChange};
 use crate::objects::level::{ClusterVersion, NotUnderstood};
 use crate::objects::node::{Node, NodeState};
 use crate::objects::rejected::Rejected;
+use crate::objects::routing::CertificateChange;
 use crate::objects::volume::VolumeAction;
 use crate::objects::webhook::WebhookFormat;
 use crate::store::find::Named as _;
@@ -152,6 +153,7 @@ impl Op {
                 action: VolumeAction::Undelete { .. } | VolumeAction::Purge,
                 ..
             } => ClusterVersion::FOURTH,
+            Self::ChangeCertificates(change) if matches!(**change, CertificateChange::Renew { .. }) => ClusterVersion::FOURTH,
             Self::UpdateCluster { spec, .. } | Self::ChangeRoot { spec, .. }
                 if spec.denies_task_host_access()
                     || spec.sets_routing() || spec.kubernetes_api().is_some()

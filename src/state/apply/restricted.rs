@@ -86,6 +86,7 @@ impl State {
             key: SecretPayload::default(),
         });
         let certificates = RouteCertificates {
+            is_account_compromised: false,
             authority: authority.map(Arc::new),
             account: None,
             by_host: filtered(&self.certificates.by_host, |it| serves(&it.host)),

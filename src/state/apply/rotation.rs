@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use aws_lc_rs::hmac;
+use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::{ClusterSpec, Nanos, Timestamp};
 
 use super::Applied;
-use crate::State;
 use crate::command::Reply;
 use crate::objects::certificate::Revocation;
 use crate::objects::cluster::JoinTokens;
@@ -14,6 +15,7 @@ use crate::objects::node::Node;
 use crate::objects::rejected::Rejected;
 use crate::objects::rotation::{FormerRoot, RootChange, Rotation};
 use crate::objects::token::with_digest;
+use crate::{DocumentContent, State, token_key_document};
 
 /// How long a node that was removed before a root rotation stays revoked after the rotation ends.
 /// Its certificates are all signed by the old root, and this delay gives the remaining nodes time
@@ -109,8 +111,32 @@ impl State {
             }
         }
         cluster.meta.write(index, at);
+        if rotation.is_emergency && cluster.level >= ClusterVersion::FOURTH {
+            let root_key = cluster.authority.key_pem.clone();
+            self.replace_other_keys(index, at, &root_key);
+        }
         self.touched.everything(index);
         Ok(Reply::Written { version: index })
+    }
+
+    /// Replaces the other keys that a compromised manager held. This follows the retirement of the
+    /// old root, whose holder could otherwise pose as a node and receive their successors.
+    fn replace_other_keys(&mut self, index: u64, at: Timestamp, root_key: &str) {
+        if let Some(document) = self.document(&token_key_document()) {
+            // `apply` has no randomness, and only the remaining managers know the new root's key.
+            let secret = hmac::Key::new(hmac::HMAC_SHA256, root_key.as_bytes());
+            let key = hmac::sign(
+                &secret,
+                format!("service account tokens {index}").as_bytes(),
+            );
+            let content = DocumentContent {
+                body: SecretPayload::new(key.as_ref().to_vec()),
+                ..document.content.clone()
+            };
+            self.change_document(index, at, token_key_document(), Some(content));
+        }
+        self.certificates.mark_compromised(at);
+        self.sessions.clear();
     }
 
     /// Revokes a removed node for as long as its certificate may be valid. A manager could have

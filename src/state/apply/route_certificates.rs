@@ -2,11 +2,14 @@
 
 use std::sync::Arc;
 
+use swarmr_spec::Timestamp;
+
 use super::Applied;
 use crate::command::Reply;
 use crate::objects::rejected::Rejected;
 use crate::objects::routing::{
-    CertificateChange, Challenge, RouteCertificate, RouteCertificates, SECRET_RESOURCE,
+    CertificateChange, Challenge, Renewal, RenewalReason, RouteCertificate, RouteCertificates,
+    SECRET_RESOURCE,
 };
 use crate::{DocumentKey, State};
 
@@ -37,7 +40,10 @@ impl RouteCertificates {
                 }
                 self.authority = Some(Arc::new(authority));
             }
-            CertificateChange::SetAccount(account) => self.account = Some(Arc::new(account)),
+            CertificateChange::SetAccount(account) => {
+                self.account = Some(Arc::new(account));
+                self.is_account_compromised = false;
+            }
             CertificateChange::SetChallenge {
                 host,
                 token,
@@ -59,6 +65,7 @@ impl RouteCertificates {
                 source,
                 issued: Some(certificate),
                 failure: None,
+                renewal: None,
             })?,
             CertificateChange::Failed {
                 host,
@@ -67,19 +74,40 @@ impl RouteCertificates {
             } => {
                 let former = self.by_host.get(&host).filter(|it| it.source == source);
                 let issued = former.and_then(|it| it.issued.clone());
+                let renewal = former.and_then(|it| it.renewal);
                 self.put(RouteCertificate {
                     host,
                     source,
                     issued,
                     failure: Some(failure),
+                    renewal,
                 })?;
             }
             CertificateChange::Remove { host } => {
                 self.challenges.remove(&host);
                 self.by_host.remove(&host);
             }
+            CertificateChange::Renew { host, renewal } => {
+                let certificate = self.by_host.get_mut(&host);
+                let certificate =
+                    certificate.ok_or_else(|| invalid("the host has none to renew"))?;
+                Arc::make_mut(certificate).schedule(renewal);
+            }
         }
         Ok(())
+    }
+
+    /// Has every key replaced. The old certificates are served until their successors exist.
+    pub(super) fn mark_compromised(&mut self, at: Timestamp) {
+        self.authority = None;
+        self.is_account_compromised = self.account.is_some();
+        let hosts = Vec::from_iter(self.by_host.keys().cloned());
+        for host in hosts {
+            if let Some(certificate) = self.by_host.get_mut(&host) {
+                let reason = RenewalReason::Compromised;
+                Arc::make_mut(certificate).schedule(Renewal { at, reason });
+            }
+        }
     }
 
     fn put(&mut self, certificate: RouteCertificate) -> Result<(), Rejected> {
@@ -90,6 +118,20 @@ impl RouteCertificates {
         let host = certificate.host.clone();
         self.by_host.insert(host, Arc::new(certificate));
         Ok(())
+    }
+}
+
+impl RouteCertificate {
+    fn schedule(&mut self, renewal: Renewal) {
+        let reason = self
+            .renewal
+            .map_or(renewal.reason, |it| it.reason.max(renewal.reason));
+        if renewal.reason > RenewalReason::Suggested {
+            self.failure = None;
+        } else if reason > RenewalReason::Suggested {
+            return;
+        }
+        self.renewal = Some(Renewal { reason, ..renewal });
     }
 }
 

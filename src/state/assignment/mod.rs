@@ -163,6 +163,19 @@ pub struct Assignment {
     /// again. It may keep their devices for its next task.
     #[serde(default, skip_serializing_if = "is_default")]
     pub former_networks: Vec<NetworkId>,
+    /// Whether the cluster has a namespace other than `default`. Never below format level 4.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_namespaces: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub manager_ports: ManagerPorts,
+}
+
+/// The TCP ports on which managers serve clients.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ManagerPorts {
+    pub api: Option<u16>,
+    pub kubernetes: Option<u16>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -314,6 +327,12 @@ impl State {
             selectors: Vec::new(),
             policies: Vec::new(),
             has_policies: !self.network_policies.is_empty(),
+            has_namespaces: cluster.level >= ClusterVersion::FOURTH
+                && self.namespaces().nth(1).is_some(),
+            manager_ports: ManagerPorts {
+                api: cluster.spec.remote_api().map(|it| it.port),
+                kubernetes: cluster.spec.kubernetes_api().map(|it| it.port),
+            },
             node_addresses6: Vec::new(),
             logins: self.assigned_logins(node, specs),
             former_networks: Vec::new(),

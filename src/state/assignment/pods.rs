@@ -12,7 +12,7 @@ use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::service::Labels;
 use swarmr_spec::{NodeId, TaskId};
 
-use crate::objects::account_token::AccountToken;
+use crate::objects::account_token::{ACCOUNTS, AccountToken, DEFAULT_ACCOUNT};
 use crate::{State, Task};
 
 /// The name and port of the Service that leads to the API.
@@ -47,6 +47,8 @@ pub(super) struct PodContext {
     service_address: Option<Ipv4Addr>,
     listeners: Vec<(NodeId, SocketAddr)>,
     token_key: Option<SecretPayload>,
+    /// The log index of the last write of a service account, whose UID is in its tokens.
+    accounts_written: u64,
     cluster_ca: Arc<str>,
 }
 
@@ -66,6 +68,7 @@ impl State {
             service_address: service.and_then(|it| it.address),
             listeners: self.kubernetes_listeners(),
             token_key: self.token_key().map(|key| SecretPayload::new(key.to_vec())),
+            accounts_written: self.documents_written(ACCOUNTS),
             cluster_ca: self.cluster_ca().into(),
         }
     }
@@ -88,14 +91,16 @@ impl State {
             .as_ref()
             .filter(|_| !task.has_ended() && uses(PodField::Token));
         let token = key.map(|key| {
+            let account = if account.is_empty() {
+                DEFAULT_ACCOUNT
+            } else {
+                account
+            };
             let token = AccountToken {
                 namespace: namespace.to_owned(),
-                account: if account.is_empty() {
-                    "default"
-                } else {
-                    account
-                }
-                .to_owned(),
+                account: account.to_owned(),
+                // A pod may start before its account exists, and may never read its token again.
+                account_uid: self.account_uid(namespace, account).unwrap_or_default(),
                 task: Some(task.id),
                 ..AccountToken::default()
             };

@@ -216,9 +216,12 @@ impl State {
             | Op::ReportTransfer { .. }
             | Op::NoteSilences(_)
             | Op::SetClockOffset(_)
-            | Op::ChangeCertificates(_)
             | Op::FailRollout { .. }
             | Op::NoteDeliveries(_) => Subject::new("manage", &"", ""),
+            Op::ChangeCertificates(change) => match change.requested_host() {
+                Some(host) => Subject::new("route renew", &host, host),
+                None => Subject::new("manage", &"", ""),
+            },
         }
     }
 

@@ -3,10 +3,16 @@
 use aws_lc_rs::hmac;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine as _};
 use serde_json::{Value, json};
-use swarmr_spec::{Nanos, TaskId, Timestamp};
+use swarmr_spec::{ClientId, Nanos, TaskId, Timestamp};
+
+use crate::{DocumentKey, State};
 
 /// The issuer of all tokens, and the audience of those for the API.
 pub const ISSUER: &str = "https://kubernetes.default.svc.cluster.local";
+
+pub(crate) const ACCOUNTS: &str = "serviceaccounts";
+/// The account that every namespace has.
+pub(crate) const DEFAULT_ACCOUNT: &str = "default";
 
 const HEADER: &str = r#"{"alg":"HS256","typ":"JWT"}"#;
 const SECOND: i64 = Nanos::from_secs(1).0;
@@ -18,6 +24,8 @@ pub struct AccountToken {
     pub account: String,
     /// The task with whose end the token expires.
     pub task: Option<TaskId>,
+    /// The client that requested the token, with whose removal it expires.
+    pub client: Option<ClientId>,
     /// Empty for any account of this name.
     pub account_uid: String,
     /// Empty for the API itself.
@@ -40,6 +48,9 @@ impl AccountToken {
         });
         if let Some(task) = self.task {
             claims["swarmr.io/task"] = task.to_string().into();
+        }
+        if let Some(client) = self.client {
+            claims["swarmr.io/client"] = client.to_string().into();
         }
         if let Some(end) = self.expires_at {
             claims["exp"] = (end.0 / SECOND).into();
@@ -77,6 +88,11 @@ impl AccountToken {
                 .map(str::parse)
                 .transpose()
                 .ok()?,
+            client: claims["swarmr.io/client"]
+                .as_str()
+                .map(str::parse)
+                .transpose()
+                .ok()?,
             audiences: if audiences == [ISSUER] {
                 Vec::new()
             } else {
@@ -86,5 +102,18 @@ impl AccountToken {
                 .as_i64()
                 .map(|it| Timestamp(it.saturating_mul(SECOND))),
         })
+    }
+}
+
+impl State {
+    /// Returns the UID of a service account, if it exists.
+    pub fn account_uid(&self, namespace: &str, name: &str) -> Option<String> {
+        if let Some(document) = self.document(&DocumentKey::new(ACCOUNTS, namespace, name)) {
+            return Some(document.content.uid.clone());
+        }
+        let namespace = self
+            .namespace(namespace)
+            .filter(|_| name == DEFAULT_ACCOUNT)?;
+        Some(self.implied_uid(ACCOUNTS, namespace))
     }
 }

@@ -5,7 +5,9 @@ use std::sync::{Arc, LazyLock};
 
 use serde::{Deserialize, Serialize};
 use swarmr_spec::ServiceId;
+use swarmr_spec::kubernetes::{hash, uid};
 use swarmr_spec::namespace::{DEFAULT, NAME_LABEL, NamespaceSpec};
+use swarmr_spec::nullable::is_default;
 
 use super::meta::Meta;
 use crate::State;
@@ -15,12 +17,17 @@ use crate::State;
 pub struct Namespace {
     pub meta: Meta,
     pub spec: NamespaceSpec,
+    /// The log index of its creation, which distinguishes it from earlier namespaces of this name.
+    /// 0 for `default`, and if it was created below format level 4.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub incarnation: u64,
 }
 
 /// The `default` namespace until it is first written.
 static UNSTORED_DEFAULT: LazyLock<Arc<Namespace>> = LazyLock::new(|| {
     Arc::new(Namespace {
         meta: Meta::default(),
+        incarnation: 0,
         spec: NamespaceSpec {
             name: DEFAULT.to_owned(),
             ..NamespaceSpec::default()
@@ -51,6 +58,20 @@ impl State {
     pub fn namespace(&self, name: &str) -> Option<&Arc<Namespace>> {
         let stored = self.namespaces.get(name);
         stored.or_else(|| self.unstored_default().filter(|_| name == DEFAULT))
+    }
+
+    /// Returns the UID of an object of a Kubernetes resource that exists because `namespace` does.
+    pub fn implied_uid(&self, resource: &str, namespace: &Namespace) -> String {
+        let cluster = self
+            .cluster()
+            .map(|it| it.id.to_string())
+            .unwrap_or_default();
+        let incarnation = namespace.incarnation.to_string();
+        let mut parts = vec![cluster.as_str(), resource, namespace.name()];
+        if namespace.incarnation != 0 {
+            parts.push(&incarnation);
+        }
+        uid(hash(&parts))
     }
 
     /// Returns all namespaces including `default`, ordered by name.

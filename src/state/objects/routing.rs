@@ -25,6 +25,26 @@ pub struct RouteCertificate {
     pub issued: Option<IssuedCertificate>,
     /// Set if the last attempt to issue or renew it failed.
     pub failure: Option<IssueFailure>,
+    /// Replaces the usual time of renewal, until the next certificate is issued.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub renewal: Option<Renewal>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Renewal {
+    pub at: Timestamp,
+    pub reason: RenewalReason,
+}
+
+/// Ordered by urgency. A renewal never replaces a more urgent one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum RenewalReason {
+    /// The ACME server's renewal information (RFC 9773).
+    Suggested,
+    /// An admin's request.
+    Requested,
+    /// An emergency rotation. The old certificate is revoked once it has been replaced.
+    Compromised,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -102,6 +122,11 @@ pub enum CertificateChange {
     Remove {
         host: String,
     },
+    /// Sets when the host's certificate is renewed. A request also ends the backoff after failures.
+    Renew {
+        host: String,
+        renewal: Renewal,
+    },
 }
 
 /// Everything that the issuer has stored.
@@ -109,9 +134,23 @@ pub enum CertificateChange {
 pub(crate) struct RouteCertificates {
     pub(crate) authority: Option<Arc<RouteAuthority>>,
     pub(crate) account: Option<Arc<AcmeAccount>>,
+    /// Whether `account` predates an emergency rotation.
+    pub(crate) is_account_compromised: bool,
     pub(crate) by_host: Table<String, RouteCertificate>,
     /// Keyed by host.
     pub(crate) challenges: Table<String, Challenge>,
+}
+
+impl CertificateChange {
+    /// Returns the host if this is an admin's request for a renewal, and not the issuer's write.
+    pub fn requested_host(&self) -> Option<&str> {
+        match self {
+            Self::Renew { host, renewal } if renewal.reason == RenewalReason::Requested => {
+                Some(host)
+            }
+            _ => None,
+        }
+    }
 }
 
 impl IssuedCertificate {
@@ -138,6 +177,11 @@ impl State {
 
     pub fn acme_account(&self) -> Option<&AcmeAccount> {
         self.certificates.account.as_deref()
+    }
+
+    /// Returns whether the ACME account must be deactivated and replaced before its next use.
+    pub const fn is_acme_account_compromised(&self) -> bool {
+        self.certificates.is_account_compromised
     }
 
     pub fn route_challenge(&self, host: &str) -> Option<&Challenge> {

@@ -4,6 +4,7 @@ use std::io::{Read, Write};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use swarmr_spec::nullable::is_default;
 use swarmr_spec::{TaskId, Timestamp};
 
 use super::documents::Documents;
@@ -74,6 +75,8 @@ struct Stored {
     route_authority: Option<Arc<RouteAuthority>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     acme_account: Option<Arc<AcmeAccount>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    is_acme_account_compromised: bool,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     route_certificates: Vec<Arc<RouteCertificate>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -129,6 +132,7 @@ impl State {
             volume_moves: self.volume_moves.values().cloned().collect(),
             route_authority: self.certificates.authority.clone(),
             acme_account: self.certificates.account.clone(),
+            is_acme_account_compromised: self.certificates.is_account_compromised,
             route_certificates: self.route_certificates().cloned().collect(),
             challenges: self.certificates.challenges.values().cloned().collect(),
             users: self.users.values().cloned().collect(),
@@ -176,6 +180,7 @@ impl State {
             certificates: RouteCertificates {
                 authority: stored.route_authority,
                 account: stored.acme_account,
+                is_account_compromised: stored.is_acme_account_compromised,
                 by_host: table(stored.route_certificates, |it| it.host.clone()),
                 challenges: table(stored.challenges, |it| it.host.clone()),
             },

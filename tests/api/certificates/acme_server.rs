@@ -43,6 +43,13 @@ pub(super) struct Shared {
     pub(super) accounts: Vec<Value>,
     pub(super) orders: u32,
     pub(super) validations: u32,
+    /// The last request for an order.
+    pub(super) order: Value,
+    /// Whether the renewal information asks for the next certificate to be replaced at once.
+    pub(super) wants_renewal: bool,
+    pub(super) deactivations: u32,
+    /// The revoked certificates, in DER.
+    pub(super) revoked: Vec<Vec<u8>>,
     rejected: u32,
     status: &'static str,
     identifier: Value,
@@ -119,6 +126,9 @@ async fn handle(
         .header("replay-nonce", shared.requests)
         .header("location", location);
     let (response, body) = match result {
+        Ok(value) if head.uri.path().starts_with("/renewal/") => {
+            (response.header("retry-after", 3600), value.to_string())
+        }
         Ok(Value::String(text)) => (response, text),
         Ok(value) => (response, value.to_string()),
         Err(kind @ "rateLimited") => (
@@ -161,13 +171,26 @@ impl Shared {
             "/directory" => {
                 return Ok(
                     json!({"newNonce": url("nonce"), "newAccount": url("new-account"),
-                    "newOrder": url("new-order")}),
+                    "newOrder": url("new-order"), "revokeCert": url("revoke"), "renewalInfo": url("renewal")}),
                 );
             }
             "/nonce" => return Ok("".into()),
             "/new-account" => {
                 self.accounts.push(payload["contact"].clone());
                 return Ok(json!({"status": "valid"}));
+            }
+            "/account/1" if payload["status"] == "deactivated" => {
+                self.deactivations += 1;
+                return Ok(json!({"status": "deactivated"}));
+            }
+            "/revoke" => {
+                self.revoked.push(decode(&payload["certificate"]));
+                return Ok("".into());
+            }
+            _ if path.starts_with("/renewal/") && std::mem::take(&mut self.wants_renewal) => {
+                let window =
+                    json!({"start": "2020-01-01T00:00:00Z", "end": "2020-01-02T00:00:00Z"});
+                return Ok(json!({"suggestedWindow": window}));
             }
             "/account/1" => {
                 self.accounts[0] = payload["contact"].clone();
@@ -176,6 +199,7 @@ impl Shared {
             "/new-order" => {
                 self.refuses_order.take().map_or(Ok(()), Err)?;
                 self.orders += 1;
+                self.order = payload.clone();
                 (self.status, self.identifier) = ("pending", payload["identifiers"][0].clone());
             }
             "/authorization" => {
@@ -205,7 +229,7 @@ impl Shared {
         }
         Ok(
             json!({"status": self.status, "authorizations": [url("authorization")],
-            "finalize": url("finalize"), "certificate": url("certificate")}),
+            "replaces": self.order["replaces"], "finalize": url("finalize"), "certificate": url("certificate")}),
         )
     }
 
@@ -213,6 +237,7 @@ impl Shared {
         let mut request = CertificateSigningRequestParams::from_der(&request.into()).unwrap();
         request.params.not_before = SystemTime::now().into();
         request.params.not_after = (SystemTime::now() + self.lifetime).into();
+        request.params.use_authority_key_identifier_extension = true;
         let issuer = Issuer::new(CertificateParams::default(), KeyPair::generate().unwrap());
         request.signed_by(&issuer).unwrap().pem()
     }

@@ -4,6 +4,8 @@ mod acme_server;
 
 use std::time::Duration;
 
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
 use serde_json::json;
 use swarmr::api::Control as _;
 use swarmr_protocol::load::{NodeLoad, ProxyStatus};
@@ -189,6 +191,51 @@ async fn a_new_leader_renews_with_the_same_account() {
     let seen = acme.lock();
     assert_eq!(seen.accounts, [json!(["mailto:ops@shop.test"])]);
     assert_eq!(seen.orders, orders + 1);
+}
+
+async fn reissued(server: &Server, previous: &IssuedCertificate) -> IssuedCertificate {
+    eventually(|| {
+        let issued = server
+            .control
+            .state()
+            .route_certificate(HOST)?
+            .issued
+            .clone();
+        issued.filter(|it| it != previous)
+    })
+    .await
+}
+
+#[tokio::test]
+async fn renewal_information_brings_a_renewal_forward() {
+    let acme = AcmeServer::start().await;
+    acme.lock().wants_renewal = true;
+    let server = manager(&acme);
+    server.control.raise_level();
+    add_route(&server, HOST, "acme").await;
+    let first = issued(&server, HOST).await;
+    assert_eq!(acme.lock().order["replaces"], json!(null));
+    assert_ne!(reissued(&server, &first).await.key, first.key);
+    let seen = acme.lock();
+    assert!(seen.order["replaces"].is_string(), "{}", seen.order);
+    assert!(seen.revoked.is_empty());
+}
+
+#[tokio::test]
+async fn an_emergency_rotation_replaces_the_account_and_revokes_certificates() {
+    let acme = AcmeServer::start().await;
+    let server = manager(&acme);
+    server.control.raise_level();
+    add_route(&server, HOST, "acme").await;
+    let first = issued(&server, HOST).await;
+    server.control.rotate_in_emergency();
+
+    assert_ne!(reissued(&server, &first).await.key, first.key);
+    let revoked = eventually(|| acme.lock().revoked.pop()).await;
+    let leaf = CertificateDer::from_pem_slice(first.chain.as_bytes()).unwrap();
+    assert_eq!(revoked, leaf.as_ref());
+    let seen = acme.lock();
+    assert_eq!((seen.deactivations, seen.accounts.len()), (1, 2));
 }
 
 #[tokio::test]

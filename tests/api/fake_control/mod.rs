@@ -23,6 +23,7 @@ use swarmr::state::node::{NodeDescription, NodeState};
 use swarmr::state::rare::DefaultBox;
 use swarmr::state::task::{ContainerStatus, DesiredState, Slot, TaskState};
 use swarmr::state::{ClusterVersion, Command, Op, Origin, Reply, State};
+use swarmr_state::objects::rotation::{NextRoot, RootChange};
 use tokio::sync::watch;
 
 pub(crate) const WORKER_TOKEN: &str =
@@ -162,6 +163,41 @@ impl FakeControl {
             seen: self.state().index(),
             nodes: Vec::new(),
         })));
+    }
+
+    /// Runs an emergency rotation to its end. The root stays the same.
+    pub(crate) fn rotate_in_emergency(&self) {
+        let state = self.state();
+        let cluster = state.cluster().unwrap();
+        let next = NextRoot {
+            authority: cluster.authority.clone(),
+            cross_signed_pem: String::new(),
+        };
+        let join_tokens = cluster.join_tokens.clone();
+        let since = self.apply(Op::ChangeRoot {
+            version: cluster.meta.version,
+            spec: Box::new(cluster.spec.clone()),
+            change: Box::new(RootChange::Supplant { next, join_tokens }),
+        });
+        for node in state.nodes() {
+            self.describe(node.id, |description| {
+                description.certificate.get_or_insert_default().since = since;
+            });
+        }
+        let digest = "digest".to_owned();
+        self.apply(Op::EndRotation { since, digest });
+    }
+
+    /// Changes what a node reports about itself.
+    pub(crate) fn describe(&self, node: NodeId, change: impl FnOnce(&mut NodeDescription)) {
+        let mut description = self.state().node(node).unwrap().description.clone();
+        change(&mut description);
+        self.apply(Op::ObserveNodes(vec![NodeObservation {
+            node,
+            state: None,
+            description: Some(description),
+            addr: None,
+        }]));
     }
 
     pub(crate) fn state(&self) -> Arc<State> {
@@ -334,6 +370,7 @@ fn container(task: TaskId) -> ContainerStatus {
 fn description(hostname: &str) -> NodeDescription {
     NodeDescription {
         hostname: hostname.to_owned(),
+        volumes: Some(Vec::new()),
         architecture: "x86_64".to_owned(),
         os: "linux".to_owned(),
         nano_cpus: 2_000_000_000,

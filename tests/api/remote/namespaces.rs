@@ -6,6 +6,8 @@ use swarmr::api::client::Client;
 use swarmr::spec::container::{LABEL_SANDBOX, LABEL_SECRET_ENV};
 use swarmr::spec::{NodeId, TaskId};
 use swarmr::state::task::{Slot, TaskState};
+use swarmr_protocol::volume::HeldVolume;
+use swarmr_state::objects::volume::{NODE_VOLUMES_MAX, NodeVolume};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -198,4 +200,67 @@ async fn even_admins_see_neither_secret_variables_nor_sandboxes() {
     }
     expected.sort();
     assert_eq!(listed(&admin).await, expected);
+}
+
+#[tokio::test]
+async fn viewers_do_not_see_the_arguments_of_processes_that_have_secrets() {
+    let cluster = Cluster::start().await;
+    let tasks = cluster.service("lab_web").await;
+    let viewer = cluster.here.client("viewer").await;
+    let operator = cluster.here.client("operator").await;
+    let command = async |client: &Client, container: &str| {
+        let list: Value = client
+            .get(&format!("/containers/{container}/top"))
+            .await
+            .unwrap();
+        list["Processes"][0][1].clone()
+    };
+    for (task, engine) in tasks
+        .into_iter()
+        .zip([&cluster.here.engine, &cluster.there])
+    {
+        assert_eq!(
+            command(&viewer, &container(task)).await,
+            "serve --key canary"
+        );
+        let mut labels = cluster.labels(task);
+        labels[LABEL_SECRET_ENV] = json!("KEY");
+        let name = format!("lab_web.1.{task}.helper.0");
+        engine.add_container(&name, 1, &labels);
+        assert_eq!(command(&viewer, &name).await, "serve <redacted>");
+        assert_eq!(command(&operator, &name).await, "serve --key canary");
+    }
+}
+
+#[tokio::test]
+async fn a_new_namespace_does_not_take_over_unreported_volumes() {
+    let cluster = Cluster::start().await;
+    let server = &cluster.here.server;
+    let reported = (0..NODE_VOLUMES_MAX).map(|number| NodeVolume {
+        name: format!("data{number}"),
+        ..NodeVolume::default()
+    });
+    server
+        .control
+        .describe(THERE, |it| it.volumes = Some(reported.collect()));
+    let create = async |name: &str| {
+        let spec = json!({"Name": name});
+        server.post("/swarmr/v1/namespaces/create", &spec).await
+    };
+    let message = create("shop").await.expect(409).json()["message"].to_string();
+    assert!(message.contains("eco2 may have volumes"), "{message}");
+
+    let volume = HeldVolume {
+        name: "shop_data".to_owned(),
+        ..HeldVolume::default()
+    };
+    server
+        .control
+        .volumes
+        .lock()
+        .unwrap()
+        .insert(THERE, vec![volume]);
+    let message = create("shop").await.expect(409).json()["message"].to_string();
+    assert!(message.contains("shop_data on node eco2"), "{message}");
+    create("sho").await.expect(201);
 }

@@ -79,6 +79,12 @@ async fn each_role_may_do_what_it_is_for() {
             [OK, OK, OK],
         ),
         (
+            "POST",
+            "/swarmr/v1/routes/none.test/renew".to_owned(),
+            nothing.clone(),
+            [403, 403, 404],
+        ),
+        (
             "GET",
             "/swarmr/v1/users".to_owned(),
             nothing.clone(),

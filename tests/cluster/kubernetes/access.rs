@@ -171,6 +171,78 @@ fn a_token_is_valid_only_for_its_audience_and_while_its_pod_lives() {
 }
 
 #[test]
+fn a_token_ends_with_its_namespace_and_with_the_default_account() {
+    let cluster = Cluster::start(1);
+    let (admin, team) = (&cluster.admin, format!("{NAMESPACES}/team"));
+    let account = format!("{team}/serviceaccounts/default");
+    let new_client = || {
+        let issued = cluster.create(&format!("{account}/token"), &json!({}));
+        let client = admin.with_token(&text(&issued, "/status/token"));
+        client.get("/api").is(200);
+        client
+    };
+    cluster.create(NAMESPACES, &named("team"));
+    let of_first_namespace = new_client();
+    admin.delete(&team).is(200);
+    cluster.wait_until_gone(&team);
+    cluster.create(NAMESPACES, &named("team"));
+    let of_second_namespace = new_client();
+    of_first_namespace.get("/api").is(401);
+
+    admin.delete(&account).is(200);
+    of_second_namespace.get("/api").is(401);
+    new_client();
+}
+
+#[test]
+fn a_token_and_those_made_with_it_end_with_the_requesting_client() {
+    let cluster = Cluster::start(1);
+    cluster.create(ACCOUNTS, &named("app"));
+    cluster.create(
+        ROLES,
+        &role("tokens", &["create"], &["serviceaccounts/token"]),
+    );
+    cluster.create(BINDINGS, &binding("app", ("Role", "tokens")));
+    let request_token = |client: &Client| {
+        let issued = client.post(&format!("{ACCOUNTS}/app/token"), &json!({}));
+        client.with_token(&text(&issued.is(201), "/status/token"))
+    };
+    let first = request_token(&cluster.client("ada", "--role admin"));
+    let second = request_token(&first);
+    let of_other_client = request_token(&cluster.admin);
+    second.get("/api").is(200);
+
+    run(cluster.node(), "client rm ada");
+    for client in [first, second] {
+        client.get("/api").fails(401, "was removed");
+    }
+    of_other_client.get("/api").is(200);
+}
+
+#[test]
+fn a_token_lives_for_at_most_a_day() {
+    let cluster = Cluster::start(1);
+    let request = json!({"spec": {"expirationSeconds": 10 * 365 * 86_400}});
+    let issued = cluster.create(&format!("{ACCOUNTS}/default/token"), &request);
+    assert_eq!(issued["spec"]["expirationSeconds"], 86_400);
+}
+
+#[test]
+fn an_emergency_rotation_ends_all_tokens() {
+    let cluster = Cluster::start(1);
+    // The rotation keeps the client's record, so only the new key can invalidate this token.
+    let old = token(&cluster, "default", &json!({}));
+    let output = run(cluster.node(), "ca --rotate --emergency --yes");
+    assert!(!output.contains("below format level"), "{output}");
+
+    let admin = cluster.client("successor", "--role admin");
+    let issued = admin.post(&format!("{ACCOUNTS}/default/token"), &json!({}));
+    let new = text(&issued.is(201), "/status/token");
+    admin.with_token(&new).get("/api").is(200);
+    admin.with_token(&old).get("/api").is(401);
+}
+
+#[test]
 fn nobody_gains_rights_through_a_binding_a_token_or_a_pod() {
     let cluster = Cluster::start(1);
     let operator = cluster.client("otto", "--role operator");

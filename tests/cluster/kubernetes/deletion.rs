@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{CONFIG_MAPS, Cluster, NAMESPACES, config_map, deployment, named, names};
-use crate::cluster::look::run;
+use crate::cluster::look::{engines_hold_now, run};
 
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 const WIDGETS: &str = "/apis/example.com/v1/namespaces/default/widgets";
@@ -121,6 +121,30 @@ fn a_namespace_is_emptied_and_removed_unless_it_has_swarm_objects() {
     cluster.wait_until_gone(&team);
     assert!(!run(cluster.node(), "service ls").contains("web"));
     assert!(!run(cluster.node(), "namespace ls").contains("team"));
+}
+
+#[test]
+fn network_policies_outlive_the_pods_of_a_deleted_namespace() {
+    let cluster = Cluster::start(1);
+    let team = format!("{NAMESPACES}/team");
+    cluster.create(NAMESPACES, &named("team"));
+    let policies = "/apis/networking.k8s.io/v1/namespaces/team/networkpolicies";
+    let policy = json!({"metadata": {"name": "closed"}, "spec": {"podSelector": {}}});
+    cluster.create(policies, &policy);
+    cluster.create(&format!("{team}/configmaps"), &named("unused"));
+    // The fake engine's container ignores its stop signal.
+    let container = json!({"name": "main", "image": "stubborn:1"});
+    let spec = json!({"terminationGracePeriodSeconds": 4, "containers": [container]});
+    let pods = format!("{team}/pods");
+    cluster.create(&pods, &json!({"metadata": {"name": "slow"}, "spec": spec}));
+    let pod = format!("{pods}/slow");
+    cluster.wait_for(&pod, "/status/phase", &json!("Running"));
+
+    cluster.admin.delete(&team).is(200);
+    cluster.wait_until_gone(&format!("{team}/configmaps/unused"));
+    cluster.wait_until_gone(&format!("{policies}/closed"));
+    engines_hold_now(&[cluster.node().state_dir()], &[]).unwrap();
+    cluster.wait_until_gone(&team);
 }
 
 #[test]

@@ -12,7 +12,7 @@ use super::{Client, MARKER, SECRET_VALUE, Tenants, network, policy, selector, se
 use crate::cluster::look::{SOON, config, id, list, text};
 
 /// The paths under which no role in a namespace permits anything.
-const CLUSTER_WIDE: [&str; 14] = [
+const CLUSTER_WIDE: [&str; 15] = [
     "/swarm/",
     "/metrics/",
     "/networks/a/connect/",
@@ -24,6 +24,7 @@ const CLUSTER_WIDE: [&str; 14] = [
     "/swarmr/v1/nodes/",
     "/swarmr/v1/registries/",
     "/swarmr/v1/restore/",
+    "/swarmr/v1/routes/a/renew/",
     "/swarmr/v1/tokens/",
     "/swarmr/v1/users/",
     "/swarmr/v1/webhooks/",

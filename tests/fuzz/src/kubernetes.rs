@@ -1,5 +1,9 @@
-//! Targets for the Kubernetes API: request bodies, selectors, quantities, JSONPath and SPDY.
+//! Targets for the Kubernetes API: request bodies, patches, selectors, quantities, JSONPath and SPDY.
 
+use std::sync::LazyLock;
+
+use serde_json::{Value, json};
+use swarmr_kube_api::fuzzing::{Cluster, Write};
 use swarmr_kube_model::quantity::Quantity;
 use swarmr_kube_model::selector::Filter;
 use swarmr_kube_model::{Kind, Registry, complete, convert, decode, prepare, prune, validate};
@@ -23,6 +27,20 @@ pub(crate) const TARGETS: &[Target] = &[
             "apiVersion: v1\nkind: Pod\nmetadata:\n  name: a\n  labels: &l {a: b}\n  annotations:\n    \
              <<: *l\n    c: |\n      d\nspec:\n  hostNetwork: yes\n  containers:\n  - name: a\n    \
              image: a\n    resources: {limits: {cpu: 0.5, memory: 0x400}}\n",
+        ])
+    }),
+    target("kube-patch", patch, || {
+        texts(&[
+            r#"J[{"op":"copy","from":"/spec/template/spec/initContainers/0","path":"/spec/template/spec/containers/-"},
+                {"op":"replace","path":"/spec/template/spec/containers/1/name","value":"copy"},
+                {"op":"test","path":"/spec/replicas","value":1},{"op":"remove","path":"/spec/replicas"}]"#,
+            r#"M{"metadata":{"labels":{"a":null,"b":"c"}},"spec":{"replicas":3}}"#,
+            r#"S{"spec":{"strategy":{"$retainKeys":["type"],"type":"Recreate"},"template":{"spec":{
+                "$setElementOrder/containers":[{"name":"b"},{"name":"a"}],
+                "containers":[{"name":"b","image":"b"},{"name":"a","env":[{"name":"A","$patch":"delete"}]}]}}},
+                "metadata":{"$deleteFromPrimitiveList/finalizers":["a/b"]}}"#,
+            "AapiVersion: apps/v1\nkind: Deployment\nmetadata: {name: a}\nspec:\n  template:\n    spec:\n      \
+             containers: [{name: c, image: c, ports: [{containerPort: 81}]}]\n",
         ])
     }),
     target("kube-selector", selector, || {
@@ -84,6 +102,84 @@ fn write(content_type: &str, bytes: &[u8]) -> Option<()> {
         convert::from_storage(resource, &mut object);
     }
     Some(())
+}
+
+/// Patches a Deployment, through all stages of a write. The first byte selects the type of patch.
+fn patch(bytes: &[u8]) -> Option<()> {
+    static DEPLOYED: LazyLock<(Cluster, Value)> = LazyLock::new(|| {
+        let target = workload_sample();
+        let mut cluster = Cluster::new().expect("the built-in objects are valid");
+        let created = cluster.write(Write {
+            content_type: "application/json",
+            body: target.to_string().as_bytes(),
+            target: &target,
+            manager: "creator",
+        });
+        created.expect("the sample is valid");
+        (cluster, target)
+    });
+    let (selector, body) = bytes.split_first()?;
+    let content_type = match selector {
+        b'J' => "application/json-patch+json",
+        b'M' => "application/merge-patch+json",
+        b'S' => "application/strategic-merge-patch+json",
+        _ => "application/apply-patch+yaml",
+    };
+    let (cluster, target) = &*DEPLOYED;
+    let write = Write {
+        content_type,
+        body,
+        target,
+        manager: "patcher",
+    };
+    cluster.clone().write(write).ok().map(drop)
+}
+
+/// Returns a Deployment with most kinds of lists that lowering expands.
+pub fn workload_sample() -> Value {
+    let selector = json!({
+        "matchLabels": {"app": "a"},
+        "matchExpressions": [{"key": "tier", "operator": "In", "values": ["a", "b"]}],
+    });
+    let node_term =
+        json!({"matchExpressions": [{"key": "zone", "operator": "In", "values": ["a"]}]});
+    let container = json!({
+        "name": "a",
+        "image": "a",
+        "args": ["a"],
+        "env": [{"name": "A", "value": "a"}],
+        "envFrom": [{"configMapRef": {"name": "a"}}],
+        "ports": [{"name": "http", "containerPort": 80, "hostPort": 80}],
+        "volumeMounts": [{"name": "files", "mountPath": "/files"}, {"name": "host", "mountPath": "/host"}],
+        "securityContext": {"capabilities": {"add": ["CHOWN"], "drop": ["KILL"]}},
+    });
+    let pod = json!({
+        "containers": [container],
+        "initContainers": [{"name": "init", "image": "a"}],
+        "securityContext": {"supplementalGroups": [1], "seLinuxOptions": {"level": "s0"}},
+        "volumes": [
+            {"name": "files", "configMap": {"name": "a", "items": [{"key": "a", "path": "a"}]}},
+            {"name": "host", "hostPath": {"path": "/a"}},
+        ],
+        "hostAliases": [{"ip": "192.0.2.1", "hostnames": ["a"]}],
+        "tolerations": [{"key": "a", "operator": "Exists"}],
+        "affinity": {
+            "nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [node_term]}},
+            "podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [
+                {"labelSelector": selector, "topologyKey": "kubernetes.io/hostname"},
+            ]},
+        },
+    });
+    json!({
+        "apiVersion": "apps/v1",
+        "kind": "Deployment",
+        "metadata": {"name": "a", "labels": {"a": "a"}, "annotations": {"a": "a"}, "finalizers": ["a/b"]},
+        "spec": {
+            "replicas": 1,
+            "selector": {"matchLabels": {"app": "a"}},
+            "template": {"metadata": {"labels": {"app": "a"}}, "spec": pod},
+        },
+    })
 }
 
 fn selector(bytes: &[u8]) -> Option<()> {

@@ -15,6 +15,7 @@ mod round_trips;
 mod words;
 
 pub use cases::{Cases, LONGEST_BYTES};
+pub use kubernetes::workload_sample;
 
 /// A decoder or parser to fuzz.
 #[derive(Debug, Clone, Copy)]

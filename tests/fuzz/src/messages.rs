@@ -100,6 +100,19 @@ pub(crate) const TARGETS: &[Target] = &[
     target("request-line", fuzzing::request_line, || {
         texts(&["/v1.41/services/web%2F1?all=1&filters=%7B%22name%22%3A%5B%22a+b%22%5D%7D"])
     }),
+    target(
+        "firewall-rules",
+        swarmr_net::fuzzing::firewall_rules,
+        || {
+            texts(&[
+                "-P INPUT DROP\n-N own\n-A INPUT ! -i lo -j own\n\
+             -A own -p tcp -m multiport --dports 22,80:90 -m comment --comment \"a b\" -j ACCEPT\n",
+                "table inet a {\nchain in {\ntype filter hook input priority 0; policy drop;\n\
+             iifname vmap { \"lo\" : accept, \"eth0\" : jump b }\n}\n\
+             chain b {\ntcp dport != { 1-22, 80 } counter packets 0 bytes 0 reject\n}\n}\n",
+            ])
+        },
+    ),
     target("route-path", swarmr_proxy::fuzzing::path, || {
         texts(&["/a/b //a/x/%2e%2e/%62/c%2Fd;e", "/ /a/..;/b\\c", "/a /a/b"])
     }),

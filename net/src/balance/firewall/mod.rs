@@ -2,23 +2,23 @@
 //!
 //! Engines set the FORWARD policy to DROP and isolate their bridges from each other, and host
 //! firewalls drop unknown traffic. Load-balanced packets and DNS queries must still pass, so each
-//! swarmr bridge gets accept rules. They go into `DOCKER-USER`, which engines reserve for third
-//! parties and evaluate first, or ahead of all other rules if that chain does not exist. swarmr's
-//! own table still admits only load-balanced traffic. A drop by another nftables table cannot be
-//! overridden, so it is reported instead.
+//! swarmr bridge gets accept rules, which `rules` places so that the administrator's rules in
+//! `DOCKER-USER` still apply to published ports. swarmr's own table admits only load-balanced
+//! traffic. A drop by another nftables table cannot be overridden, so it is reported instead.
 
 mod engine;
 mod engine_rules;
 mod rules;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use thiserror::Error;
 
 pub(crate) use self::engine::EngineRules;
-use self::rules::{Bridges, CHAINS, ObservedRules, bridges, change, differences, read, rules};
-use super::Family;
+use self::rules::{FilterTable, Traffic, bridges};
 use super::obstruction::{self, Obstruction};
+use super::{Family, PortBinding};
 use crate::command::{self, CommandError};
 use crate::overlay::DesiredOverlay;
 
@@ -36,26 +36,39 @@ pub struct Firewall {
     v6: Filter,
     /// The other firewalls' chains that dropped the bridges' traffic at the last check.
     obstructions: Vec<Obstruction>,
+    /// The published ports whose connections end at this host.
+    relayed: BTreeSet<PortBinding>,
 }
 
 /// swarmr's iptables rules for one address family.
 #[derive(Debug, Default)]
 struct Filter {
-    /// The bridges for which the rules were last seen to be installed.
-    known: Option<Bridges>,
+    /// The traffic for which the rules were last seen to be complete.
+    known: Option<Traffic>,
+    /// Whether another program may have displaced the rules since then.
+    needs_check: bool,
+    /// Whether FORWARD had a drop policy when the table last had swarmr's rules.
+    had_drop_policy: bool,
 }
 
 impl Firewall {
     /// Installs the rules for the bridges of `overlay` and removes all other swarmr rules.
     pub async fn put(&mut self, overlay: &DesiredOverlay) -> Result<(), FirewallError> {
-        let unseen = !self.is_known() || !self.v4.is_open_for(Family::V4, overlay);
-        self.v4.put(Family::V4, overlay).await?;
-        self.v6.put(Family::V6, overlay).await?;
-        if unseen {
-            let bridges = bridges(Family::V4, overlay);
-            self.obstructions = obstruction::find(bridges.iter().map(String::as_str)).await;
+        let bridges = bridges(Family::V4, overlay);
+        let has_new_bridges = self.v4.known.as_ref().map(|it| &it.bridges) != Some(&bridges);
+        for (family, filter) in [(Family::V4, &mut self.v4), (Family::V6, &mut self.v6)] {
+            let traffic = Traffic::new(family, overlay, &self.relayed);
+            filter.put(family, traffic).await?;
+        }
+        if has_new_bridges {
+            self.obstructions = obstruction::find(&bridges).await;
         }
         Ok(())
+    }
+
+    /// Sets the published ports that the next `put` subjects to `DOCKER-USER` as input.
+    pub(crate) fn set_relayed_ports(&mut self, relayed: BTreeSet<PortBinding>) {
+        self.relayed = relayed;
     }
 
     /// Returns the chains of other firewalls that drop traffic which swarmr's bridges need. Only
@@ -69,14 +82,15 @@ impl Firewall {
         &mut self,
         overlay: &DesiredOverlay,
     ) -> Result<Vec<String>, FirewallError> {
-        let mut found = self.v4.compare(Family::V4, overlay).await?;
-        let more = self.v6.compare(Family::V6, overlay).await?;
+        let traffic = |family| Traffic::new(family, overlay, &self.relayed);
+        let mut found = self.v4.compare(Family::V4, traffic(Family::V4)).await?;
+        let more = self.v6.compare(Family::V6, traffic(Family::V6)).await?;
         found.extend(
             more.into_iter()
                 .map(|what| format!("{what} ({})", Family::V6)),
         );
         let bridges = bridges(Family::V4, overlay);
-        self.obstructions = obstruction::find(bridges.iter().map(String::as_str)).await;
+        self.obstructions = obstruction::find(&bridges).await;
         Ok(found)
     }
 
@@ -87,64 +101,76 @@ impl Firewall {
 
     /// Makes the next `put` read the rules again. Engines rewrite their chains when they start.
     pub fn doubt(&mut self) {
-        *self = Self::default();
+        self.v4.known = None;
+        self.v6.known = None;
+    }
+
+    /// Makes the next `put` check the order of the rules, which changes when the engine creates a
+    /// network.
+    pub(crate) fn recheck_order(&mut self) {
+        self.v4.needs_check = true;
+        self.v6.needs_check = true;
     }
 }
 
 impl Filter {
-    fn is_open_for(&self, family: Family, overlay: &DesiredOverlay) -> bool {
-        self.known.as_ref() == Some(&bridges(family, overlay))
-    }
-
-    async fn put(&mut self, family: Family, overlay: &DesiredOverlay) -> Result<(), FirewallError> {
-        if self.is_open_for(family, overlay) {
+    async fn put(&mut self, family: Family, traffic: Traffic) -> Result<(), FirewallError> {
+        if self.known.as_ref() == Some(&traffic) && !self.needs_check {
             return Ok(());
         }
         self.known = None;
-        let bridges = bridges(family, overlay);
-        if let Some(standing) = look(family).await? {
-            let desired = rules(&bridges, &standing);
-            if standing.own != desired {
-                restore(family, &change(&standing.own, &desired)).await?;
+        if let Some(table) = list(family).await? {
+            let desired = table.desired(&traffic);
+            // A flush of the whole ruleset resets the policy but leaves forwarding on, which would
+            // make the host a router.
+            let lost_policy =
+                self.had_drop_policy && table.own.is_empty() && !table.drops_forwarded_by_default();
+            if lost_policy {
+                restore(family, "*filter\n-P FORWARD DROP\nCOMMIT\n").await?;
+                self.had_drop_policy = false;
+                return Box::pin(self.put(family, traffic)).await;
             }
+            if table.own != desired {
+                restore(family, &table.change_to(&desired)).await?;
+            }
+            self.had_drop_policy = table.drops_forwarded_by_default() && !desired.is_empty();
         }
-        self.known = Some(bridges);
+        self.known = Some(traffic);
+        self.needs_check = false;
         Ok(())
     }
 
     async fn compare(
         &mut self,
         family: Family,
-        overlay: &DesiredOverlay,
+        traffic: Traffic,
     ) -> Result<Vec<String>, FirewallError> {
         self.known = None;
-        let bridges = bridges(family, overlay);
         let mut found = Vec::new();
-        if let Some(standing) = look(family).await? {
-            found = differences(&standing.own, &rules(&bridges, &standing));
+        if let Some(table) = list(family).await? {
+            let desired = table.desired(&traffic);
+            found = table.differences(&desired);
+            let has_new_policy = table.drops_forwarded_by_default() != self.had_drop_policy;
+            self.needs_check |=
+                table.own != desired || (has_new_policy && !traffic.bridges.is_empty());
         }
-        self.known = found.is_empty().then_some(bridges);
+        self.known = found.is_empty().then_some(traffic);
         Ok(found)
     }
 }
 
-/// Reads the current rules. Returns `None` if iptables is not installed.
-async fn look(family: Family) -> Result<Option<ObservedRules>, FirewallError> {
+/// Reads the filter table. Returns `None` if the host has no iptables for this family.
+async fn list(family: Family) -> Result<Option<FilterTable>, FirewallError> {
     let program = match family {
         Family::V4 => "iptables",
         Family::V6 => "ip6tables",
     };
-    let mut listings = [const { String::new() }; 3];
-    for (chain, listing) in CHAINS.iter().zip(&mut listings) {
-        match command::run(program, &["-w", "5", "-S", chain], "", DEADLINE).await {
-            Ok(text) => *listing = text,
-            Err(CommandError::Missing { .. }) => return Ok(None),
-            // No such chain, or no such table.
-            Err(CommandError::Failed { .. }) => {}
-            Err(other) => return Err(other.into()),
-        }
+    match command::run(program, &["-w", "5", "-S"], "", DEADLINE).await {
+        Ok(listing) => Ok(Some(FilterTable::parse(&listing))),
+        // It fails if the kernel lacks the table, or if `nft` has written rules that it cannot list.
+        Err(CommandError::Missing { .. } | CommandError::Failed { .. }) => Ok(None),
+        Err(other) => Err(other.into()),
     }
-    Ok(Some(read(listings.each_ref().map(String::as_str))))
 }
 
 async fn restore(family: Family, script: &str) -> Result<(), FirewallError> {

@@ -1,133 +1,232 @@
-//! The iptables rules that swarmr's bridges need, and their comparison with the installed ones.
-//! Pure.
+//! The iptables rules that swarmr needs in other firewalls' chains, and their comparison with the
+//! installed ones. Pure.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::balance::Family;
 use crate::balance::marks::OWN_SERVICE;
+use crate::balance::{Family, PortBinding};
 use crate::overlay::{DesiredNetwork, DesiredOverlay};
+use crate::tunnel;
 
-/// The engine's chain for third-party rules.
-pub(super) const ENGINE_CHAIN: &str = "DOCKER-USER";
-/// The chains that may contain swarmr's rules.
-pub(super) const CHAINS: [&str; 3] = ["INPUT", "FORWARD", ENGINE_CHAIN];
+const INPUT: &str = "INPUT";
+const FORWARD: &str = "FORWARD";
+/// The engine's chain for the administrator's rules, which it evaluates before its own.
+pub(super) const USER_CHAIN: &str = "DOCKER-USER";
+/// The first of the engine's own chains before version 28.
+const ISOLATION_CHAIN: &str = "DOCKER-ISOLATION-STAGE-1";
+/// The first of the engine's own chains from version 28.
+const ENGINE_FORWARD_CHAIN: &str = "DOCKER-FORWARD";
 /// The comment that identifies swarmr's rules in a chain.
 pub(super) const COMMENT: &str = "swarmr";
 
 /// The names of swarmr's bridges.
 pub(super) type Bridges = BTreeSet<String>;
 
-/// The current iptables state of one address family.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct ObservedRules {
-    /// swarmr's rules, each prefixed with the name of its chain.
-    pub(super) own: Vec<String>,
-    /// The first chain that filters forwarded packets, if any does.
-    forward: Option<&'static str>,
-    /// Whether packets for the host itself are filtered.
-    input: bool,
-}
-
 pub(super) fn bridges(family: Family, overlay: &DesiredOverlay) -> Bridges {
-    let speaks = |it: &&DesiredNetwork| family == Family::V4 || it.subnet6.is_some();
-    let networks = overlay.networks.iter().filter(speaks);
+    let has_family = |it: &&DesiredNetwork| family == Family::V4 || it.subnet6.is_some();
+    let networks = overlay.networks.iter().filter(has_family);
     networks.map(|network| network.bridge.clone()).collect()
 }
 
-/// Returns the rules for `bridges`, each prefixed with the name of its chain, in the order and
-/// syntax in which iptables lists them.
-pub(super) fn rules(bridges: &Bridges, standing: &ObservedRules) -> Vec<String> {
-    let end = format!("-m comment --comment {COMMENT} -j ACCEPT");
-    let mut rules = Vec::new();
-    let all = || bridges.iter();
-    if standing.input {
-        // Accept only what swarmr's table has marked. The host's firewall handles the rest.
-        let marked = format!("-m mark --mark {OWN_SERVICE:#x}/{OWN_SERVICE:#x}");
-        rules.extend(all().map(|bridge| format!("INPUT -i {bridge} {marked} {end}")));
+/// The traffic of one address family that needs rules.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Traffic {
+    pub(super) bridges: Bridges,
+    /// The VXLAN ports of encrypted networks.
+    tunnelled_ports: BTreeSet<u16>,
+    /// The published ports whose connections end at this host instead of being forwarded.
+    relayed: BTreeSet<PortBinding>,
+}
+
+impl Traffic {
+    pub(super) fn new(
+        family: Family,
+        overlay: &DesiredOverlay,
+        relayed: &BTreeSet<PortBinding>,
+    ) -> Self {
+        let encrypted = overlay.networks.iter().filter(|network| {
+            family == Family::V4 && network.underlay.as_deref() == Some(tunnel::DEVICE)
+        });
+        let relayed = relayed.iter().filter(|binding| binding.speaks(family));
+        Self {
+            bridges: bridges(family, overlay),
+            tunnelled_ports: encrypted.map(|network| network.port).collect(),
+            relayed: relayed.copied().collect(),
+        }
     }
-    if standing.forward == Some(ENGINE_CHAIN) {
-        // Traffic between containers of one network, on this host or another.
-        rules.extend(all().map(|bridge| format!("{ENGINE_CHAIN} -i {bridge} -o {bridge} {end}")));
-        for bridge in all() {
-            // Load-balanced packets and their replies. The engine filters the rest.
-            for way in ["-o", "-i"] {
-                let state = "-m conntrack --ctstate DNAT";
-                rules.push(format!("{ENGINE_CHAIN} {way} {bridge} {state} {end}"));
+}
+
+/// One of swarmr's rules.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Rule {
+    chain: String,
+    /// The number of other programs' rules that precede it in its chain.
+    after: usize,
+    /// The rule as iptables lists it, without `-A CHAIN`.
+    text: String,
+}
+
+/// The filter table of one address family.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct FilterTable {
+    /// swarmr's rules, ordered by chain and then by position.
+    pub(super) own: Vec<Rule>,
+    /// The rules of other programs, by chain.
+    foreign: BTreeMap<String, Vec<String>>,
+    /// The built-in chains whose policy is not to accept.
+    dropping: BTreeSet<String>,
+}
+
+impl FilterTable {
+    /// Parses the output of `iptables -S`.
+    pub(super) fn parse(listing: &str) -> Self {
+        let mut table = Self::default();
+        let own_comment = format!("--comment {COMMENT} ");
+        for line in listing.lines() {
+            let mut words = line.trim().splitn(3, ' ');
+            let (Some(command), Some(chain), Some(text)) =
+                (words.next(), words.next(), words.next())
+            else {
+                continue;
+            };
+            if command == "-P" && text != "ACCEPT" {
+                table.dropping.insert(chain.to_owned());
+            } else if command == "-A" {
+                let foreign = table.foreign.entry(chain.to_owned()).or_default();
+                if text.contains(&own_comment) {
+                    table.own.push(Rule {
+                        chain: chain.to_owned(),
+                        after: foreign.len(),
+                        text: text.to_owned(),
+                    });
+                } else {
+                    foreign.push(text.to_owned());
+                }
             }
         }
-    } else if let Some(chain) = standing.forward {
-        // The engine's chain is not in use, so accept all traffic of these bridges. No other
-        // firewall has rules for them, and swarmr's own table filters their traffic.
-        for bridge in all() {
-            rules.push(format!("{chain} -i {bridge} {end}"));
-            rules.push(format!("{chain} -o {bridge} {end}"));
+        table.own.sort_by(|a, b| a.chain.cmp(&b.chain));
+        table
+    }
+
+    pub(super) fn drops_forwarded_by_default(&self) -> bool {
+        self.dropping.contains(FORWARD)
+    }
+
+    fn filters(&self, chain: &str) -> bool {
+        self.dropping.contains(chain) || self.foreign.get(chain).is_some_and(|it| !it.is_empty())
+    }
+
+    /// Returns the position of the jump to `target` among the other programs' forwarding rules.
+    fn jump_to(&self, target: &str) -> Option<usize> {
+        let jump = format!("-j {target}");
+        let mut rules = self.foreign.get(FORWARD)?.iter();
+        rules.position(|rule| rule.ends_with(&jump))
+    }
+
+    /// Returns the rules that `traffic` needs in this table, in the order of `own`.
+    pub(super) fn desired(&self, traffic: &Traffic) -> Vec<Rule> {
+        let mut rules = Vec::new();
+        let mut add = |chain: &str, after: usize, matches: &[String], target: &str| {
+            rules.extend(matches.iter().map(|matches| Rule {
+                chain: chain.to_owned(),
+                after,
+                text: format!("{matches} -m comment --comment {COMMENT} -j {target}"),
+            }));
+        };
+        let bridges = || traffic.bridges.iter();
+        let both_directions = |suffix: &str| -> Vec<String> {
+            let matches = |bridge| ["-o", "-i"].map(|flag| format!("{flag} {bridge}{suffix}"));
+            bridges().flat_map(matches).collect()
+        };
+        if self.filters(INPUT) {
+            add(INPUT, 0, &own_input(traffic), "ACCEPT");
         }
-    }
-    rules
-}
+        if let Some(user_jump) = self.jump_to(USER_CHAIN) {
+            let relayed = Vec::from_iter(traffic.relayed.iter().map(from_outside));
+            add(INPUT, 0, &relayed, USER_CHAIN);
 
-pub(super) fn differences(observed: &[String], desired: &[String]) -> Vec<String> {
-    let told = |verb: &str, rule: &String| {
-        let (chain, rule) = rule.split_once(' ').unwrap_or(("", rule));
-        format!("{verb} {chain}: {rule}")
-    };
-    let lacking = desired.iter().filter(|rule| !observed.contains(rule));
-    let lacking = lacking.map(|rule| told("restore rule in", rule));
-    let unexpected = observed.iter().filter(|rule| !desired.contains(rule));
-    let unexpected = unexpected.map(|rule| told("remove rule from", rule));
-    let mut found: Vec<String> = lacking.chain(unexpected).collect();
-    if found.is_empty() && observed != desired {
-        found.push(format!("reorder the rules in {ENGINE_CHAIN}"));
-    }
-    found
-}
+            // Traffic within a network precedes the administrator's rules. The engine moves its jump
+            // to the top of FORWARD, and the administrator inserts at the top of the user chain, so
+            // each copy covers the time until the other is put back.
+            let within = Vec::from_iter(bridges().map(|it| format!("-i {it} -o {it}")));
+            add(FORWARD, 0, &within, "ACCEPT");
+            add(USER_CHAIN, 0, &within, "ACCEPT");
 
-/// Parses the listings of `CHAINS`.
-pub(super) fn read(listings: [&str; 3]) -> ObservedRules {
-    let own = |line: &str| {
-        let rule = line.strip_prefix("-A ")?;
-        let ours = format!("--comment {COMMENT} ");
-        rule.contains(&ours).then(|| rule.trim().to_owned())
-    };
-    let filters = |listing: &str| {
-        let mut lines = listing.lines();
-        lines.any(|line| match line.strip_prefix("-P ") {
-            Some(policy) => !policy.ends_with(" ACCEPT"),
-            None => line.starts_with("-A ") && own(line).is_none(),
-        })
-    };
-    let [input, forward, _] = listings;
-    let calls = format!(" -j {ENGINE_CHAIN}");
-    ObservedRules {
-        own: listings
-            .iter()
-            .flat_map(|it| it.lines())
-            .filter_map(own)
-            .collect(),
-        forward: if forward.lines().any(|line| line.ends_with(&calls)) {
-            Some(ENGINE_CHAIN)
-        } else {
-            filters(forward).then_some("FORWARD")
-        },
-        input: filters(input),
-    }
-}
-
-/// Returns the `iptables-restore` input that atomically replaces `observed` with `desired`.
-pub(super) fn change(observed: &[String], desired: &[String]) -> String {
-    let mut script = String::from("*filter\n");
-    for rule in observed {
-        script.push_str(&format!("-D {rule}\n"));
-    }
-    for chain in CHAINS {
-        let rules = desired.iter().filter_map(|rule| rule.split_once(' '));
-        let rules = rules.filter(|(its, _)| *its == chain);
-        for (position, (_, rule)) in (1..).zip(rules) {
-            script.push_str(&format!("-I {chain} {position} {rule}\n"));
+            // Load-balanced traffic follows the administrator's rules, and precedes the engine's.
+            let balanced = both_directions(" -m conntrack --ctstate DNAT");
+            add(FORWARD, user_jump + 1, &balanced, "ACCEPT");
+            // Older engines move their isolation rules ahead of those whenever they create a network.
+            if self.jump_to(ISOLATION_CHAIN).is_some() {
+                add(ISOLATION_CHAIN, 0, &balanced, "ACCEPT");
+            }
+        } else if self.filters(FORWARD) {
+            // The engine has no rules for these bridges here, and swarmr's own table filters them.
+            add(FORWARD, 0, &both_directions(""), "ACCEPT");
         }
+        rules.sort_by(|a, b| a.chain.cmp(&b.chain));
+        rules
     }
-    script.push_str("COMMIT\n");
-    script
+
+    /// Describes the repairs that `desired` needs. Rules that the engine has displaced without
+    /// effect are not reported.
+    pub(super) fn differences(&self, desired: &[Rule]) -> Vec<String> {
+        let missing_from = |all: &[Rule], others: &[Rule], action: &str| -> Vec<String> {
+            let others = BTreeSet::from_iter(others.iter().map(|it| (&it.chain, &it.text)));
+            all.iter()
+                .filter(|rule| !others.contains(&(&rule.chain, &rule.text)))
+                .map(|rule| format!("{action} {}: {}", rule.chain, rule.text))
+                .collect()
+        };
+        let mut found = missing_from(desired, &self.own, "restore rule in");
+        found.extend(missing_from(&self.own, desired, "remove rule from"));
+        if found.is_empty() && self.own.iter().any(|rule| self.is_misplaced(rule)) {
+            found.push(format!("reorder the rules in {FORWARD}"));
+        }
+        found
+    }
+
+    /// Returns whether a rule for load-balanced traffic overrides the administrator's rules, or is
+    /// overridden by the engine's.
+    fn is_misplaced(&self, rule: &Rule) -> bool {
+        let follows = |target| self.jump_to(target).is_some_and(|jump| jump < rule.after);
+        rule.chain == FORWARD
+            && rule.text.contains("--ctstate DNAT")
+            && (!follows(USER_CHAIN) || follows(ENGINE_FORWARD_CHAIN))
+    }
+
+    /// Returns the `iptables-restore` input that atomically replaces swarmr's rules with `desired`.
+    pub(super) fn change_to(&self, desired: &[Rule]) -> String {
+        let mut script = String::from("*filter\n");
+        for Rule { chain, text, .. } in &self.own {
+            script.push_str(&format!("-D {chain} {text}\n"));
+        }
+        for rules in desired.chunk_by(|a, b| a.chain == b.chain) {
+            for (index, Rule { chain, after, text }) in rules.iter().enumerate() {
+                script.push_str(&format!("-I {chain} {} {text}\n", after + index + 1));
+            }
+        }
+        script.push_str("COMMIT\n");
+        script
+    }
+}
+
+/// Returns the matches for the packets to this host that swarmr's own table has already filtered.
+fn own_input(traffic: &Traffic) -> Vec<String> {
+    let tunnelled = traffic.tunnelled_ports.iter();
+    let tunnelled =
+        tunnelled.map(|port| format!("-i {} -p udp -m udp --dport {port}", tunnel::DEVICE));
+    let marked = traffic.bridges.iter();
+    let marked =
+        marked.map(|it| format!("-i {it} -m mark --mark {OWN_SERVICE:#x}/{OWN_SERVICE:#x}"));
+    tunnelled.chain(marked).collect()
+}
+
+/// Returns the match for connections to a port from anywhere but the host itself.
+fn from_outside(binding: &PortBinding) -> String {
+    let address = binding.address().map(ipnet::IpNet::from);
+    let destination = address.map(|it| format!("-d {it} ")).unwrap_or_default();
+    let PortBinding { protocol, port, .. } = binding;
+    format!("{destination}! -i lo -p {protocol} -m {protocol} --dport {port}")
 }
 
 #[cfg(test)]
@@ -135,8 +234,14 @@ mod tests {
     use std::net::Ipv4Addr;
 
     use super::*;
+    use crate::balance::Protocol;
 
-    fn network(bridge: &str, internal: bool) -> DesiredNetwork {
+    const ACCEPT: &str = "-m comment --comment swarmr -j ACCEPT";
+    const DNAT: &str = "-m conntrack --ctstate DNAT";
+    const ENGINE_28: &str =
+        "-P FORWARD DROP\n-A FORWARD -j DOCKER-USER\n-A FORWARD -j DOCKER-FORWARD\n";
+
+    fn network(bridge: &str) -> DesiredNetwork {
         DesiredNetwork {
             id: bridge.to_owned(),
             bridge: bridge.to_owned(),
@@ -152,116 +257,116 @@ mod tests {
             peer_sources: Vec::new(),
             remotes: Vec::new(),
             vips: Vec::new(),
-            internal,
+            internal: false,
         }
     }
 
-    fn standing(forward: Option<&'static str>, input: bool) -> ObservedRules {
-        ObservedRules {
-            own: Vec::new(),
-            forward,
-            input,
-        }
-    }
-
-    #[test]
-    fn every_bridge_is_open_to_itself_and_to_translated_connections() {
-        let mut desired = DesiredOverlay {
-            networks: vec![network("b", false), network("a", true)],
+    fn traffic(network: DesiredNetwork, relayed: &[PortBinding]) -> Traffic {
+        let overlay = DesiredOverlay {
+            networks: vec![network],
         };
-        let end = "-m comment --comment swarmr -j ACCEPT";
-        let engine = standing(Some(ENGINE_CHAIN), false);
-        assert_eq!(rules(&bridges(Family::V6, &desired), &engine), [""; 0]);
-        desired.networks[1].subnet6 = Some("fd00::/64".parse().unwrap());
-        assert_eq!(
-            rules(&bridges(Family::V6, &desired), &engine),
-            [
-                format!("DOCKER-USER -i a -o a {end}"),
-                format!("DOCKER-USER -o a -m conntrack --ctstate DNAT {end}"),
-                format!("DOCKER-USER -i a -m conntrack --ctstate DNAT {end}"),
-            ]
-        );
-        assert_eq!(
-            rules(&bridges(Family::V4, &desired), &engine),
-            [
-                format!("DOCKER-USER -i a -o a {end}"),
-                format!("DOCKER-USER -i b -o b {end}"),
-                format!("DOCKER-USER -o a -m conntrack --ctstate DNAT {end}"),
-                format!("DOCKER-USER -i a -m conntrack --ctstate DNAT {end}"),
-                format!("DOCKER-USER -o b -m conntrack --ctstate DNAT {end}"),
-                format!("DOCKER-USER -i b -m conntrack --ctstate DNAT {end}"),
-            ]
-        );
+        Traffic::new(Family::V4, &overlay, &relayed.iter().copied().collect())
+    }
+
+    /// Returns the commands that install the rules in a table.
+    fn commands(listing: &str, traffic: &Traffic) -> Vec<String> {
+        let table = FilterTable::parse(listing);
+        let script = table.change_to(&table.desired(traffic));
+        let commands = script.lines().filter(|line| line.starts_with('-'));
+        commands.map(str::to_owned).collect()
     }
 
     #[test]
-    fn without_an_engine_the_hosts_own_filter_is_opened() {
-        let bridges = BTreeSet::from(["b".to_owned()]);
-        let end = "-m comment --comment swarmr -j ACCEPT";
-        assert_eq!(rules(&bridges, &standing(None, false)), [""; 0]);
+    fn balanced_traffic_is_accepted_between_the_user_chain_and_the_engine() {
         assert_eq!(
-            rules(&bridges, &standing(Some("FORWARD"), true)),
+            commands(ENGINE_28, &traffic(network("b"), &[])),
             [
-                format!("INPUT -i b -m mark --mark 0x1000/0x1000 {end}"),
-                format!("FORWARD -i b {end}"),
-                format!("FORWARD -o b {end}"),
+                format!("-I DOCKER-USER 1 -i b -o b {ACCEPT}"),
+                format!("-I FORWARD 1 -i b -o b {ACCEPT}"),
+                format!("-I FORWARD 3 -o b {DNAT} {ACCEPT}"),
+                format!("-I FORWARD 4 -i b {DNAT} {ACCEPT}"),
             ]
         );
     }
 
     #[test]
-    fn foreign_filter_rules_are_detected() {
-        let own = "-A INPUT -i b -m comment --comment swarmr -j ACCEPT\n";
-        let quiet = ["-P INPUT ACCEPT\n", "-P FORWARD ACCEPT\n", ""];
-        assert_eq!(read(quiet), standing(None, false));
-        let only_ours = format!("-P INPUT ACCEPT\n{own}");
-        let seen = read([&only_ours, quiet[1], ""]);
-        assert_eq!((seen.input, seen.own.len()), (false, 1));
-        let firewall = "-P FORWARD DROP\n-A FORWARD -j ufw-before-forward\n";
-        let seen = read(["-P INPUT DROP\n", firewall, "-N DOCKER-USER\n"]);
-        assert_eq!(seen, standing(Some("FORWARD"), true));
-        let engine = format!("{firewall}-A FORWARD -j DOCKER-USER\n");
-        assert_eq!(read(["", &engine, ""]), standing(Some(ENGINE_CHAIN), false));
+    fn older_engines_get_a_copy_in_their_isolation_chain() {
+        let listing = "-A FORWARD -j DOCKER-USER\n-A FORWARD -j DOCKER-ISOLATION-STAGE-1\n";
+        assert_eq!(
+            commands(listing, &traffic(network("b"), &[]))[0],
+            format!("-I DOCKER-ISOLATION-STAGE-1 1 -o b {DNAT} {ACCEPT}")
+        );
     }
 
     #[test]
-    fn differences_are_reported_per_rule() {
-        let rules = |names: &[&str]| {
-            let named = names.iter().map(|name| format!("DOCKER-USER {name}"));
-            named.collect::<Vec<_>>()
+    fn relayed_ports_pass_the_user_chain() {
+        let binding = PortBinding {
+            host_ip: Some(Ipv4Addr::new(192, 0, 2, 1).into()),
+            ..PortBinding::everywhere(Protocol::Tcp, 443)
         };
-        let compare =
-            |observed: &[&str], desired: &[&str]| differences(&rules(observed), &rules(desired));
-        assert!(compare(&["a", "b"], &["a", "b"]).is_empty());
         assert_eq!(
-            compare(&["a", "c"], &["a", "b"]),
-            [
-                "restore rule in DOCKER-USER: b",
-                "remove rule from DOCKER-USER: c"
-            ]
-        );
-        assert_eq!(
-            compare(&["b", "a"], &["a", "b"]),
-            ["reorder the rules in DOCKER-USER"]
+            commands(ENGINE_28, &traffic(network("b"), &[binding]))[4],
+            "-I INPUT 1 -d 192.0.2.1/32 ! -i lo -p tcp -m tcp --dport 443 \
+             -m comment --comment swarmr -j DOCKER-USER"
         );
     }
 
     #[test]
-    fn only_our_own_rules_are_touched() {
-        let listing = "-N DOCKER-USER\n\
-                       -A DOCKER-USER -s 192.0.2.0/24 -j DROP\n\
-                       -A DOCKER-USER -i old -o old -m comment --comment swarmr -j ACCEPT\n\
-                       -A DOCKER-USER -j RETURN\n";
-        let observed = read(["", "", listing]).own;
-        let desired = ["INPUT -i new", "DOCKER-USER -i new", "DOCKER-USER -o new"];
+    fn without_an_engine_only_a_filtering_host_gets_rules() {
+        let encrypted = DesiredNetwork {
+            underlay: Some(tunnel::DEVICE.to_owned()),
+            ..network("b")
+        };
+        let traffic = traffic(encrypted, &[]);
         assert_eq!(
-            change(&observed, &desired.map(str::to_owned)),
-            "*filter\n\
-             -D DOCKER-USER -i old -o old -m comment --comment swarmr -j ACCEPT\n\
-             -I INPUT 1 -i new\n\
-             -I DOCKER-USER 1 -i new\n\
-             -I DOCKER-USER 2 -o new\n\
-             COMMIT\n"
+            commands("-P INPUT ACCEPT\n-N DOCKER-USER\n", &traffic),
+            [""; 0]
+        );
+        assert_eq!(
+            commands(
+                "-P INPUT DROP\n-A FORWARD -j ufw-before-forward\n",
+                &traffic
+            ),
+            [
+                format!("-I FORWARD 1 -o b {ACCEPT}"),
+                format!("-I FORWARD 2 -i b {ACCEPT}"),
+                format!("-I INPUT 1 -i swr-tunnel -p udp -m udp --dport 4789 {ACCEPT}"),
+                format!("-I INPUT 2 -i b -m mark --mark 0x1000/0x1000 {ACCEPT}"),
+            ]
+        );
+    }
+
+    #[test]
+    fn rules_of_earlier_releases_are_replaced_and_others_are_kept() {
+        let listing = format!(
+            "-A DOCKER-USER -o b {DNAT} {ACCEPT}\n-A DOCKER-USER -s 192.0.2.0/24 -j DROP\n"
+        );
+        assert_eq!(
+            commands(&listing, &Traffic::default()),
+            [format!("-D DOCKER-USER -o b {DNAT} {ACCEPT}")]
+        );
+    }
+
+    #[test]
+    fn missing_and_misplaced_rules_are_reported() {
+        let user = "-A FORWARD -j DOCKER-USER\n";
+        let engine = "-A FORWARD -j DOCKER-FORWARD\n";
+        let within = format!("-A FORWARD -i b -o b {ACCEPT}\n");
+        let balanced =
+            format!("-A FORWARD -o b {DNAT} {ACCEPT}\n-A FORWARD -i b {DNAT} {ACCEPT}\n");
+        let differences = |forward: &[&str]| {
+            let listing = format!("{}-A DOCKER-USER -i b -o b {ACCEPT}\n", forward.concat());
+            let table = FilterTable::parse(&listing);
+            table.differences(&table.desired(&traffic(network("b"), &[])))
+        };
+        assert_eq!(differences(&[&within, user, &balanced, engine]), [""; 0]);
+        assert_eq!(differences(&[user, &within, &balanced, engine]), [""; 0]);
+        let reorder = ["reorder the rules in FORWARD"];
+        assert_eq!(differences(&[&within, &balanced, user, engine]), reorder);
+        assert_eq!(differences(&[user, engine, &within, &balanced]), reorder);
+        assert_eq!(
+            differences(&[user, &balanced, engine]),
+            [format!("restore rule in FORWARD: -i b -o b {ACCEPT}")]
         );
     }
 }

@@ -1,11 +1,13 @@
 //! Network policies, enforced in an nftables table of the `inet` family.
 //!
-//! The table exists only while a policy selects a container of this host. It covers IPv4 and IPv6,
+//! The table exists only while a policy selects a container of this host, or a network is
+//! partitioned. It covers IPv4 and IPv6,
 //! so one transaction changes both. `render` (pure) generates it, and `table` applies it.
 
 mod render;
 mod table;
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::IpNet;
@@ -25,6 +27,24 @@ pub struct DesiredPolicies {
     pub multihomed: Vec<Vec<Ipv4Addr>>,
     /// The addresses of the cluster's nodes, other than their gateway addresses.
     pub node_addresses: Vec<IpAddr>,
+    #[serde(default)]
+    pub partition: Option<DesiredPartition>,
+}
+
+impl DesiredPolicies {
+    const fn is_empty(&self) -> bool {
+        self.policies.is_empty() && self.partition.is_none()
+    }
+}
+
+/// A network whose containers may connect only within their own group, whatever policies allow.
+/// Published ports and the nodes themselves still reach every container.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DesiredPartition {
+    /// The ID of the network.
+    pub network: String,
+    /// The container addresses and VIPs of each group that has a container on this host, by name.
+    pub groups: BTreeMap<String, Vec<Ipv4Addr>>,
 }
 
 /// One policy. A connection is allowed if any policy that restricts its direction allows it.

@@ -9,7 +9,11 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use sha2::{Digest, Sha256};
 
-use super::{AddressBlock, DesiredPolicies, DesiredPolicy, DesiredRule, PortRange};
+use super::{
+    AddressBlock, DesiredPartition, DesiredPolicies, DesiredPolicy, DesiredRule, PortRange,
+};
+use crate::balance::activator::ACTIVATION_PORT;
+use crate::balance::marks::FROM_PEER;
 use crate::balance::render::quoted;
 use crate::balance::segment::Ipv6Mapping;
 use crate::balance::{Chain, Collection, Family, Ruleset};
@@ -78,6 +82,12 @@ pub(super) fn render(overlay: &DesiredOverlay, desired: &DesiredPolicies) -> Rul
         ipv6: Ipv6Mapping::of(overlay.networks.iter()),
         ruleset: Ruleset::default(),
     };
+    if let Some(partition) = &desired.partition {
+        renderer.add_partition(partition);
+    }
+    if desired.policies.is_empty() {
+        return renderer.ruleset;
+    }
     renderer.add_nodes(&desired.node_addresses);
     renderer.add_own_connections(desired);
     let names = set_names(&desired.policies);
@@ -117,6 +127,51 @@ impl Renderer<'_> {
 
     fn add_set(&mut self, name: String, set: Collection) {
         self.ruleset.collections.insert(name, set);
+    }
+
+    /// Adds the chains that keep a network's groups apart. They run on the sender's host, because
+    /// only that can distinguish a connection to a published port from a direct one.
+    fn add_partition(&mut self, partition: &DesiredPartition) {
+        let mut networks = self.overlay.networks.iter();
+        let Some(network) = networks.find(|it| it.id == partition.network) else {
+            return;
+        };
+        let bridge = quoted(&network.bridge);
+        let subnet6 = network.subnet6.map(|subnet| ("ip6", subnet.to_string()));
+        let subnets = [("ip", network.subnet.to_string())]
+            .into_iter()
+            .chain(subnet6);
+        let mut rules = ALWAYS_ALLOWED.map(str::to_owned).to_vec();
+        rules.push(format!("meta mark & {FROM_PEER:#x} != 0 accept"));
+        // A published port is addressed to a node, and a VIP is in the subnet.
+        rules.extend(subnets.map(|(ip, subnet)| {
+            format!("ct status dnat ct original {ip} daddr != {subnet} accept")
+        }));
+        for (group, addresses) in &partition.groups {
+            let digest = Sha256::digest(group);
+            let set = format!("group_{:.16}", format!("{digest:x}"));
+            self.add_addresses(&set, addresses);
+            rules.extend(both(|ip| {
+                format!("{ip} saddr @{set}_{ip} {ip} daddr @{set}_{ip} accept")
+            }));
+        }
+        rules.push("drop".to_owned());
+        let forward = [format!("iifname {bridge} oifname {bridge} goto partition")];
+        // This host relays the connections to a service that is scaled to zero.
+        let input = [format!(
+            "tcp dport {ACTIVATION_PORT} iifname {bridge} goto partition"
+        )];
+        self.ruleset.add_chains([
+            ("partition", Chain::plain(rules)),
+            (
+                "partition_forward",
+                Chain::hooked("filter hook forward priority -20", forward),
+            ),
+            (
+                "partition_input",
+                Chain::hooked("filter hook input priority -20", input),
+            ),
+        ]);
     }
 
     fn add_nodes(&mut self, addresses: &[IpAddr]) {

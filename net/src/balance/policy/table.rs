@@ -52,7 +52,7 @@ impl PolicyTable {
         overlay: &DesiredOverlay,
         desired: &DesiredPolicies,
     ) -> Result<(), PolicyError> {
-        if desired.policies.is_empty() {
+        if desired.is_empty() {
             return Ok(self.remove().await?);
         }
         // The rules filter routed packets even if this fails.

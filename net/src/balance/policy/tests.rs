@@ -20,6 +20,7 @@ fn policy(name: &str, rule: DesiredRule) -> DesiredPolicy {
 
 fn rendered(policies: Vec<DesiredPolicy>) -> crate::balance::Ruleset {
     let desired = DesiredPolicies {
+        partition: None,
         policies,
         ..DesiredPolicies::default()
     };

@@ -49,6 +49,7 @@ fn side(
         relayed: Vec::new(),
         asleep: Vec::new(),
         tunnels: &[],
+        tunnel_peers: &[],
         tunnel_ports: BTreeSet::new(),
         node_addresses: &[],
         host_access: false,

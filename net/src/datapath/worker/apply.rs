@@ -30,6 +30,9 @@ impl Worker {
         }
         let plan = self.build(&desired.overlay, &mut problems).await;
         let ready = in_place(&desired.overlay, plan.as_ref());
+        self.firewall
+            .set_relayed_ports(desired.balance.ever_relayed());
+        self.tables.set_tunnel_peers(desired.tunnel.as_ref());
         let outcome = if is_first {
             // The rules in the kernel may come from a release whose resolver listened on port 53.
             // This order loses no DNS query: first start the resolver, then install the rules that
@@ -87,8 +90,18 @@ impl Worker {
     }
 
     async fn open_firewall(&mut self, ready: &DesiredOverlay, problems: &mut Vec<Problem>) {
+        // The engine writes a new bridge's rules after it has created the bridge, and puts them
+        // ahead of swarmr's.
+        if self.engine_rules.expects_rules()
+            && self.tables.foreign_generation().await != self.firewall_generation
+        {
+            self.firewall.recheck_order();
+        }
         if let Err(error) = self.firewall.put(ready).await {
             problems.push(error.into());
+        }
+        if self.engine_rules.expects_rules() {
+            self.firewall_generation = self.tables.foreign_generation().await;
         }
         let obstructions = self.firewall.obstructions().iter().cloned();
         problems.extend(obstructions.map(Problem::from));

@@ -63,6 +63,8 @@ pub(super) struct Worker {
     /// The value of [`Tables::foreign_generation`] at the start of the last reconcile, or of the
     /// first apply. A different value means that another program has changed the ruleset.
     foreign_generation: Option<u32>,
+    /// The same after the last check of the firewall while a bridge was new.
+    firewall_generation: Option<u32>,
     /// The data plane, which serves DNS and binds published ports.
     services: Services,
     carrier: TunnelBackend,
@@ -104,6 +106,7 @@ impl Worker {
             firewall: Firewall::default(),
             engine_rules: EngineRules::default(),
             foreign_generation: None,
+            firewall_generation: None,
             services,
             carrier: TunnelBackend::default(),
             leftovers: ConntrackCleanup::default(),

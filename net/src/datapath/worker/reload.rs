@@ -21,7 +21,7 @@ impl Worker {
         let generation = self.foreign_generation;
         let result = self.engine_rules.restore(generation, &mut restored).await;
         if !restored.is_empty() {
-            // swarmr's own rules go into the engine's `DOCKER-USER` chain, which may just have been
+            // swarmr's own rules go between the engine's, which may just have been
             // restored without them. Check them again.
             self.firewall.doubt();
             self.memory.add(drifts(Part::Firewall, restored).collect());

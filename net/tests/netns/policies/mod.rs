@@ -103,6 +103,7 @@ impl Cluster {
         ];
         let is_local = |it: &&DesiredPolicy| usize::from(it.addresses[0].octets()[3] > 20) == host;
         want.policies = DesiredPolicies {
+            partition: None,
             policies: policies.iter().filter(is_local).cloned().collect(),
             multihomed: vec![addresses(TARGET)],
             node_addresses: [self.nodes.node(0), self.nodes.node(1)].concat(),

@@ -113,6 +113,8 @@ fn node(cluster: ClusterId, id: NodeId, door: Endpoint, members: &[ClusterMember
         selectors: Vec::new(),
         policies: Vec::new(),
         has_policies: false,
+        has_namespaces: false,
+        manager_ports: Default::default(),
         node_addresses6: Vec::new(),
         stamp: Stamp::default(),
         cluster,

@@ -1,16 +1,21 @@
 //! The network policies that this node enforces.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
-use swarmr_net::balance::{AddressBlock, DesiredPolicies, DesiredPolicy, DesiredRule, PortRange};
+use swarmr_net::balance::{
+    AddressBlock, DesiredPartition, DesiredPolicies, DesiredPolicy, DesiredRule, PortRange,
+};
 use swarmr_state::assignment::{AssignedRule, Assignment, DesiredPhase};
 
 use super::{api_server, net_protocol};
 
 pub(super) fn of(assignment: &Assignment) -> DesiredPolicies {
     if assignment.policies.is_empty() {
-        return DesiredPolicies::default();
+        return DesiredPolicies {
+            partition: ingress_partition(assignment),
+            ..DesiredPolicies::default()
+        };
     }
     let rules = |rules: &Vec<AssignedRule>| Vec::from_iter(rules.iter().map(rule));
     let api = assignment.selectors.iter().find(|it| it.api_server);
@@ -37,7 +42,42 @@ pub(super) fn of(assignment: &Assignment) -> DesiredPolicies {
             .map(|task| task.attachments.iter().map(|it| it.address).collect())
             .collect(),
         node_addresses: v4.chain(v6).collect(),
+        partition: ingress_partition(assignment),
     }
+}
+
+/// Keeps namespaces apart on `ingress`. Tasks join it for their routes and published ports, without
+/// having chosen to share a network.
+fn ingress_partition(assignment: &Assignment) -> Option<DesiredPartition> {
+    let ingress = assignment.networks.iter().find(|it| it.ingress)?;
+    if !assignment.has_namespaces {
+        return None;
+    }
+    let specs = assignment.specs.iter();
+    let namespaces = BTreeMap::from_iter(specs.map(|it| (it.service, &it.namespace)));
+    let mut groups: BTreeMap<String, Vec<Ipv4Addr>> = BTreeMap::new();
+    // The network does not list the tasks of a removed service, which may still be stopping. An
+    // address that is not held may already belong to another task.
+    let held = BTreeSet::from_iter(&ingress.held);
+    for task in &assignment.tasks {
+        let attachment = task.attachments.iter().find(|it| it.network == ingress.id);
+        if let Some((attachment, namespace)) = attachment.zip(namespaces.get(&task.service))
+            && held.contains(&attachment.address)
+        {
+            let group = groups.entry((*namespace).clone()).or_default();
+            group.push(attachment.address);
+        }
+    }
+    for service in &ingress.services {
+        if let Some(group) = groups.get_mut(&service.namespace) {
+            group.extend(service.virtual_address);
+            group.extend(service.endpoints.iter().map(|it| it.address));
+        }
+    }
+    Some(DesiredPartition {
+        network: ingress.id.to_string(),
+        groups,
+    })
 }
 
 /// Returns the addresses that a policy of `assignment` selects and that policy in `in_force` does

@@ -2,6 +2,7 @@
 //! persistent faults, also those of the proxy, to the node's description, from which `swarmr status`
 //! reports them.
 
+mod open_ports;
 pub(crate) mod probes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,6 +15,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use self::open_ports::{PortsInUse, RemotePort};
 use self::probes::{PeerTarget, Prober};
 
 const INTERVAL: Duration = Duration::from_secs(4);
@@ -23,6 +25,10 @@ const GRACE: Duration = Duration::from_secs(8);
 /// Number of peers probed per check on encrypted overlays, and again on unencrypted ones. The limit
 /// keeps the cost independent of the cluster's size. Successive checks cover all peers.
 const SAMPLE: usize = 8;
+/// Interval between checks of the firewalls while they block nothing and the ports stay the same.
+const FIREWALL_INTERVAL: Duration = Duration::from_secs(30);
+/// Number of nodes whose TCP ports this node probes.
+pub(super) const PROBED_NODES: usize = 2;
 /// Limits on the number and size of reported faults, which are stored in the replicated state.
 const FAULTS_MAX: usize = 10;
 const FAULT_BYTES_MAX: usize = 1 << 10;
@@ -42,11 +48,16 @@ impl HealthCheck {
         let mut failing: Vec<PeerTarget> = Vec::new();
         let mut first_seen: BTreeMap<String, Instant> = BTreeMap::new();
         let mut first_seen_in_proxy: BTreeMap<String, Instant> = BTreeMap::new();
+        let mut firewalls = FirewallCheck::default();
         for round in 0_usize.. {
             tokio::time::sleep(INTERVAL).await;
             let targets = sample(self.prober.peer_targets(), &failing, round);
-            let failures = self.prober.probe_peers(targets).await;
+            let (failures, ()) = tokio::join!(
+                self.prober.probe_peers(targets),
+                firewalls.update(&self.prober)
+            );
             let mut faults = self.prober.local_faults();
+            faults.extend(firewalls.faults.iter().cloned());
             faults.extend(failures.iter().map(|(_, fault)| fault.clone()));
             failing = failures.into_iter().map(|(target, _)| target).collect();
             self.publish(lasting(&mut first_seen, faults, Instant::now()));
@@ -68,6 +79,44 @@ impl HealthCheck {
             }
             std::mem::replace(known, faults) != *known
         });
+    }
+}
+
+/// The last check of the firewalls. It starts processes, so it does not run in every round.
+#[derive(Default)]
+struct FirewallCheck {
+    checked_at: Option<Instant>,
+    local: PortsInUse,
+    remote: Vec<RemotePort>,
+    faults: Vec<String>,
+}
+
+impl FirewallCheck {
+    async fn update(&mut self, prober: &Prober) {
+        let local = prober.ports_in_use();
+        let remote = prober.remote_ports(PROBED_NODES);
+        let is_recent = self
+            .checked_at
+            .is_some_and(|at| at.elapsed() < FIREWALL_INTERVAL);
+        let is_unused = local == PortsInUse::default();
+        if local == self.local
+            && remote == self.remote
+            && self.faults.is_empty()
+            && (is_recent || is_unused)
+        {
+            return;
+        }
+        let Some(firewall) = prober.driver.host_firewall().await else {
+            return;
+        };
+        let mut faults = local.blocked_by(&firewall);
+        faults.extend(prober.probe_remote_ports(remote.clone(), &firewall).await);
+        *self = Self {
+            checked_at: Some(Instant::now()),
+            local,
+            remote,
+            faults,
+        };
     }
 }
 

@@ -20,7 +20,7 @@ use crate::network::progress::Progress;
 use crate::network_driver::NetworkDriver;
 
 const PROBE_BYTES: u16 = 64;
-const CONNECTIONS_AT_ONCE: usize = 64;
+pub(super) const CONNECTIONS_AT_ONCE: usize = 64;
 
 /// Another node's address on one overlay.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -15,6 +15,7 @@ use super::launch::Obstacle;
 use crate::task::files::FileError;
 use crate::task::values::Values;
 use crate::worker::container::{desired_container, fields};
+use crate::worker::memory::Entry;
 use crate::worker::storage::directory;
 
 /// Delay before a failed update is repeated.
@@ -112,10 +113,14 @@ impl PodWorker {
                 return Ok(Some(path));
             }
         };
-        let published = memory.change(config.task, confinement, |folder| {
-            let path = folder.join(name);
-            directory::publish(&path, &files, confinement).map(|()| path)
-        });
+        let published = memory.change(
+            &Entry::new(config.task, &name, &files),
+            confinement,
+            |folder| {
+                let path = folder.join(&name);
+                directory::publish(&path, &files, confinement).map(|()| path)
+            },
+        );
         Ok(published.map_err(FileError::memory)?)
     }
 }

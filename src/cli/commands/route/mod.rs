@@ -1,5 +1,6 @@
-//! `swarmr route …`: shows HTTP routes. Services set them.
+//! `swarmr route …`: shows HTTP routes and renews their certificates. Services set routes.
 
+mod renew;
 mod show;
 
 use std::collections::BTreeSet;
@@ -31,6 +32,8 @@ pub(crate) enum RouteCommand {
     Inspect(InspectArgs),
     /// Print the root certificate that clients need to trust routes with private names
     Ca,
+    /// Replace the certificates and keys of hosts now
+    Renew(renew::RenewArgs),
 }
 
 #[derive(Debug, Args)]
@@ -50,6 +53,7 @@ pub(crate) async fn run(context: &Context, command: RouteCommand) -> Result<(), 
     match command {
         RouteCommand::Ls(args) => list(context, &args).await,
         RouteCommand::Inspect(args) => inspect(context, &args).await,
+        RouteCommand::Renew(args) => renew::run(context, &args).await,
         RouteCommand::Ca => {
             let ca: RouteCa = context.get(&[&PATH[..], &["ca"]].concat(), &[]).await?;
             context.print(&SafeText::lines_of(ca.certificate.lines()))

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use swarmr_api_types::Network;
+use swarmr_client::deploy::StackObjects;
 use swarmr_client::deploy::{
     ChangeLog, DeployMode, Kind, ListedFile, label_of, remove_object, remove_services,
     remove_stack_objects, stack_services,
@@ -54,6 +55,9 @@ async fn remove(context: &Context, stack: &str, timeout: Option<Duration>) -> Re
     let secrets: Vec<ListedFile> = context.get(&["secrets"], &query).await?;
     let configs: Vec<ListedFile> = context.get(&["configs"], &query).await?;
     let mut journal = ChangeLog::new(context, DeployMode::Apply, false);
+    // Policies must outlast the tasks that they protect, even with `--detach`.
+    let has_policies = StackObjects::of(client, stack).await?.has_policies();
+    let timeout = timeout.or(has_policies.then_some(DEFAULT_TIMEOUT));
     remove_services(client, services, timeout, &mut journal).await?;
     let mut failures = Vec::new();
     if let Err(error) = remove_stack_objects(client, stack, &mut journal).await {

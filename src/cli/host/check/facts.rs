@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use swarmr_net::host_firewall::HostFirewall;
 use swarmr_spec::network::Subnet;
 
 /// The input of all checks. `None` means that a value could not be determined.
@@ -37,12 +38,14 @@ pub(super) struct Disk {
 /// The rules of this host's packet filters.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Filters {
-    /// The output of `iptables -S`.
-    pub(super) iptables: String,
-    /// The output of `nft list ruleset`.
-    pub(super) nftables: String,
-    /// UDP ports that must be reachable from other nodes.
+    pub(super) rules: HostFirewall,
+    /// The UDP ports that other nodes will need. Empty once there are any, because the daemons then
+    /// report what they need.
     pub(super) ports: Vec<u16>,
+    /// The one of `ports` that is also used inside the encrypted tunnel.
+    pub(super) vxlan_port: Option<u16>,
+    /// The blocked traffic that the nodes of a running cluster have found.
+    pub(super) reported: Vec<String>,
 }
 
 /// The availability of a kernel module.

@@ -7,12 +7,15 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use nix::sys::statvfs::{FsFlags, statvfs};
+use swarmr_api_types::info::SwarmInfo;
 use swarmr_client::{Client, ClientError};
+use swarmr_net::host_firewall::HostFirewall;
 use swarmr_spec::network::{Subnet, TUNNEL_PORT};
 
 use super::Expected;
 use super::facts::{Disk, Engine, Facts, Filters, Module, Port, Route};
 use crate::connect::context::Context;
+use crate::connect::examination;
 use crate::connect::options::MachineFlags;
 
 const ENGINE_DEADLINE: Duration = Duration::from_secs(10);
@@ -31,15 +34,10 @@ pub(super) async fn facts(
     let engine_socket = machine.engine_socket();
     let real = engine_socket.is_some();
     let mut ports = Vec::new();
-    let filters = real.then(|| Filters {
-        iptables: output_or_empty("iptables", &["-w", "5", "-S"]),
-        nftables: output_or_empty("nft", &["list", "ruleset"]),
-        ports: vec![
-            listen_number(&expected.listen_addr).1,
-            TUNNEL_PORT,
-            data_path_number(expected.data_path_port),
-        ],
-    });
+    let mut filters = None;
+    if real {
+        filters = Some(self::filters(context, expected, daemon_runs).await);
+    }
     if !daemon_runs {
         ports.push(listen_port(&expected.listen_addr));
         if real {
@@ -83,6 +81,59 @@ pub(super) async fn facts(
         filters,
         engine_is_swarmr: engine_socket == Some(context.client.socket()),
     }
+}
+
+async fn filters(context: &Context, expected: &Expected, daemon_runs: bool) -> Filters {
+    let mut control_port = listen_number(&expected.listen_addr).1;
+    let mut vxlan_port = data_path_number(expected.data_path_port);
+    let mut filters = Filters {
+        rules: HostFirewall::read().await,
+        ..Filters::default()
+    };
+    if daemon_runs && let Some(swarm) = membership(context).await {
+        filters.reported = reported_faults(context).await;
+        if swarm.nodes != 1 {
+            return filters;
+        }
+        let mut managers = swarm.remote_managers.iter().flatten();
+        control_port = managers
+            .next()
+            .map_or(control_port, |it| listen_number(&it.addr).1);
+        vxlan_port = swarm.cluster.map_or(vxlan_port, |it| it.data_path_port);
+    }
+    filters.ports = vec![control_port, TUNNEL_PORT, vxlan_port];
+    filters.vxlan_port = Some(vxlan_port);
+    filters
+}
+
+/// Returns the running daemon's view of its cluster, if it has one.
+async fn membership(context: &Context) -> Option<SwarmInfo> {
+    #[derive(serde::Deserialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Info {
+        swarm: SwarmInfo,
+    }
+    let info: Info = context.get(&["info"], &[]).await.ok()?;
+    Some(info.swarm).filter(|swarm| swarm.local_node_state == "active")
+}
+
+/// Has the nodes check their firewalls and probe each other. A worker checks only from itself.
+async fn reported_faults(context: &Context) -> Vec<String> {
+    let nodes = match examination::examine(context, false).await {
+        Ok(examination) => examination.nodes,
+        Err(failure) => return vec![format!("the nodes could not check it: {}", failure.message)],
+    };
+    let mut faults = Vec::new();
+    for node in &nodes {
+        let name = examination::name(node);
+        if !node.error.is_empty() {
+            faults.push(format!("node {name} could not check it: {}", node.error));
+        }
+        let found = node.examination.remaining.iter();
+        let blocked = found.filter(|it| matches!(it.part.as_str(), "host-firewall" | "probe"));
+        faults.extend(blocked.map(|it| format!("node {name}: {}", it.what)));
+    }
+    faults
 }
 
 /// Returns the routes of process `pid` (this process if `None`), except the default route.
@@ -153,11 +204,6 @@ fn module(name: &str, dependencies: Option<&str>) -> Module {
 
 fn nft_version() -> Option<String> {
     Some(output("nft", &["--version"])?.trim().to_owned())
-}
-
-/// Returns a program's standard output, or an empty string if it cannot be run.
-fn output_or_empty(program: &str, arguments: &[&str]) -> String {
-    output(program, arguments).unwrap_or_default()
 }
 
 fn output(program: &str, arguments: &[&str]) -> Option<String> {

@@ -14,6 +14,7 @@ use http_body_util::BodyExt as _;
 use hyper::header::HeaderMap;
 use hyper::{Method, Request, Response, StatusCode};
 use serde_json::Value;
+use swarmr_spec::remote::ClientRole;
 use tokio::time::timeout;
 
 use self::key_order::{KeyOrder, Ordered};
@@ -78,6 +79,14 @@ pub(crate) async fn forward_to_engine(
     match (method.as_str(), parts.as_slice()) {
         _ if !response.status().is_success() => Ok(response),
         ("GET", _) if is_inspection => inspection(api, &api.engine, response).await,
+        _ if look == BodyCheck::Processes => {
+            process_list(api, &api.engine, &decoded, response).await
+        }
+        ("GET", _) if decoded.trim_matches('/') == "system/df" => {
+            let mut usage = api.engine.parse(&api.engine.read_bytes(response).await?)?;
+            redact::secret_commands_in_usage(&mut usage);
+            reply::ok(&usage)
+        }
         ("POST", ["containers", _, "start" | "restart" | "rename"]) => {
             networks::register_started(api).await;
             Ok(response)
@@ -95,6 +104,37 @@ async fn inspection(api: &Api, engine: &Engine, response: Response<Body>) -> Han
     redact::secret_variables(&mut container);
     redact::secret_command(&mut container);
     reply::ok(&Ordered(&container, &order))
+}
+
+/// Hides the arguments in the result of `containers/ID/top`, if the container has secrets that the
+/// caller may not read.
+async fn process_list(
+    api: &Api,
+    engine: &Engine,
+    path: &str,
+    response: Response<Body>,
+) -> HandlerResult {
+    let mut grants = api
+        .caller
+        .namespaces()
+        .into_iter()
+        .flat_map(|it| it.0.values());
+    if api.caller.role() >= ClientRole::Operator && grants.all(|role| *role >= ClientRole::Operator)
+    {
+        return Ok(response);
+    }
+    let mut list: redact::ProcessList = engine.parse(&engine.read_bytes(response).await?)?;
+    let container = path
+        .strip_prefix("containers/")
+        .and_then(|it| it.strip_suffix("/top"))
+        .unwrap_or(path);
+    let inspected =
+        guard::inspect(engine, &format!("/containers/{}/json", encode(container))).await?;
+    let sources = serde_json::from_value::<redact::SecretSources>(inspected);
+    if !sources.is_ok_and(|it| it.is_empty()) {
+        list.hide_arguments();
+    }
+    reply::ok(&list)
 }
 
 /// Connects to a port of a container on any node.
@@ -154,6 +194,9 @@ async fn forward_to_node(
         }
         EngineRequest::Container { action: "json", .. } if answer.status().is_success() => {
             inspection(api, &engine, answer).await
+        }
+        EngineRequest::Container { action: "top", .. } if answer.status().is_success() => {
+            process_list(api, &engine, &segments(&there.path).join("/"), answer).await
         }
         _ => Ok(answer),
     }

@@ -5,12 +5,14 @@ mod list;
 use std::collections::BTreeMap;
 
 use hyper::StatusCode;
-use swarmr_api_types::http_route::{RouteCa, RouteInfo, Traffic};
+use swarmr_api_types::http_route::{CertificateRenewal, RouteCa, RouteInfo, Traffic};
 use swarmr_control::compute;
 use swarmr_control::status::name;
 use swarmr_protocol::load::Loads;
 use swarmr_spec::{NodeId, ServiceId};
+use swarmr_state::Op;
 use swarmr_state::State;
+use swarmr_state::objects::routing::{CertificateChange, Renewal, RenewalReason};
 
 pub use self::list::list_routes;
 use crate::HandlerResult;
@@ -65,6 +67,31 @@ pub(crate) async fn authority(api: &Api) -> HandlerResult {
     })?;
     reply::ok(&RouteCa {
         certificate: authority.certificate.clone(),
+    })
+}
+
+pub(crate) async fn renew(api: &Api, host: &str) -> HandlerResult {
+    let state = api.read().await?;
+    let host = host.to_ascii_lowercase();
+    let mut hosts = state.certificate_hosts().into_iter();
+    let Some((_, source)) = hosts.find(|(other, _)| *other == host) else {
+        let message = format!("no route with TLS has the host {host}");
+        return Err(ApiError::new(StatusCode::NOT_FOUND, message));
+    };
+    if !source.is_issued() {
+        let message =
+            format!("the certificate of {host} comes from {source}; replace that secret instead");
+        return Err(ApiError::new(StatusCode::CONFLICT, message));
+    }
+    let renewal = Renewal {
+        at: api.control.cluster_time(&state),
+        reason: RenewalReason::Requested,
+    };
+    let change = CertificateChange::Renew { host, renewal };
+    api.propose(Op::ChangeCertificates(Box::new(change)))
+        .await?;
+    reply::ok(&CertificateRenewal {
+        renew_at: renewal.at,
     })
 }
 

@@ -36,3 +36,14 @@ cmp one two
 
 soon 'client +[0-9]+m +[0-9]+Mi' kubectl top pods
 soon 'h3 +[0-9]+m' kubectl top nodes
+
+# An open shell ends with the account that opened it.
+kubectl create serviceaccount visitor >/dev/null
+kubectl create rolebinding visitor --clusterrole=edit --serviceaccount="$CASE:visitor" >/dev/null
+kubectl config view --raw --minify >visitor.yaml
+kubectl --kubeconfig visitor.yaml config set-credentials visitor --token "$(kubectl create token visitor)" >/dev/null
+kubectl --kubeconfig visitor.yaml config set-context --current --user visitor >/dev/null
+{ kubectl --kubeconfig visitor.yaml exec client -- sh -c 'echo open; sleep 600' || echo ended; } >shell 2>&1 &
+soon '^open$' cat shell
+kubectl delete serviceaccount visitor >/dev/null
+soon 'ended$' cat shell

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use super::rules::{COMMENT, ENGINE_CHAIN as USER_CHAIN};
+use super::rules::{COMMENT, USER_CHAIN};
 
 /// The built-in chains that the engine writes to. Rules for its bridges in INPUT
 /// are the operator's.

@@ -173,6 +173,8 @@ pub(crate) fn assignment() -> Assignment {
         selectors: Vec::new(),
         policies: Vec::new(),
         has_policies: false,
+        has_namespaces: false,
+        manager_ports: Default::default(),
         node_addresses6: Vec::new(),
         kubernetes_api: Vec::new(),
         former_networks: Vec::new(),

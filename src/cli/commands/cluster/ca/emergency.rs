@@ -1,7 +1,7 @@
 //! `swarmr ca --rotate --emergency`: explains the consequences, and how unreachable nodes rejoin.
 
-use swarmr_api_types::Node;
 use swarmr_api_types::client::Client;
+use swarmr_api_types::{Node, Swarm};
 use swarmr_spec::Role;
 
 use crate::commands::cluster::{get_swarm, token};
@@ -10,7 +10,11 @@ use crate::output::failure::{Exit, Failure};
 use crate::output::{SafeText, safe_format};
 
 /// Prints the consequences, and fails unless the user has confirmed them with `--yes`.
-pub(super) async fn confirm(context: &Context, is_confirmed: bool) -> Result<(), Failure> {
+pub(super) async fn confirm(
+    context: &Context,
+    swarm: &Swarm,
+    is_confirmed: bool,
+) -> Result<(), Failure> {
     if context.client.is_remote() {
         return Err(Failure::usage(
             "--emergency cannot be used remotely: it revokes the root CA that signed your client certificate",
@@ -20,6 +24,20 @@ pub(super) async fn confirm(context: &Context, is_confirmed: bool) -> Result<(),
     let nodes: Vec<Node> = context.get(&["nodes"], &[]).await?;
     let clients: Vec<Client> = context.get(&["swarmr", "v1", "clients"], &[]).await?;
     context.say(&consequences(&nodes, &clients));
+    let is_old = |node: &Node| {
+        node.manager_status.is_some()
+            && node
+                .swarmr
+                .as_ref()
+                .and_then(|it| it.release.as_ref())
+                .is_none_or(|it| it.level < 4)
+    };
+    if swarm.spec.holds_level() || nodes.iter().any(is_old) {
+        context.say(
+            "warning: below format level 4, the key of service account tokens, the routes' keys and the sessions are \
+             not replaced. Upgrade all managers, run \"swarmr update --hold-level=false\", and then rotate again.",
+        );
+    }
     match is_confirmed {
         true => Ok(()),
         false => Err(Failure::new(
@@ -41,15 +59,15 @@ fn consequences(nodes: &[Node], clients: &[Client]) -> SafeText {
     let mut costs = vec![
         "The root CA is replaced within 10 s. All containers keep running. Afterwards:".to_owned(),
         "only certificates issued by the new root CA are trusted".to_owned(),
-        "the join tokens are rotated, and those from \"swarmr token create\" are revoked".to_owned(),
+        "the join tokens are rotated, and those from \"swarmr token create\" are revoked"
+            .to_owned(),
         format!(
             "these managers hold the new root's key: {managers}. If the old key was stolen from one of them, remove \
              that manager first: swarmr node rm --force"
         ),
-        "anyone who could read the old root key could read all other manager state: rotate your secrets and the \
-         unlock key"
-        .to_owned(),
-        "existing backups contain the old root CA: create a new backup".to_owned(),
+        "all service account tokens and web UI sessions end; running pods get new tokens"
+            .to_owned(),
+        "the routes get new keys and certificates, from a new ACME account or a new CA".to_owned(),
     ];
     if !absent.is_empty() {
         costs.push(format!(
@@ -63,7 +81,21 @@ fn consequences(nodes: &[Node], clients: &[Client]) -> SafeText {
             names.join(", ")
         ));
     }
-    SafeText::join(costs, "\n  - ")
+    SafeText::join([SafeText::join(costs, "\n  - "), remaining_steps()], "\n")
+}
+
+/// Lists the credentials that a manager holds, and that only the user can replace.
+fn remaining_steps() -> SafeText {
+    let steps = [
+        "Anyone who could read the old root key could read all other manager state. You must still replace:",
+        "secrets and Kubernetes Secrets, including the routes' own certificates and passwords",
+        "registry credentials (swarmr registry login) and the secrets of webhooks (swarmr webhook create)",
+        "the passwords of users (swarmr user update)",
+        "the unlock key (swarmr unlock-key --rotate)",
+        "the routes' CA on the clients that trust it (swarmr route ca)",
+        "your backups, which would bring back the old keys (swarmr backup)",
+    ];
+    SafeText::join(steps.map(str::to_owned), "\n  - ")
 }
 
 /// Lists the nodes that the rotation cut off, and the command to run on each.

@@ -85,7 +85,7 @@ pub(crate) async fn run(context: &Context, args: CaArgs) -> Result<(), Failure> 
     }
     if args.rotate {
         if args.emergency {
-            emergency::confirm(context, args.yes).await?;
+            emergency::confirm(context, &swarm, args.yes).await?;
         }
         begin(context, &swarm, &args).await?;
         if args.detach {

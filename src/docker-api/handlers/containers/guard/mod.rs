@@ -202,7 +202,7 @@ fn with_body(mut req: BufferedRequest, body: &Value) -> AuthorizedRequest {
     AuthorizedRequest::Read(req)
 }
 
-async fn inspect(engine: &Engine, path: &str) -> Result<Value, ApiError> {
+pub(super) async fn inspect(engine: &Engine, path: &str) -> Result<Value, ApiError> {
     let req = engine.ask(Method::GET, path, HeaderMap::new(), INSPECT_DEADLINE);
     match req.await? {
         (status, found) if status.is_success() => Ok(found),

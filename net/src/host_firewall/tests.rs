@@ -1,0 +1,148 @@
+use super::*;
+
+const NODE_PORTS: [Port; 3] = [Port::udp(2377), Port::udp(2378), Port::udp(4789)];
+
+fn commands(firewall: &HostFirewall, ports: &[Port]) -> Vec<String> {
+    let closed = firewall.closed_ports(ports).into_iter();
+    closed
+        .map(|it| it.frontend.open_command(&it.ports))
+        .collect()
+}
+
+/// Returns a table whose input chain has `policy` and `rules`, which are separated by semicolons.
+fn nftables(policy: &str, rules: &str) -> HostFirewall {
+    let rules = rules.replace(';', "\n");
+    let listing = format!(
+        "table inet site {{\nchain in {{\ntype filter hook input priority filter; policy {policy};\n\
+         ct state established,related accept\niif \"lo\" accept\n{rules}\n}}\n\
+         chain wan {{\ntcp dport 80 accept\n}}\n}}\n"
+    );
+    HostFirewall::parse("", &listing)
+}
+
+#[test]
+fn nftables_rules_are_evaluated_for_protocol_and_port() {
+    for (policy, rules, is_open) in [
+        ("accept", "", true),
+        ("drop", "", false),
+        ("accept", "reject with icmpx port-unreachable", false),
+        (
+            "accept",
+            "counter packets 1 bytes 2 log prefix \"accept it\" drop",
+            false,
+        ),
+        ("accept", "tcp dport 80 drop", false),
+        ("accept", "tcp dport 81 drop", true),
+        ("accept", "tcp dport != 22 drop", false),
+        ("accept", "ip saddr 192.0.2.1 drop", true),
+        ("accept", "tcp dport 80 accept;drop", true),
+        ("accept", "drop;tcp dport 80 accept", false),
+        ("drop", "udp dport 80 accept", false),
+        ("drop", "tcp dport 22 accept comment \"not 80\"", false),
+        ("drop", "tcp dport { 22, 79-81 } ct state new accept", true),
+        ("drop", "tcp dport @open accept", true),
+        ("drop", "meta l4proto { tcp, udp } th dport 80 accept", true),
+        ("drop", "meta l4proto { icmp, ipv6-icmp } accept", false),
+        ("drop", "meta l4proto . th dport @open accept", true),
+        ("drop", "ip6 saddr fd00::/8 tcp dport 80 accept", false),
+        ("drop", "ip saddr 192.0.2.0/24 accept", true),
+        ("drop", "iifname \"docker0\" accept", false),
+        (
+            "drop",
+            "ct state vmap { established : accept, invalid : drop }",
+            false,
+        ),
+        (
+            "drop",
+            "iifname vmap { \"lo\" : accept, \"eth0\" : jump wan }",
+            true,
+        ),
+        ("drop", "jump in", false),
+    ] {
+        let closed = nftables(policy, rules).closed_ports(&[Port::tcp(80)]);
+        assert_eq!(closed.is_empty(), is_open, "policy {policy}: {rules}");
+    }
+}
+
+#[test]
+fn nftables_command_names_the_chain() {
+    assert_eq!(
+        commands(&nftables("drop", "udp dport 4789 accept"), &NODE_PORTS),
+        ["nft insert rule inet site in udp dport '{ 2377, 2378 }' accept"]
+    );
+}
+
+#[test]
+fn tunnel_is_closed_if_vxlan_is_tied_to_an_interface() {
+    let by_source = nftables("drop", "ip saddr 192.0.2.0/24 udp dport 4789 accept");
+    assert_eq!(by_source.closed_tunnel(4789), []);
+    let by_interface = nftables("drop", "iifname \"eth0\" udp dport 4789 accept");
+    assert_eq!(
+        by_interface.closed_tunnel(4789)[0].open_tunnel_command(4789),
+        "nft insert rule inet site in iifname swr-tunnel udp dport 4789 accept"
+    );
+}
+
+#[test]
+fn ufw_chains_are_followed() {
+    let listing = "-P INPUT DROP\n-N ufw-before-input\n\
+        -A INPUT -i swr-1 -m mark --mark 0x1000/0x1000 -m comment --comment swarmr -j ACCEPT\n\
+        -A INPUT -j ufw-before-input\n\
+        -A ufw-before-input -i lo -j ACCEPT\n\
+        -A ufw-before-input -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT\n\
+        -A ufw-before-input -p icmp -m icmp --icmp-type 8 -j ACCEPT\n\
+        -A ufw-before-input -j ufw-not-local\n\
+        -A ufw-before-input -j ufw-user-input\n\
+        -A ufw-not-local -m addrtype --dst-type LOCAL -j RETURN\n\
+        -A ufw-not-local -j DROP\n\
+        -A ufw-user-input -s 192.0.2.0/24 -p udp -m multiport --dports 80,2377:2378 -j ACCEPT\n";
+    let firewall = HostFirewall::parse(listing, "");
+    let ports = [&NODE_PORTS[..], &[Port::tcp(80), Port::tcp(443)]].concat();
+    assert_eq!(
+        commands(&firewall, &ports),
+        ["ufw allow 4789/udp && ufw allow 80,443/tcp"]
+    );
+    assert_eq!(firewall.active_frontend(), Some(Frontend::Ufw));
+}
+
+#[test]
+fn iptables_chain_that_ends_in_a_drop_blocks_the_other_ports() {
+    let listing = "-P INPUT ACCEPT\n-A INPUT -p udp -m udp --dport 2377:2378 -j ACCEPT\n\
+        -A INPUT -j LOG --log-prefix \"-j ACCEPT\"\n-A INPUT ! -i lo -p udp -j REJECT\n";
+    assert_eq!(
+        commands(&HostFirewall::parse(listing, ""), &NODE_PORTS),
+        ["iptables -I INPUT -p udp --dport 4789 -j ACCEPT"]
+    );
+}
+
+#[test]
+fn firewalld_zone_of_the_engine_does_not_open_ports() {
+    let listing = "table inet firewalld {\nchain filter_INPUT {\n\
+        type filter hook input priority filter + 10; policy accept;\n\
+        ct status dnat accept\njump zones\nreject with icmpx admin-prohibited\n}\n\
+        chain zones {\niifname \"docker0\" goto docker\ngoto public\n}\n\
+        chain docker {\naccept\n}\nchain public {\nudp dport 2377 accept\n}\n}\n";
+    assert_eq!(
+        commands(&HostFirewall::parse("", listing), &NODE_PORTS),
+        [
+            "firewall-cmd --permanent --add-port=2378/udp --add-port=4789/udp && firewall-cmd --reload"
+        ]
+    );
+}
+
+#[test]
+fn rules_of_the_engine_and_of_swarmr_are_no_firewall() {
+    let iptables = "-P INPUT ACCEPT\n-P FORWARD DROP\n-A FORWARD -j DOCKER-USER\n";
+    let dropping = |table: &str, chain: &str| {
+        format!(
+            "table {table} {{\nchain {chain} {{\ntype filter hook input priority 0; policy drop;\n}}\n}}\n"
+        )
+    };
+    let ignored = dropping("ip swarmr", "input") + &dropping("ip filter", "INPUT");
+    assert_eq!(
+        HostFirewall::parse(iptables, &ignored).active_frontend(),
+        None
+    );
+    let native = HostFirewall::parse("", &dropping("ip filter", "input"));
+    assert!(native.active_frontend().is_some());
+}

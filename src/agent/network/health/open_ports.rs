@@ -1,0 +1,189 @@
+//! Checks that firewalls admit the ports in use: this host's by its rules, and other nodes' by
+//! connecting to them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
+use std::net::SocketAddr;
+
+use futures::StreamExt as _;
+use swarmr_net::host_firewall::{HostFirewall, Port};
+use swarmr_spec::service::Protocol;
+use swarmr_spec::{NodeId, Role};
+use swarmr_state::assignment::Assignment;
+
+use super::probes::{CONNECTIONS_AT_ONCE, Prober};
+
+/// The ports on which a node accepts connections from other machines.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct PortsInUse {
+    /// With the purpose of each.
+    ports: BTreeMap<Port, &'static str>,
+    /// The VXLAN port inside the encrypted tunnel, if the node has peers there.
+    tunnelled: Option<u16>,
+}
+
+impl PortsInUse {
+    /// Leaves out the published ports that the kernel forwards, because they are not input.
+    fn of(assignment: &Assignment, tunnel_port: u16) -> Self {
+        let mut ports = BTreeMap::new();
+        let networks = || assignment.networks.iter();
+        let has_peers =
+            |encrypted| networks().any(|it| it.encrypted == encrypted && !it.peers.is_empty());
+        let members = &assignment.members.0;
+        let own = members.iter().find(|it| it.node == assignment.node);
+        if let Some(address) = own.and_then(|it| it.addr).filter(|_| members.len() > 1) {
+            ports.insert(Port::udp(address.port()), "control plane");
+        }
+        if has_peers(true) {
+            ports.insert(Port::udp(tunnel_port), "encrypted networks");
+        }
+        if has_peers(false) {
+            ports.insert(Port::udp(assignment.data_path_port), "unencrypted networks");
+        }
+        let is_manager = assignment.role == Role::Manager;
+        let served = served_ports(assignment, is_manager);
+        ports.extend(served.map(|(number, purpose)| (Port::tcp(number), purpose)));
+        if let Some(number) = assignment.manager_ports.api.filter(|_| is_manager) {
+            ports.insert(Port::tcp(number), "remote API");
+        }
+        let services = networks().flat_map(|network| &network.services);
+        let waking = BTreeSet::from_iter(services.filter(|it| it.wakes).map(|it| it.service));
+        for port in &assignment.published {
+            let is_relayed = port.proxy_protocol.is_some() || waking.contains(&port.service);
+            let is_loopback =
+                !port.host_ips.is_empty() && port.host_ips.iter().all(|it| it.is_loopback());
+            if is_relayed && !is_loopback && port.protocol == Protocol::Tcp {
+                ports.insert(Port::tcp(port.published), "published port");
+            }
+        }
+        Self {
+            ports,
+            tunnelled: has_peers(true).then_some(assignment.data_path_port),
+        }
+    }
+
+    /// Describes what `firewall` blocks, with the commands that open it.
+    pub(crate) fn blocked_by(&self, firewall: &HostFirewall) -> Vec<String> {
+        let ports = Vec::from_iter(self.ports.keys().copied());
+        let closed = firewall.closed_ports(&ports).into_iter().map(|closed| {
+            let named = closed
+                .ports
+                .iter()
+                .map(|port| format!("{port} ({})", self.ports[port]));
+            format!(
+                "the host's firewall blocks port {}: allow it with {}",
+                Vec::from_iter(named).join(", "),
+                closed.frontend.open_command(&closed.ports)
+            )
+        });
+        let tunnel = self.tunnelled.into_iter().flat_map(|port| {
+            firewall.closed_tunnel(port).into_iter().map(move |frontend| {
+                format!(
+                    "the host's firewall blocks port {port}/udp inside the encrypted tunnel: allow it with {}",
+                    frontend.open_tunnel_command(port)
+                )
+            })
+        });
+        closed.chain(tunnel).collect()
+    }
+}
+
+/// Returns the TCP ports that a node serves to other nodes, with their purposes.
+fn served_ports(
+    assignment: &Assignment,
+    is_manager: bool,
+) -> impl Iterator<Item = (u16, &'static str)> {
+    let routing = assignment.routing.settings.iter();
+    let routes = routing.flat_map(|it| {
+        [
+            (it.http_port(), "HTTP routes"),
+            (it.https_port(), "HTTPS routes"),
+        ]
+    });
+    let kubernetes = assignment.manager_ports.kubernetes.filter(|_| is_manager);
+    routes.chain(kubernetes.map(|port| (port, "Kubernetes API")))
+}
+
+/// A TCP port of another node.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct RemotePort {
+    node: NodeId,
+    address: SocketAddr,
+    purpose: &'static str,
+}
+
+impl Prober {
+    pub(crate) fn ports_in_use(&self) -> PortsInUse {
+        let assignment = self.assignment.borrow().clone();
+        assignment
+            .map(|it| PortsInUse::of(&it, self.tunnel_port))
+            .unwrap_or_default()
+    }
+
+    /// Returns the ports of the `count` nodes that follow this one in the list of members. Every
+    /// node is then probed by that many others, whatever the size of the cluster.
+    pub(crate) fn remote_ports(&self, count: usize) -> Vec<RemotePort> {
+        let Some(assignment) = self.assignment.borrow().clone() else {
+            return Vec::new();
+        };
+        let gossip = self.gossip.borrow();
+        let members = &assignment.members.0;
+        let (before, rest) =
+            members.split_at(members.partition_point(|it| it.node < assignment.node));
+        let peers = rest.iter().chain(before).filter(|member| {
+            member.node != assignment.node && !gossip.nodes.contains_key(&member.node)
+        });
+        let mut targets = Vec::new();
+        for peer in peers.take(count) {
+            let is_manager = assignment.managers.iter().any(|it| it.node == peer.node);
+            targets.extend(
+                served_ports(&assignment, is_manager).filter_map(|(port, purpose)| {
+                    let address = SocketAddr::new(peer.addr?.ip(), port);
+                    Some(RemotePort {
+                        node: peer.node,
+                        address,
+                        purpose,
+                    })
+                }),
+            );
+        }
+        targets
+    }
+
+    /// Describes the targets that a firewall keeps this node from. The suggested command is for
+    /// this host's `firewall`, because the hosts of a cluster are usually set up alike.
+    pub(crate) async fn probe_remote_ports(
+        &self,
+        targets: Vec<RemotePort>,
+        firewall: &HostFirewall,
+    ) -> Vec<String> {
+        let probes = targets
+            .into_iter()
+            .map(|target| self.probe_remote_port(target, firewall));
+        let results = futures::stream::iter(Vec::from_iter(probes)).buffered(CONNECTIONS_AT_ONCE);
+        results.filter_map(std::future::ready).collect().await
+    }
+
+    async fn probe_remote_port(
+        &self,
+        target: RemotePort,
+        firewall: &HostFirewall,
+    ) -> Option<String> {
+        let error = self.driver.connect(target.address).await?.err()?;
+        // A node whose listener is not running refuses the connection, and reports that itself.
+        if error.kind() == ErrorKind::ConnectionRefused {
+            return None;
+        }
+        let port = Port::tcp(target.address.port());
+        let command = firewall
+            .active_frontend()
+            .map(|it| it.open_command(&[port]));
+        let example = command
+            .map(|it| format!(", for example with {it}"))
+            .unwrap_or_default();
+        Some(format!(
+            "a firewall blocks port {port} ({}) of node {}: open it to clients and to the other nodes{example}",
+            target.purpose, target.node
+        ))
+    }
+}
