@@ -1,9 +1,12 @@
 //! The sandbox image: a single static executable that sleeps for ever. It is generated here and
 //! imported into the engine, so that it needs no registry.
 
+use bollard::models::ImageInspect;
 use bollard::query_parameters::CreateImageOptionsBuilder;
 use futures::TryStreamExt as _;
+use sha2::{Digest as _, Sha256};
 use swarmr_runtime::{RuntimeError, SANDBOX_IMAGE, SANDBOX_PROGRAM};
+use swarmr_spec::digest::Digest;
 
 use crate::Client;
 use crate::error::{Call, runtime_error};
@@ -34,10 +37,11 @@ const AARCH64: [u32; 7] = [
     0x17ff_fffa, // b to the start
 ];
 
-/// Imports the image, unless the engine has it.
+/// Imports the image, unless the engine has it. Another image under its name is replaced.
 pub(crate) async fn ensure_image(client: &Client) -> Result<(), RuntimeError> {
     let failed = |error| runtime_error(Call::Image, error);
-    if client.bollard.inspect_image(SANDBOX_IMAGE).await.is_ok() {
+    let present = client.bollard.inspect_image(SANDBOX_IMAGE).await;
+    if present.is_ok_and(|image| is_genuine(&image)) {
         return Ok(());
     }
     let architecture = client.bollard.version().await.map_err(failed)?.arch;
@@ -55,6 +59,18 @@ pub(crate) async fn ensure_image(client: &Client) -> Result<(), RuntimeError> {
         .create_image(Some(options.build()), Some(body), None);
     let imported = progress.try_for_each(|_progress| async { Ok(()) });
     imported.await.map_err(failed)
+}
+
+/// Returns whether the image has no files but the executable.
+fn is_genuine(image: &ImageInspect) -> bool {
+    let architecture = image.architecture.as_deref().unwrap_or_default();
+    let expected = executable(architecture)
+        .ok()
+        .and_then(|it| archive(&it).ok());
+    let layers = image.root_fs.as_ref().and_then(|it| it.layers.as_ref());
+    expected.zip(layers).is_some_and(|(archive, layers)| {
+        *layers == [Digest::from_bytes(Sha256::digest(archive).into()).to_string()]
+    })
 }
 
 fn archive(executable: &[u8]) -> std::io::Result<Vec<u8>> {

@@ -172,14 +172,15 @@ impl Engine {
         self.import(TOOLS, tar, &[]).await;
     }
 
+    pub(crate) async fn client(&self) -> bollard::Docker {
+        let version = bollard::API_DEFAULT_VERSION;
+        let client = bollard::Docker::connect_with_unix(&self.socket(), 60, version).unwrap();
+        client.negotiate_version().await.unwrap()
+    }
+
     async fn import(&self, name: &str, tar: bytes::Bytes, changes: &[&str]) {
         use futures::TryStreamExt as _;
-        let client =
-            bollard::Docker::connect_with_unix(&self.socket(), 60, bollard::API_DEFAULT_VERSION)
-                .unwrap()
-                .negotiate_version()
-                .await
-                .unwrap();
+        let client = self.client().await;
         let (repo, tag) = name.split_once(':').unwrap();
         let options = bollard::query_parameters::CreateImageOptionsBuilder::default()
             .from_src("-")

@@ -3,9 +3,10 @@
 mod real {
     use std::sync::Arc;
 
+    use bollard::query_parameters::TagImageOptionsBuilder;
     use serde_json::json;
     use swarmr_agent::{Agent, FakeNetworkDriver, TaskStorage};
-    use swarmr_runtime::Runtime as _;
+    use swarmr_runtime::{Runtime as _, SANDBOX_IMAGE};
     use swarmr_runtime_docker::Docker;
     use swarmr_spec::file::FileKind;
     use swarmr_state::assignment::AssignedPod;
@@ -111,6 +112,26 @@ mod real {
         }));
         assert_eq!(run_to_completion(&engine, fixture, task).await, [0]);
         assert!(path.join("written").exists());
+    }
+
+    #[tokio::test]
+    async fn another_image_under_the_name_of_the_sandbox_is_replaced() {
+        let engine = engine::own_engine().await;
+        let (client, docker) = (engine.client().await, Docker::new(&engine.socket()));
+        let (repository, tag) = SANDBOX_IMAGE.split_once(':').unwrap();
+        let options = TagImageOptionsBuilder::default().repo(repository).tag(tag);
+        client
+            .tag_image(engine::TOOLS, Some(options.build()))
+            .await
+            .unwrap();
+        let image_id = async || client.inspect_image(SANDBOX_IMAGE).await.unwrap().id;
+        let impostor = image_id().await;
+
+        docker.ensure_sandbox_image().await.unwrap();
+        let genuine = image_id().await;
+        assert_ne!(genuine, impostor);
+        docker.ensure_sandbox_image().await.unwrap();
+        assert_eq!(image_id().await, genuine);
     }
 
     /// Runs and removes a task. Returns how often each of its containers was restarted.

@@ -89,14 +89,11 @@ impl PodWorker {
         if !self.base.volumes_are_ready(&want).await {
             return;
         }
-        let mut creation = self.base.submit(&self.config, want.clone()).await;
-        if matches!(creation, Creation::NoImage(_)) {
-            if let Err(error) = self.base.shared.runtime.ensure_sandbox_image().await {
-                return self.base.create_failed(error).await;
-            }
-            creation = self.base.submit(&self.config, want).await;
+        // The engine may have another image under that name, which an operator could have loaded.
+        if let Err(error) = self.base.shared.runtime.ensure_sandbox_image().await {
+            return self.base.create_failed(error).await;
         }
-        match creation {
+        match self.base.submit(&self.config, want).await {
             Creation::Created(id) => self.pod.sandbox = Some(Instance::created(id)),
             Creation::Existing(view) => {
                 self.adopt(view);
