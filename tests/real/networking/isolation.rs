@@ -8,9 +8,14 @@ use super::cluster::{Cluster, elements};
 use super::container::Container;
 use super::echo::{PORT, Server};
 use super::matrix::{Destination, Matrix};
+use super::ports::publish;
+use super::selectors::run;
 use super::{Check, Revert};
 
-pub(super) const CHECKS: &[Check] = &[("networks are isolated", isolated)];
+pub(super) const CHECKS: &[Check] = &[
+    ("networks are isolated", isolated),
+    ("namespaces are isolated on ingress", namespaces_on_ingress),
+];
 
 fn isolated(cluster: &Cluster) -> Result<()> {
     let (manager, client) = (cluster.manager(), cluster.hosts.client());
@@ -68,6 +73,40 @@ fn isolated(cluster: &Cluster) -> Result<()> {
         matrix.closed("a plain container", &plain, destinations);
         matrix.closed("a routed machine", client, destinations);
     }
+    matrix.verify()
+}
+
+/// Services without a network of their own share `ingress` when they publish a port.
+fn namespaces_on_ingress(cluster: &Cluster) -> Result<()> {
+    let manager = cluster.manager();
+    run(cluster, "namespace create owner")?;
+    run(cluster, "namespace create guest")?;
+    cluster.service_on(manager, "owner_admin", &publish("ingress", 8063, PORT))?;
+    cluster.service("owner_web", "--mode global -p 8064:80")?;
+    cluster.service("guest_web", "--mode global -p 8065:80")?;
+    let admin = Container::task(manager, "owner_admin")?;
+    let server = admin.listen(PORT)?;
+    let address = admin.address_in(cluster.subnet("ingress")?)?;
+    let direct = [
+        Destination::echo("the task", address, PORT, &server),
+        Destination::echo("the VIP", cluster.vips("owner_admin")?[0], PORT, &server),
+    ];
+    let published = [Destination::echo(
+        "the port",
+        cluster.worker().address(),
+        8063,
+        &server,
+    )];
+    let owners = cluster.tasks("owner_web")?;
+    let guests = cluster.tasks("guest_web")?;
+
+    let mut matrix = Matrix::default();
+    for (owner, guest) in owners.iter().zip(&guests) {
+        matrix.open(&owner.name, owner, &direct[..1]);
+        matrix.closed(&guest.name, guest, &direct);
+        matrix.open(&guest.name, guest, &published);
+    }
+    matrix.open("a client", cluster.hosts.client(), &published);
     matrix.verify()
 }
 

@@ -17,6 +17,7 @@ mod firewall;
 mod forwarding;
 mod health;
 mod host_access;
+mod host_firewalls;
 mod inspect;
 mod isolation;
 mod matrix;
@@ -28,6 +29,7 @@ mod selectors;
 mod subnet;
 mod subnets;
 mod upstream;
+mod user_rules;
 
 use std::panic::resume_unwind;
 use std::time::{Duration, Instant};
@@ -84,6 +86,27 @@ fn extended_checks_of_forwarding_and_attachments() {
         attachable::EXTENDED_CHECKS,
     ];
     run(Cluster::new, &checks);
+}
+
+#[test]
+fn extended_firewall_checks_with_ufw() {
+    run(
+        host_firewalls::cluster_behind_ufw,
+        &[host_firewalls::UFW_CHECKS],
+    );
+}
+
+#[test]
+fn extended_firewall_checks_with_firewalld() {
+    run(
+        host_firewalls::cluster_behind_firewalld,
+        &[host_firewalls::FIREWALLD_CHECKS],
+    );
+}
+
+#[test]
+fn extended_firewall_checks_with_the_administrators_rules() {
+    run(Cluster::new, &[user_rules::CHECKS]);
 }
 
 #[test]
